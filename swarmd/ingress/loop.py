@@ -10,11 +10,13 @@ from collections.abc import Collection
 
 from swarmd.ingress.host import HostMesh
 from swarmd.ingress.listed import listed_tables
+from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
 from swarmd.ingress.relaying import RelayLoop
 from swarmd.lib.bell import Bell
 from swarmd.lib.settled import Settled
 from swarmd.lib.upkeep import Upkeep, pause_after
 from swarmd.model.dataplane import DataPlane, published
+from swarmd.model.ids import ServiceID
 from swarmd.ports import Kernel, Seconds
 
 log = logging.getLogger(__name__)
@@ -76,6 +78,18 @@ class MeshLoop:
     async def settled(self) -> None:
         """Wait, without a timeout, until the newest data plane is written."""
         await self._settled.wait()
+
+    async def connection_counts(self) -> dict[ServiceID, int]:
+        """How many connections have entered through each service's published ports on this node.
+
+        A UDP flow counts as one connection.  A port without backends counts none.  The totals survive
+        restarts of swarmd, but restart at zero if the table is deleted.  Raises OSError.
+        """
+        return {
+            ServiceID(name.removeprefix(COUNTER_PREFIX)): packets
+            for name, packets in (await self._kernel.counters(TABLE)).items()
+            if name.startswith(COUNTER_PREFIX)
+        }
 
     async def lead_silent(self, backends: Collection[str]) -> None:
         """Move idle UDP flows off these removed backends.  Call after `settled`."""
@@ -158,7 +172,7 @@ class MeshLoop:
 
 def _concern(plane: DataPlane) -> tuple[object, ...]:
     """What of a plane the mesh is made of: services that publish nothing change none of it."""
-    ports = tuple(published(plane))
+    ports = tuple(published(plane)), [service.id for service in plane.services if service.ports]
     networks = [(n.vni, n.subnets, n.node_addresses(plane.node_id)) for n in plane.networks]
     return plane.node_id, plane.nodes, networks, plane.ingress, plane.vxlan_port, ports
 

@@ -9,6 +9,8 @@ import ipaddress
 
 #: Name of our nftables table in every family, here and in containers.
 TABLE = "swarmd"
+#: Followed by a service's id, it names the counter of new connections to its published ports.
+COUNTER_PREFIX = "connections_"
 MARK = 0x5D00_0000
 MARK_MASK = 0xFF00_0000
 #: A VIP without backends: the nat chain, which may not reject, marks; the filter chain answers.

@@ -18,10 +18,13 @@ A port without backends is not in the map: the host itself refuses the connectio
 """
 
 import ipaddress
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
+
+from msgspec.structs import replace
 
 from swarmd.ingress.balance import ipv4, to_ports
 from swarmd.ingress.marks import (
+    COUNTER_PREFIX,
     MARK,
     MARK_MASK,
     RELAY_ENTRY,
@@ -51,8 +54,8 @@ class HostRules:
     def __init__(self) -> None:
         self._plane, self._taken = DataPlane(), NONE_TAKEN
         self._frame = _frame(self._plane, self._taken)
-        #: each port's chain with the backends that it was made of; None = they have no address
-        self._chains: dict[PlanePort, tuple[tuple[Backend, ...], Chain | None]] = {}
+        #: by port and counter: the backends and their chain; None = they have no address
+        self._chains: dict[tuple[PlanePort, str], tuple[tuple[Backend, ...], Chain | None]] = {}
 
     def of(self, plane: DataPlane, taken: Taken = NONE_TAKEN) -> tuple[Table, Table]:
         """The IPv4 and bridge tables.  Ports in `taken` are left to the programs that use them."""
@@ -62,27 +65,39 @@ class HostRules:
         routed, bridged = self._frame
         if bridged.is_empty:  # the node is not in the ingress network
             return routed, bridged
-        return routed.having([*self._ports(plane, taken.everywhere), *unserved(plane)]), bridged
+        counters = {port: COUNTER_PREFIX + one.id for one in plane.services for port in one.ports}
+        routed = routed.having([*self._ports(plane, counters, taken.everywhere), *unserved(plane)])
+        return replace(routed, counters=frozenset(counters.values())), bridged
 
-    def _ports(self, plane: DataPlane, taken: Collection[tuple[str, int]]) -> Iterator[Chain | Set]:
+    def _ports(
+        self,
+        plane: DataPlane,
+        counters: Mapping[PlanePort, str],
+        taken: Collection[tuple[str, int]],
+    ) -> Iterator[Chain | Set]:
         """A chain for each published port that has backends, and the map that leads there."""
         known, self._chains = self._chains, {}
         found: list[str] = []
         for port, backends in published(plane):
-            source, chain = known.get(port, ((), None))
+            counter = counters[port]
+            source, chain = known.get((port, counter), ((), None))
             if source is not backends:
-                chain = _chain_of(port, backends)
-            self._chains[port] = backends, chain
+                chain = _chain_of(port, counter, backends)
+            self._chains[port, counter] = backends, chain
             if chain and (port.protocol, port.published_port) not in taken:
                 found.append(f"{port.protocol} . {port.published_port} : goto {chain.name}")
                 yield chain
         yield Set("ports", "type inet_proto . inet_service : verdict", frozenset(found))
 
 
-def _chain_of(port: PlanePort, backends: Collection[Backend]) -> Chain | None:
+def _chain_of(port: PlanePort, counter: str, backends: Collection[Backend]) -> Chain | None:
     addresses = ipv4(address for backend in backends for address in backend.addresses)
+    if not addresses:
+        return None
     name = f"{port.protocol}_{port.published_port}"
-    return to_ports(name, port.protocol, addresses, port.target_port) if addresses else None
+    balancing = to_ports(name, port.protocol, addresses, port.target_port)
+    # Only the first packet of a connection passes a NAT chain.
+    return Chain(name, (f'counter name "{counter}"', *balancing.rules))
 
 
 def _frame(plane: DataPlane, taken: Taken) -> tuple[Table, Table]:

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 
 _BLOCK = re.compile(r"^\t(chain|set|map) (\S+) \{\n(.*?)^\t\}$", re.MULTILINE | re.DOTALL)
+_COUNTER = re.compile(r"^\tcounter (\S+) \{$", re.MULTILINE)
 _ELEMENTS = re.compile(r"elements = \{(.*)\}", re.DOTALL)
 
 
@@ -48,11 +49,13 @@ class Table(msgspec.Struct, frozen=True):
     sets: Mapping[str, Set] = {}
     #: somebody switched it off
     is_dormant: bool = False
+    #: named counters; each keeps its value while rules change
+    counters: frozenset[str] = frozenset()
 
     @property
     def is_empty(self) -> bool:
-        """Whether it has neither chains nor sets."""
-        return not (self.chains or self.sets)
+        """Whether it has no chains, sets or counters."""
+        return not (self.chains or self.sets or self.counters)
 
     def having(self, parts: Iterable[Chain | Set]) -> "Table":
         """This table with more chains and sets."""
@@ -62,7 +65,7 @@ class Table(msgspec.Struct, frozen=True):
                 chains[part.name] = part
             else:
                 sets[part.name] = part
-        return Table(self.name, chains, sets, self.is_dormant)
+        return Table(self.name, chains, sets, self.is_dormant, self.counters)
 
 
 def hook(kind: str, place: str, priority: int) -> str:
@@ -103,6 +106,7 @@ def _lines(before: Table, wanted: Table) -> Iterator[str]:
     table = wanted.name
     filled = [chain for name, chain in wanted.chains.items() if before.chains.get(name) != chain]
     unwanted = [name for name in before.chains if name not in wanted.chains]
+    yield from _counter_lines("add", table, wanted.counters - before.counters)
     for chain in filled:
         yield from _empty_chain(table, before.chains.get(chain.name), chain)
     yield from (f"flush chain {table} {name}" for name in unwanted)
@@ -114,6 +118,11 @@ def _lines(before: Table, wanted: Table) -> Iterator[str]:
         if name not in wanted.sets:
             yield f"delete {one.keyword} {table} {name}"
     yield from (f"delete chain {table} {name}" for name in unwanted)
+    yield from _counter_lines("delete", table, before.counters - wanted.counters)
+
+
+def _counter_lines(verb: str, table: str, names: Iterable[str]) -> list[str]:
+    return [f"{verb} counter {table} {name}" for name in sorted(names)]
 
 
 def _empty_chain(table: str, before: Chain | None, wanted: Chain) -> Iterator[str]:
@@ -149,7 +158,8 @@ def read_table(name: str, listed: str) -> Table | None:
     """
     if not listed.startswith("table "):
         return None
-    table = Table(name, is_dormant="\n\tflags dormant" in listed)
+    counters = frozenset(_COUNTER.findall(listed))
+    table = Table(name, is_dormant="\n\tflags dormant" in listed, counters=counters)
     return table.having(_read_part(*block) for block in _BLOCK.findall(listed))
 
 

@@ -12,12 +12,12 @@ import signal
 import socket
 import subprocess
 import threading
-from collections.abc import AsyncGenerator, Collection, Sequence
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from pathlib import Path
 
-from swarmd.net.netlink import Place, links_gone, rules_touched
+from swarmd.net.netlink import Place, links_gone, nft_counters, rules_touched
 from swarmd.net.nftables import CrowdedError, Nftables
 from swarmd.ports import Seconds
 
@@ -65,6 +65,13 @@ class LinuxKernel:
             return ()
         return await asyncio.get_running_loop().run_in_executor(
             self._nft_thread, _touched, self._nftables, tuple(pids)
+        )
+
+    async def counters(self, table: str) -> Mapping[str, int]:
+        """As `Kernel.counters`, by nfnetlink and without a child process."""
+        # In the thread that writes rules, so that none of our transactions interrupts the listing.
+        return await asyncio.get_running_loop().run_in_executor(
+            self._nft_thread, nft_counters, table
         )
 
     async def _nft_process(self, text: str, pid: int) -> None:

@@ -37,6 +37,10 @@ _GENERATION = 1
 #: The attributes of a table's name, in all messages, and of a rule's chain.
 _TABLE, _CHAIN = 1, 2
 _NFGEN_BYTES = 4
+#: Stateful objects: messages, attributes, the type of counters, and a counter's attribute of packets.
+_NEWOBJ, _GETOBJ = _NFTABLES | 18, _NFTABLES | 19
+_OBJECT_NAME, _OBJECT_TYPE, _OBJECT_DATA = 2, 3, 4
+_COUNTER, _PACKETS = 1, 2
 #: nlmsghdr: length, type, flags, sequence, port
 _HEADER = struct.Struct("=IHHII")
 #: rtattr: length, type
@@ -51,21 +55,13 @@ Place = tuple[str, str]
 def own_addresses() -> frozenset[ipaddress.IPv4Address | ipaddress.IPv6Address]:
     """The current addresses of this machine's interfaces.  Raises OSError."""
     found: set[ipaddress.IPv4Address | ipaddress.IPv6Address] = set()
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as asked:
-        size = _HEADER.size + _IFADDR_BYTES
-        asked.send(_HEADER.pack(size, _GETADDR, _REQUEST_ALL, 1, 0) + bytes(_IFADDR_BYTES))
-        while True:
-            for kind, body in _messages(asked.recv(_BUFFER_BYTES)):
-                if kind == _DONE:
-                    return frozenset(found)
-                if kind != _NEWADDR:
-                    raise OSError(
-                        errno.EPROTO, "could not get the host's addresses from the kernel"
-                    )
-                attributes = body[_IFADDR_BYTES:]
-                # At both ends of a link the address is the other's, if this side's is told as well.
-                raw = _attribute(attributes, _LOCAL) or _attribute(attributes, _ADDRESS)
-                found.add(ipaddress.ip_address(raw))
+    query = bytes(_IFADDR_BYTES)
+    for body in _dump(socket.NETLINK_ROUTE, _GETADDR, query, _NEWADDR, "the host's addresses"):
+        attributes = body[_IFADDR_BYTES:]
+        # At both ends of a link the address is the other's, if this side's is told as well.
+        raw = _attribute(attributes, _LOCAL) or _attribute(attributes, _ADDRESS)
+        found.add(ipaddress.ip_address(raw))
+    return frozenset(found)
 
 
 def nft_generation() -> int:
@@ -77,6 +73,31 @@ def nft_generation() -> int:
             if kind == _NEWGEN:
                 return int.from_bytes(_attribute(body[_NFGEN_BYTES:], _GENERATION), "big")
     raise OSError(errno.EPROTO, "the kernel does not count the changes of nftables")
+
+
+def nft_counters(table: str) -> dict[str, int]:
+    """Packets by named counter in an IPv4 table of this thread's namespace.  Raises OSError."""
+    query = bytes([socket.AF_INET]).ljust(_NFGEN_BYTES, b"\0")
+    query += _packed(_TABLE, table.encode() + b"\0") + _packed(_OBJECT_TYPE, _COUNTER.to_bytes(4))
+    found = {}
+    for body in _dump(_NETFILTER, _GETOBJ, query, _NEWOBJ, "the counters of nftables"):
+        attributes = body[_NFGEN_BYTES:]
+        packets = _attribute(_attribute(attributes, _OBJECT_DATA), _PACKETS)
+        found[_text(attributes, _OBJECT_NAME)] = int.from_bytes(packets)
+    return found
+
+
+def _dump(family: int, request: int, query: bytes, answer: int, what: str) -> Iterator[bytes]:
+    """The body of each message that answers a dump request."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, family) as asked:
+        asked.send(_HEADER.pack(_HEADER.size + len(query), request, _REQUEST_ALL, 1, 0) + query)
+        while True:
+            for kind, body in _messages(asked.recv(_BUFFER_BYTES)):
+                if kind == _DONE:
+                    return
+                if kind != answer:
+                    raise OSError(errno.EPROTO, f"could not get {what} from the kernel")
+                yield body
 
 
 async def links_gone() -> AsyncGenerator[str, None]:
@@ -171,6 +192,11 @@ def _attribute(attributes: bytes, wanted: int) -> bytes:
             return attributes[start + _ATTRIBUTE.size : start + length]
         start += _aligned(length)
     return b""
+
+
+def _packed(kind: int, value: bytes) -> bytes:
+    length = _ATTRIBUTE.size + len(value)
+    return (_ATTRIBUTE.pack(length, kind) + value).ljust(_aligned(length), b"\0")
 
 
 def _aligned(length: int) -> int:

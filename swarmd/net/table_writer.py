@@ -59,10 +59,10 @@ class TableWriter:
 
 
 async def list_table(kernel: Kernel, name: str, *options: str, pid: int = 0) -> str:
-    """A table as nft prints it; empty if there is none."""
+    """A table as nft prints it, without the values of counters; empty if there is none."""
     enter = ("nsenter", "-t", str(pid), "-n", "--") if pid else ()
     try:
-        return await kernel.output(*enter, "nft", "-y", *options, "list", "table", *name.split())
+        return await kernel.output(*enter, "nft", "-ys", *options, "list", "table", *name.split())
     except TimeoutError:
         raise  # the table may well exist
     except OSError:

@@ -1,6 +1,6 @@
 """The kernel's network: links, routes, rules and held ports."""
 
-from collections.abc import AsyncGenerator, Collection, Sequence
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from typing import Protocol
 
 
@@ -28,6 +28,10 @@ class Kernel(Protocol):
         `pids` are all processes whose namespaces are of interest; those that are gone are left out.
         Each change is reported once.
         """
+        ...
+
+    async def counters(self, table: str) -> Mapping[str, int]:
+        """Packets by named counter in one of the host's IPv4 tables; empty without the table."""
         ...
 
     async def ip(self, lines: Sequence[str]) -> None:

@@ -15,7 +15,8 @@ Row = dict[str, object]
 
 #: A command of nft → the kinds of objects that it removes.
 _REMOVED = {
-    ("delete", "table"): ("table", "chain", "rule", "set", "map", "element"),
+    ("delete", "table"): ("table", "chain", "rule", "set", "map", "element", "counter"),
+    ("delete", "counter"): ("counter",),
     ("delete", "chain"): ("chain", "rule"),
     ("delete", "set"): ("set", "element"),
     ("delete", "map"): ("map", "element"),
@@ -237,6 +238,11 @@ class SimKernel:
         """As `Kernel.touched`: nobody else writes rules here."""
         assert pids
         return ()
+
+    async def counters(self, table: str) -> Mapping[str, int]:
+        """As `Kernel.counters`: simulated packets are not counted."""
+        start, lines = f"add counter ip {table} ", self._state.tables[0].splitlines()
+        return {line.removeprefix(start): 0 for line in lines if line.startswith(start)}
 
     async def ip(self, lines: Sequence[str]) -> None:
         """As `Kernel.ip`."""

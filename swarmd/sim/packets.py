@@ -46,9 +46,9 @@ def virtual(kernel: KernelState, container: Container) -> Mapping[str, list[Back
 
 
 def _chain(text: str, name: str) -> list[Backend]:
-    """The backends of the chain's first rule; none = refused."""
+    """The backends of the chain's first NAT rule; none = refused."""
     for line in text.splitlines():
-        if line.startswith("add rule") and f" {name} " in line:
+        if line.startswith("add rule") and f" {name} " in line and " dnat " in line:
             return sorted(
                 Backend(address, int(port or 0)) for address, port in _BACKEND.findall(line)
             )

@@ -23,7 +23,7 @@ ip neigh show nud permanent | grep -E 'dev sw[bx]' | sort
 bridge fdb show | grep -E 'dev swx.* dst ' | sort
 ip route show table all proto 93 | sort
 ip rule show | grep '^520:'
-nft list table ip swarmd | sort
+nft --stateless list table ip swarmd | sort
 nft list table bridge swarmd | sort
 nsenter -t {pid} -n -- nft list table ip swarmd | sort
 """

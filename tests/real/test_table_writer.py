@@ -2,10 +2,12 @@
 
 import json
 import subprocess
+import sys
 
 import msgspec
 import pytest
 
+from swarmd.ingress.listed import listed_tables
 from swarmd.ingress.rules import NONE_TAKEN, HostRules
 from swarmd.ingress.six import six_table
 from swarmd.ingress.vip import ContainerRules
@@ -36,6 +38,9 @@ class Namespace(LinuxKernel):
 
     async def by_hand(self, *words):
         return await self.output("nsenter", "-t", str(self.pid), "-n", "nft", *words)
+
+    async def python(self, script):
+        return await self.output("nsenter", "-t", str(self.pid), "-n", sys.executable, "-c", script)
 
     async def lines(self):
         return sorted((await self.by_hand("list ruleset")).splitlines())
@@ -121,6 +126,7 @@ async def test_a_deleted_table_comes_back_whole_with_the_next_change(inside):
         ("add element ip swarmd local { 192.0.2.1 }", False),
         ("flush map ip swarmd ports; add element ip swarmd ports { tcp . 8080 : drop }", False),
         ("add chain ip swarmd stray; add rule ip swarmd hide jump stray", False),
+        ("add counter ip swarmd stray", False),
         ("add set bridge swarmd stray { type mark; }", False),
         ("add chain ip swarmd remember { policy drop; }", False),
         ("add table inet swarmd_tunnel { flags dormant; }", False),
@@ -140,3 +146,28 @@ async def test_what_somebody_changed_is_reported_once_and_repaired(inside, damag
     assert await inside.lines() == lines
     assert ("delete table" in inside.accepted) == is_replaced
     assert not await inside.touched([inside.pid])
+
+
+#: Three connections with several packets each, to a server that has the backends' addresses.
+CONNECT = """
+import asyncio, json, os, socket
+from swarmd.ingress.loop import MeshLoop
+from swarmd.net.kernel import LinuxKernel
+os.system("ip link set lo up; ip address replace 10.0.0.1/24 dev lo")
+with socket.create_server(("", 80)):
+    for _ in range(3):
+        socket.create_connection(("10.0.0.1", 8080)).send(b"hello")
+print(json.dumps(asyncio.run(MeshLoop(LinuxKernel()).connection_counts())))
+"""
+
+
+async def test_connection_counts_survive_changes_and_restarts_and_are_no_difference(inside):
+    writer, (service,) = inside.writer(), plane().services
+    await writer.write(of_host(plane()))
+    listed = await listed_tables(inside, ["ip"], pid=inside.pid)
+    assert json.loads(await inside.python(CONNECT)) == {service.id: 3}
+    assert await listed_tables(inside, ["ip"], pid=inside.pid) == listed
+    assert not await inside.touched([inside.pid])
+    await writer.write(of_host(OTHERS["all backends"]))
+    await inside.writer().write(of_host(plane()))
+    assert json.loads(await inside.python(CONNECT)) == {service.id: 6}

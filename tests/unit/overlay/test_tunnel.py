@@ -108,7 +108,7 @@ async def test_the_rules_stand_before_anything_can_be_sent() -> None:
     await tunnel.begin()
     tools.done.clear()
     assert await tunnel.follow(a_plane("a", "b", "c"), {})
-    assert tools.done.pop(0).startswith("nft -y list table")
+    assert tools.done.pop(0).startswith("nft -ys list table")
     assert tools.done[0] == changes(None, rules([4100], 4789))
     assert "@th,96,24 { 4100 } drop" in tools.done[0]
     assert tools.done[1].startswith("wg syncconf swg0")
