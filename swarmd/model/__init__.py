@@ -24,6 +24,7 @@ The other packages share these types.
     plain         plain containers in cluster networks
     payload       secrets and configs
     limits        their maximum sizes
+    stack         revisions of stacks, and saved plans
     assignment    messages between dispatcher and agent
     dataplane     what a node must know of networks
     planeparts    the data plane split into parts for sending

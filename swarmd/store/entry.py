@@ -22,6 +22,7 @@ from swarmd.model.node import Node
 from swarmd.model.payload import Config, Secret
 from swarmd.model.plain import PlainContainer
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.stack import SavedPlan, StackObject, StackRevision
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys
@@ -48,6 +49,9 @@ class Kind(StrEnum):
     SECRET = "secret"  # noqa: S105  a word
     CONFIG = "config"
     CONTAINER = "container"
+    STACK = "stack"
+    STACK_OBJECT = "stack object"
+    PLAN = "plan"
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
@@ -108,6 +112,24 @@ class PutContainer(_Change, frozen=True, kw_only=True, tag="k"):
     record: PlainContainer
 
 
+class PutStackRevision(_Change, frozen=True, kw_only=True, tag="sr"):
+    """A revision of a stack.  From `model.features.STACKS_LEVEL` on."""
+
+    record: StackRevision
+
+
+class PutStackObject(_Change, frozen=True, kw_only=True, tag="so"):
+    """An object version in a stack revision.  From `model.features.STACKS_LEVEL` on."""
+
+    record: StackObject
+
+
+class PutPlan(_Change, frozen=True, kw_only=True, tag="sp"):
+    """A saved plan.  From `model.features.STACKS_LEVEL` on."""
+
+    record: SavedPlan
+
+
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     """About 100 bytes: a task's new desired state, or what was observed of it."""
 
@@ -133,9 +155,14 @@ Put = (
     | PutSecret
     | PutConfig
     | PutContainer
+    | PutStackRevision
+    | PutStackObject
+    | PutPlan
 )
 Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)
+#: Changes whose records are sealed with a key of their own.
+_SEALED = (PutSecret, PutPlan)
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -239,8 +266,8 @@ def decode_slice(data: bytes) -> tuple[Put, ...]:
 
 
 def keys_of(changes: Iterable[Change]) -> Keys:
-    """The keys of secrets, which raft keeps apart so that they can be destroyed (`raft.keys`)."""
-    secrets = (change.record for change in changes if isinstance(change, PutSecret))
+    """The keys of secrets and plans, which raft keeps apart to destroy them later (`raft.keys`)."""
+    secrets = (change.record for change in changes if isinstance(change, _SEALED))
     return {secret.id: secret.key for secret in secrets if secret.key}
 
 
@@ -248,13 +275,13 @@ def _with_keys(changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:
     """With these keys in place of their own; a key that was destroyed is empty."""
     return tuple(
         msgspec.structs.replace(change, record=_with_key(change.record, keys))
-        if isinstance(change, PutSecret)
+        if isinstance(change, _SEALED)
         else change
         for change in changes
     )
 
 
-def _with_key(secret: Secret, keys: Keys) -> Secret:
+def _with_key(secret: Secret | SavedPlan, keys: Keys) -> Secret | SavedPlan:
     key = keys.get(secret.id, NO_KEY)
     return msgspec.structs.replace(secret, key=b"" if key == NO_KEY else key)
 

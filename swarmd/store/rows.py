@@ -19,6 +19,7 @@ from swarmd.model.ids import (
     Version,
 )
 from swarmd.model.service import StoredSpec
+from swarmd.model.stack import stack_in
 from swarmd.model.task import Task
 from swarmd.store.entry import (
     Kind,
@@ -28,9 +29,12 @@ from swarmd.store.entry import (
     PutContainer,
     PutNetwork,
     PutNode,
+    PutPlan,
     PutSecret,
     PutService,
     PutSpec,
+    PutStackObject,
+    PutStackRevision,
     PutTask,
 )
 from swarmd.store.tables import Tables
@@ -164,6 +168,30 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.containers().values(),
         write=Tables.put_container,
         delete=lambda tables, identity: tables.delete_container(TaskID(identity)),
+    ),
+    Row(
+        kind=Kind.STACK,
+        put=PutStackRevision,
+        find=lambda view, identity: view.stacks().get(stack_in(identity), {}).get(identity),
+        each=lambda view: (one for stack in view.stacks().values() for one in stack.values()),
+        write=Tables.put_stack_revision,
+        delete=Tables.delete_stack_revision,
+    ),
+    Row(
+        kind=Kind.STACK_OBJECT,
+        put=PutStackObject,
+        find=lambda view, identity: view.stack_objects(stack_in(identity)).get(identity),
+        each=lambda view: (one for s in view.stacks() for one in view.stack_objects(s).values()),
+        write=Tables.put_stack_object,
+        delete=Tables.delete_stack_object,
+    ),
+    Row(
+        kind=Kind.PLAN,
+        put=PutPlan,
+        find=lambda view, identity: view.plans().get(identity),
+        each=lambda view: view.plans().values(),
+        write=Tables.put_plan,
+        delete=Tables.delete_plan,
     ),
 )
 

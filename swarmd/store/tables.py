@@ -23,7 +23,9 @@ from swarmd.model.node import Node
 from swarmd.model.payload import Config, Payload, Secret, payload_ids
 from swarmd.model.plain import PlainContainer
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.stack import SavedPlan, StackObject, StackRevision, stack_in
 from swarmd.model.task import Task
+from swarmd.store.stacks import with_content
 from swarmd.store.usage import UNUSED, reservations
 from swarmd.store.view import NO_TASKS, View, name_of
 
@@ -227,6 +229,36 @@ class Tables(View):
         if task.node_id:
             self._count(task, -1)
             self._remove(self._by_node, task.node_id, task_id)
+
+    def put_stack_revision(self, revision: StackRevision) -> None:
+        """Add or replace."""
+        self._take("_stacks")
+        self._inner(self._stacks, revision.stack)[revision.id] = revision
+
+    def delete_stack_revision(self, identity: str) -> None:
+        """Delete a revision but not its object versions."""
+        self._take("_stacks")
+        self._remove(self._stacks, stack_in(identity), identity)
+
+    def put_stack_object(self, version: StackObject) -> None:
+        """Add or replace an object version; a reference gets the object's current content."""
+        self._take("_stack_objects")
+        self._inner(self._stack_objects, version.stack)[version.id] = with_content(self, version)
+
+    def delete_stack_object(self, identity: str) -> None:
+        """Delete an object version that no revision needs."""
+        self._take("_stack_objects")
+        self._remove(self._stack_objects, stack_in(identity), identity)
+
+    def put_plan(self, plan: SavedPlan) -> None:
+        """Add a saved plan."""
+        self._take("_plans")
+        self._plans[plan.id] = plan
+
+    def delete_plan(self, identity: str) -> None:
+        """Delete a saved plan."""
+        self._take("_plans")
+        self._plans.pop(identity, None)
 
     def put_container(self, container: PlainContainer) -> None:
         """Add or replace."""

@@ -24,6 +24,7 @@ from swarmd.model.payload import Config, Payload, Secret
 from swarmd.model.plain import PlainContainer
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.stack import SavedPlan, StackObject, StackRevision
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.usage import UNUSED, NodeUsage
@@ -61,6 +62,10 @@ class View:
         self._revisions: dict[tuple[str, str], dict[str, Payload]] = {}
         #: secret or config → versions of specs that name it
         self._users: dict[str, dict[SpecKey, None]] = {}
+        #: stack → id → record
+        self._stacks: dict[str, dict[str, StackRevision]] = {}
+        self._stack_objects: dict[str, dict[str, StackObject]] = {}
+        self._plans: dict[str, SavedPlan] = {}
         #: service → version → spec
         self._specs: dict[ServiceID, dict[Version, StoredSpec]] = {}
         #: service → id → task: the table of tasks
@@ -139,6 +144,20 @@ class View:
     def users(self, payload_id: str) -> Mapping[SpecKey, None]:
         """The versions of specs that name a secret or config, in force or not."""
         return self._users.get(payload_id, {})
+
+    # ---- stacks
+
+    def stacks(self) -> Mapping[str, Mapping[str, StackRevision]]:
+        """Stack name → id → revision, oldest first."""
+        return self._stacks
+
+    def stack_objects(self, stack: str) -> Mapping[str, StackObject]:
+        """The object versions in all revisions of a stack, by id."""
+        return self._stack_objects.get(stack, {})
+
+    def plans(self) -> Mapping[str, SavedPlan]:
+        """The saved plans by id, oldest first."""
+        return self._plans
 
     # ---- specs
 

@@ -61,7 +61,7 @@ class Agenda:
                 case Kind.CONTAINER:
                     if one.is_deleted:
                         self._release_waiting()  # for its addresses
-                case Kind.CLUSTER | Kind.NETWORK:
+                case Kind.CLUSTER | Kind.NETWORK | Kind.STACK | Kind.STACK_OBJECT | Kind.PLAN:
                     pass  # they concern no service more than others: see `_shared`
                 case _:
                     assert_never(one.kind)

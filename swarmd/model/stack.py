@@ -1,0 +1,94 @@
+"""Stacks: their revisions, the object versions in them, and saved plans.
+
+A stack is the services, networks, secrets and configs that carry its name in a label.  A revision
+stores only the objects that it changed.  The stack at revision N is the newest version of each
+object up to N.  All of these records need `features.STACKS_LEVEL`.
+"""
+
+from swarmd.model.base import Record
+from swarmd.model.network import NetworkSpec
+from swarmd.model.payload import Config, Secret
+from swarmd.model.service import StoredSpec
+from swarmd.ports import Timestamp
+
+
+class StackFile(Record, frozen=True, kw_only=True):
+    """A Compose file as it was written, before variables are filled in."""
+
+    name: str
+    text: str
+
+
+class StackRevision(Record, frozen=True, kw_only=True):
+    """One deployment of a stack, or a group of changes that were close in time."""
+
+    stack: str
+    number: int
+    created_at: Timestamp
+    changed_at: Timestamp
+    principals: tuple[str, ...] = ()
+    #: the id that all requests of one deployment share; empty if they were grouped by time
+    deployment: str = ""
+    #: what made it, such as "deploy" or "rollback to 4"
+    action: str = ""
+    files: tuple[StackFile, ...] = ()
+    #: what came of it; empty while that can still be read from its services
+    outcome: str = ""
+    #: ids of networks that a rollback removes as soon as their last task has stopped
+    retired_networks: tuple[str, ...] = ()
+
+    @property
+    def id(self) -> str:
+        """`number/stack`."""
+        return f"{self.number}/{self.stack}"
+
+
+class StackObject(Record, frozen=True, kw_only=True):
+    """A service, network, secret or config as one revision left it.
+
+    A log entry has only the reference.  The store copies the content (`store.stacks`).
+    """
+
+    stack: str
+    number: int
+    #: service | network | secret | config
+    kind: str
+    name: str
+    #: empty if the revision removed the object
+    object_id: str = ""
+    service: StoredSpec | None = None
+    #: the names of the service's networks, in the order of its spec
+    network_names: tuple[str, ...] = ()
+    #: the service's credentials and their registry, as in `Service`
+    registry_auth: str = ""
+    registry: str = ""
+    network: NetworkSpec | None = None
+    #: without data and key
+    secret: Secret | None = None
+    config: Config | None = None
+
+    def __repr__(self) -> str:
+        return f"StackObject({self.id})"
+
+    @property
+    def id(self) -> str:
+        """`number:kind:name/stack`."""
+        return f"{self.number}:{self.kind}:{self.name}/{self.stack}"
+
+
+class SavedPlan(Record, frozen=True, kw_only=True):
+    """A deployment that was planned and can be applied later.  It is sealed like a secret."""
+
+    id: str
+    stack: str
+    expires_at: Timestamp
+    sealed: bytes
+    key: bytes = b""
+
+    def __repr__(self) -> str:
+        return f"SavedPlan({self.id}, {self.stack})"
+
+
+def stack_in(record_id: str) -> str:
+    """The stack's name in the id of a revision or of an object version."""
+    return record_id.partition("/")[2]

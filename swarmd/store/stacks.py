@@ -1,0 +1,29 @@
+"""Copies the content of an object into a stack revision when the entry is applied.
+
+So the log carries a spec or a config only once, and both records share it in memory.
+"""
+
+from msgspec.structs import replace
+
+from swarmd.model.stack import StackObject
+from swarmd.store.view import View
+
+
+def with_content(view: View, version: StackObject) -> StackObject:
+    """`version` with the content of the object that it refers to, unless it already has content."""
+    if version.service or version.network or version.secret or version.config:
+        return version
+    if service := view.service(version.object_id):
+        targets = [config.target for config in view.spec(service).task_template.networks]
+        return replace(
+            version,
+            service=view.stored_spec(service.id, service.spec_version),
+            network_names=tuple(n.spec.name if (n := view.network(t)) else t for t in targets),
+            registry_auth=service.registry_auth,
+            registry=service.registry,
+        )
+    if network := view.network(version.object_id):
+        return replace(version, network=network.spec)
+    if secret := view.secret(version.object_id):
+        return replace(version, secret=replace(secret, sealed=b"", key=b""))
+    return replace(version, config=view.config(version.object_id))
