@@ -13,5 +13,7 @@ SOURCE, STATE, SAID = "swarmd.tar.xz", "state.tar.xz", "said.json"
 def unpacked(archive: Path, folder: Path) -> Path:
     """The folder, with what is in the archive."""
     with tarfile.open(archive) as packed:
-        packed.extractall(folder, filter="data")
+        # Debian 12's Python has no filters, and newer ones warn unless one is chosen.
+        packed.extraction_filter = getattr(tarfile, "data_filter", None)
+        packed.extractall(folder)
     return folder
