@@ -76,5 +76,7 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     swarm_default_advertise_addr: str = ""
     #: NAME=VALUE, VALUE a count or the name of one unit
     node_generic_resources: tuple[str, ...] = ()
+    #: address:port on which `/metrics` is served; empty = nowhere
+    metrics_addr: str = ""
     #: UDP port for what other nodes send encrypted
     encrypted_port: int = TUNNEL_PORT

@@ -34,6 +34,7 @@ Endpoints beyond Docker's:
     doctor                diagnoses hosts, also outside a swarm
     explaining            explains why a service does not run
     forecasting planning  predict the effect of changes and of requests
+    usage metrics         what nodes and services use, as JSON and for Prometheus
     leadership            transfers leadership
     backup                exports and restores the swarm's state
 """

@@ -78,6 +78,8 @@ _OURS = """
     DELETE /configs/{id}              config_remove
     POST   /configs/{id}/update       config_update
     GET    /swarmd/doctor             doctor
+    GET    /swarmd/usage              usage
+    GET    /swarmd/services/{id}/usage  service_usage
     GET    /swarmd/whatif             whatif
     POST   /swarmd/plan               plan
     GET    /swarmd/services/{id}/explain  service_explain

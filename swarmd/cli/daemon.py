@@ -57,6 +57,10 @@ def _port(text: str) -> int:
     type=Parsed("port", _port),
     help="UDP port for the swarm's encrypted networks (default 51820)",
 )
+@click.option(
+    "--metrics-addr",
+    help="Serve /metrics for Prometheus on this address and port, such as 127.0.0.1:9324",
+)
 def daemon(session: Session, args: list[str], *, host: tuple[str, ...], **flags: Any) -> None:
     """Run the daemon beside this machine's engine."""
     del session, args

@@ -11,6 +11,7 @@ The process:
     logs       log format
     systemd    readiness and watchdog notifications
     examining  runs the checks of `swarmd doctor`
+    exporting  serves `/metrics`
 
 Entering and leaving a swarm:
 
@@ -38,6 +39,7 @@ Every node:
     following    chooses the manager that the agent calls
     witness      checks whether another node is alive
     visits       requests to another node's API
+    measuring    samples usage, and collects it from other nodes
 
 Managers:
 

@@ -11,6 +11,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 import swarmd
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.nouns import Nouns
+from swarmd.api.usage import Usage
 from swarmd.daemon import (
     founding,
     handing_over,
@@ -25,6 +26,7 @@ from swarmd.daemon.hooks import ApiHooks
 from swarmd.daemon.identity import load, wipe
 from swarmd.daemon.life import Life
 from swarmd.daemon.manager import Manager
+from swarmd.daemon.measuring import Collector
 from swarmd.daemon.moving import placed
 from swarmd.daemon.node import Node, NodeSettings
 from swarmd.daemon.plain import PlainLoop
@@ -63,6 +65,7 @@ class Daemon:
         self._ports = ports
         self._default_advertise = default_advertise_address
         self.nouns = Nouns(self, self, ports.crypto)
+        self.usage = Usage(self.view, self._collector)
         api = ApiHooks(
             on_store=self.nouns.events.follow,
             forward=lambda _peer, payload: self.nouns.forwarder.serve(payload),
@@ -157,6 +160,11 @@ class Daemon:
         manager = self.node.managing.manager
         assert manager is not None
         return manager
+
+    def _collector(self) -> Collector:
+        self.require_manager()
+        assert self.node is not None
+        return self.node.collector
 
     def view(self) -> View:
         """See `Cluster`."""

@@ -33,7 +33,7 @@ from swarmd.lib.upkeep import Kept, Upkeep
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
 from swarmd.model.devices import BRIDGE_PREFIX, VXLAN_PREFIX
-from swarmd.model.ids import NetworkID, NodeID, TaskID
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.spec import ContainerSpec
 from swarmd.model.task import Task
 from swarmd.overlay.carry import leave as leave_overlay
@@ -72,6 +72,7 @@ class DataPlanes:
             name_servers=lambda: upstreams().needed,
             upkeep=self._upkeep,
         )
+        self.connection_counts = self._mesh.connection_counts
         self.tunnel = self._overlay.tunnel
         self._vips = VipLoop(ports.kernel, upkeep=self._upkeep)
         self._resolver = Resolver(
@@ -222,6 +223,11 @@ class DataPlanes:
         """The networks that the leader sent this node, and its node-local networks."""
         plane = self._serving.plane()
         return (*(() if plane is None else plane.networks), *self.local.networks)
+
+    @property
+    def service_names(self) -> dict[ServiceID, str]:
+        """The names of the services in this node's networks."""
+        return {one.id: one.name for one in (self._serving.told or DataPlane()).services}
 
     @property
     def name_servers(self) -> tuple[str, ...]:

@@ -34,6 +34,7 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.config import DaemonConfig
 from swarmd.daemon import systemd
 from swarmd.daemon.daemon import Daemon
+from swarmd.daemon.exporting import exporting
 from swarmd.daemon.logs import set_up
 from swarmd.daemon.nameservers import nameservers
 from swarmd.daemon.node import NodeSettings
@@ -52,6 +53,7 @@ from swarmd.net.disk import FileDisk
 from swarmd.net.https import HTTPSigners
 from swarmd.net.kernel import LinuxKernel
 from swarmd.net.memory_files import MountedFiles, root_for
+from swarmd.net.meters import LinuxMeters
 from swarmd.net.streams import TLSNetwork
 
 log = logging.getLogger(__name__)
@@ -140,6 +142,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
                 network=TLSNetwork(),
                 engine=engine,
                 kernel=LinuxKernel(),
+                meters=LinuxMeters(),
                 signers=HTTPSigners(),
                 resolver_sockets=listen,
                 probe=is_answered,
@@ -188,6 +191,7 @@ async def _serve(
         MergedEvents(upstream, daemon.nouns.events, known, SystemClock().wall).handlers(),
         Doctor(daemon).handlers(),
         Backups(daemon).handlers(),
+        daemon.usage.handlers(),
         daemon.nouns.handlers(),
     )
     visits = Visits(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))
@@ -195,6 +199,8 @@ async def _serve(
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
         stack.callback(visits.close)
         stack.push_async_callback(elsewhere.close)
+        if config.metrics_addr:
+            await stack.enter_async_context(exporting(daemon, config.metrics_addr))
         # The node touches its files and the machine only when all sockets are bound.
         async with Server(config.hosts, front, upstream, elsewhere, held):
             running = group.create_task(daemon.run())

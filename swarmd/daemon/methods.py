@@ -26,6 +26,7 @@ PUBLISH_LOGS = "dispatcher.publish_logs"
 DATA_PLANE = "dispatcher.data_plane"
 WITHDRAWN = "node.withdrawn"
 EXAMINE = "node.examine"
+USAGE = "node.usage"
 SUMMON = "node.summon"
 ENLIST = "raft.enlist"
 RETIRE = "raft.retire"
@@ -57,6 +58,7 @@ RULES: Mapping[str, Access] = {
     DATA_PLANE: Access.NODES,
     WITHDRAWN: Access.NODES,
     EXAMINE: Access.MANAGERS,
+    USAGE: Access.MANAGERS,
     SUMMON: Access.MANAGERS,
     ENLIST: Access.MANAGERS,
     RETIRE: Access.NODES,

@@ -9,6 +9,7 @@ import msgspec
 from swarmd.agent.description import NodeFacts
 from swarmd.agent.executor import NodeNetworks
 from swarmd.agent.loop import Agent, AgentHooks, AgentPorts
+from swarmd.agent.presence import LocalContainer
 from swarmd.ca.rotate import needs_renewal
 from swarmd.config import AgentConfig
 from swarmd.daemon import methods, visits
@@ -22,6 +23,7 @@ from swarmd.daemon.identity import RAFT_KEY_BYTES, Identity
 from swarmd.daemon.incoming import Incoming
 from swarmd.daemon.links import Links
 from swarmd.daemon.managing import Managing
+from swarmd.daemon.measuring import Collector, Sampler
 from swarmd.daemon.moving import elsewhere, placed
 from swarmd.daemon.ports import Ports
 from swarmd.daemon.renewing import Renewing
@@ -127,6 +129,8 @@ class Node:
             on_host=self._host_changed,
         )
         self.planes.tunnel.port = settings.facts.tunnel_port
+        self.sampler = Sampler(ports, self.planes.connection_counts)
+        self.collector = Collector(lambda: self.identity, self.peers, self.sampler)
         self.agent = Agent(
             AgentPorts(
                 engine=ports.engine,
@@ -144,7 +148,7 @@ class Node:
                     local=self.planes.local,
                 ),
                 on_session=self._on_session,
-                on_local=self.planes.on_local,
+                on_local=self._on_local,
                 on_engine=self.planes.look,
                 on_plain=self.planes.on_plain,
             ),
@@ -189,6 +193,7 @@ class Node:
                     ("identity", self._save),
                     ("address", self._stay_found),
                     ("data plane", self.planes.run),
+                    ("usage", self.sampler.run),
                 ):
                     group.create_task(supervise(name, run, self._ports.random.uniform))
         finally:
@@ -199,6 +204,10 @@ class Node:
         async with asyncio.TaskGroup() as group:
             group.create_task(self.agent.goodbye())
             group.create_task(self.gossip.leave())
+
+    def _on_local(self, containers: tuple[LocalContainer, ...]) -> None:
+        self.planes.on_local(containers)
+        self.sampler.on_local(containers)
 
     def _host_changed(self) -> None:
         self.agent.describe_anew()
@@ -320,6 +329,8 @@ class Node:
             return self.planes.withdrawn
         if method == methods.EXAMINE:
             return self.examiner.answer
+        if method == methods.USAGE:
+            return self.sampler.answer
         if method == methods.SUMMON:
             return self._summoned
         manager = self.managing.manager

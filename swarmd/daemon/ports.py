@@ -4,7 +4,18 @@ import msgspec
 
 from swarmd.dns.sockets import Listen
 from swarmd.overlay.probing import Probe
-from swarmd.ports import Clock, Crypto, Disk, Engine, Kernel, MemoryFiles, Network, Random, Signers
+from swarmd.ports import (
+    Clock,
+    Crypto,
+    Disk,
+    Engine,
+    Kernel,
+    MemoryFiles,
+    Meters,
+    Network,
+    Random,
+    Signers,
+)
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
@@ -18,6 +29,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     network: Network
     engine: Engine
     kernel: Kernel
+    meters: Meters
     signers: Signers
     #: binds the resolver's sockets
     resolver_sockets: Listen

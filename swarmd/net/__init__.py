@@ -18,6 +18,7 @@
     table_writer  changes tables of nftables without losing a packet
     netlink     kernel notifications of deleted links and changed firewall rules
     memory_files  the MemoryFiles port: folders that no disk ever holds
+    meters      the Meters port: /proc and cgroups
     mounts      file systems that never leave memory
     addresses   "host:port" to its parts and back (pure)
 

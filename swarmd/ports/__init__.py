@@ -4,7 +4,7 @@ clock    wall and monotonic time       random   choices and unguessable ids
 crypto   keys and certificates         disk     the node's files
 network  connections between nodes     engine   the local Docker Engine
 kernel   links, routes, rules           memory_files  files kept only in memory
-signers  external CAs
+signers  external CAs                  meters   CPU, memory and disk in use
 
 A `Daemon` is built from ports and a config.  Production passes the real ones (`net`, `engine`,
 `overlay`, ...), the simulator its own; nothing else differs.  Time inside a process is the event
@@ -30,6 +30,7 @@ from swarmd.ports.engine import (
 )
 from swarmd.ports.kernel import HeldPort, Kernel
 from swarmd.ports.memory_files import MemoryFile, MemoryFiles
+from swarmd.ports.meters import DiskSpace, Meters, Reading
 from swarmd.ports.network import (
     Address,
     Connection,
@@ -55,6 +56,7 @@ __all__ = [
     "Datagrams",
     "Disk",
     "DiskFile",
+    "DiskSpace",
     "Engine",
     "EngineEvent",
     "EngineInfo",
@@ -65,10 +67,12 @@ __all__ = [
     "LogChunk",
     "MemoryFile",
     "MemoryFiles",
+    "Meters",
     "Mount",
     "Network",
     "Peer",
     "Random",
+    "Reading",
     "Seconds",
     "Signers",
     "Timestamp",

@@ -12,6 +12,7 @@ The simulated environment:
     engine          the calls to an engine
     engine_state    its containers, and the registry
     kernel          interfaces, entries, routes
+    meters          counters of CPU and memory
     packets probes  trace packets through the kernels' tables and between nodes
     world           all of these, and the daemons
     faults          fault injection

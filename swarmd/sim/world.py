@@ -27,6 +27,7 @@ from swarmd.sim.host import Host, Process
 from swarmd.sim.kernel import SimKernel
 from swarmd.sim.loop import SimLoop
 from swarmd.sim.memory_files import SimMemoryFiles
+from swarmd.sim.meters import IdleMeters
 from swarmd.sim.net import Fabric, SimNetwork
 from swarmd.sim.probes import Probes
 from swarmd.sim.signers import SimSigners
@@ -142,6 +143,7 @@ class World:
             network=SimNetwork(self.fabric, process),
             engine=SimEngine(machine.engine, lambda: process.is_alive),
             kernel=kernel,
+            meters=IdleMeters(),
             signers=self.signers,
             resolver_sockets=kernel.listen,
             probe=Probes(self.fabric, host).is_answered,

@@ -42,6 +42,8 @@ class HostSwarmd:
         self.binary: Path | None = None
         #: its own, for the next start; without one it reads the machine's
         self.clock: WallClock | None = None
+        #: more flags of `swarmd daemon`, for the next start
+        self.flags: tuple[str, ...] = ()
 
     def start(self) -> None:
         """Start it, detached; no error if it runs.  Ready when `await_answer` returns."""
@@ -53,6 +55,7 @@ class HostSwarmd:
             *("--host", "unix:///run/swarmd.sock"),
             *("--engine", "unix:///run/docker.sock"),
             *("--state-dir", str(self._folder / "swarmd")),
+            *self.flags,
         ]
         # setsid forks: the daemon is re-parented to the host's init, and survives this program.
         code = 'exec "$@" >>"$0" 2>&1 </dev/null'

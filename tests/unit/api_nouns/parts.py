@@ -353,8 +353,8 @@ class Api:
         async def merged(request: Request) -> Response:
             raise AssertionError(request)
 
-        # The doctor needs a whole daemon.
-        others = {*routes.names(routes.Kind.MERGED), "doctor"}
+        # These need a whole daemon.
+        others = {*routes.names(routes.Kind.MERGED), "doctor", "usage", "service_usage"}
         backups = Backups(cluster).handlers()
         self.front = Front(handlers, backups, dict.fromkeys(others, merged))
 

@@ -1,0 +1,73 @@
+groups:
+  - name: swarmd
+    rules:
+      - alert: SwarmdUnreachable
+        expr: up{job="swarmd"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "swarmd on {{ $labels.instance }} does not answer"
+          description: "Run `systemctl status swarmd` there. If the node has left for good, remove it with `swarmd node rm`."
+      - alert: SwarmdNoLeader
+        expr: swarmd_raft_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Manager {{ $labels.instance }} has no leader"
+          description: "Bring more than half of the managers online. If they are lost, run `swarmd recover`."
+      - alert: SwarmdManagerLost
+        expr: max(swarmd_raft_unreachable_managers) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader cannot reach {{ $value }} of the managers"
+          description: "`swarmd node ls` names them. Repair or demote them before another manager fails."
+      - alert: SwarmdFrequentElections
+        expr: max(changes(swarmd_raft_term[15m])) > 4
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "The managers elect a leader too often"
+          description: "Run `swarmd doctor`, and check the managers' disks and CPU load."
+      - alert: SwarmdNodeDown
+        expr: max by (hostname, node_id) (swarmd_node_ready) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.hostname }} is not ready"
+          description: "Run `swarmd doctor` on a manager."
+      - alert: SwarmdServiceDown
+        expr: max by (service) (swarmd_service_running_tasks) == 0 and max by (service) (swarmd_service_desired_tasks) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No task of {{ $labels.service }} runs"
+          description: "Run `swarmd service explain {{ $labels.service }}`."
+      - alert: SwarmdServiceDegraded
+        expr: max by (service) (swarmd_service_desired_tasks - swarmd_service_running_tasks) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Service {{ $labels.service }} lacks {{ $value }} of its tasks"
+          description: "Run `swarmd service explain {{ $labels.service }}`."
+      - alert: SwarmdDiskFull
+        expr: swarmd_host_disk_used_bytes / swarmd_host_disk_size_bytes > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The engine's disk on {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
+          description: "`docker system df` there shows what takes the space."
+      - alert: SwarmdNetworkWarning
+        expr: swarmd_network_warnings > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} has a network problem"
+          description: "Run `swarmd doctor`."
+      - alert: SwarmdCertificateExpires
+        expr: swarmd_certificate_expiry_timestamp_seconds - time() < 7 * 86400 and changes(swarmd_certificate_expiry_timestamp_seconds[7d]) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within a week"
+          description: "`journalctl -u swarmd` there says why it was not renewed."

@@ -1,0 +1,124 @@
+"""A core that turns one node's counters into rates, and keeps a day of them for each service."""
+
+from array import array
+from collections import defaultdict
+from collections.abc import Mapping
+
+import msgspec
+
+from swarmd.model.ids import ServiceID, TaskID
+from swarmd.ports import DiskSpace, Reading, Seconds
+from swarmd.usage.reports import POINTS, STEP_S, Current, Load, Series
+
+#: Series are kept for so many services that no longer use this node.  A full one takes 17 KiB.
+MOST_IDLE = 100
+
+
+class TaskReading(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """The counters of one task's container."""
+
+    service_id: ServiceID
+    service_name: str
+    #: as in `service ps`, without the ID
+    name: str
+    reading: Reading
+
+
+class Sample(msgspec.Struct, frozen=True, kw_only=True):
+    """All of a node's counters at one moment of its monotonic clock."""
+
+    at: Seconds
+    host: Reading = Reading()
+    disk: DiskSpace = DiskSpace()
+    tasks: Mapping[TaskID, TaskReading] = {}
+    #: connections that entered the mesh on this node so far
+    connections: Mapping[ServiceID, int] = {}
+
+
+class _Track:
+    """The points of one service, up to the current step."""
+
+    def __init__(self) -> None:
+        self.columns = (array("f", [0]), array("f", [0]), array("f", [0]))
+        #: samples in the last point
+        self._count = 0
+
+    def advance(self, steps: int) -> None:
+        self._count = 0
+        for column in self.columns:
+            column.extend([0] * min(steps, POINTS))
+            del column[:-POINTS]
+
+    def add(self, load: Load) -> None:
+        self._count += 1
+        values = (load.cores, load.memory_bytes, load.connections)
+        for column, value in zip(self.columns, values, strict=True):
+            column[-1] += (value - column[-1]) / self._count
+
+
+class Recorder:
+    """One node's usage."""
+
+    def __init__(self) -> None:
+        self.sample: Sample | None = None
+        #: None before the second sample, because a rate needs two
+        self.current: Current | None = None
+        #: the least recently active service comes first
+        self._tracks: dict[ServiceID, _Track] = {}
+
+    def record(self, sample: Sample) -> None:
+        """Take the next sample."""
+        before, self.sample = self.sample, sample
+        if before is None or sample.at <= before.at:
+            return
+        self.current = _between(before, sample)
+        if steps := int(sample.at // STEP_S - before.at // STEP_S):
+            for track in self._tracks.values():
+                track.advance(steps)
+        loads = self.current.services
+        for service_id in loads:
+            self._tracks[service_id] = self._tracks.pop(service_id, _Track())
+        for service_id in list(self._tracks)[: -len(loads) - MOST_IDLE]:
+            del self._tracks[service_id]
+        for service_id, track in self._tracks.items():
+            track.add(loads.get(service_id) or Load())
+
+    def series(self, service_id: ServiceID) -> Series:
+        """A service's load since it first used this node, for at most a day."""
+        track = self._tracks.get(service_id)
+        if track is None:
+            return Series()
+        cores, memory, connections = (column.tolist() for column in track.columns)
+        return Series(cores=cores, memory_bytes=memory, connections=connections)
+
+
+def _between(before: Sample, after: Sample) -> Current:
+    def rate(old: int, new: int) -> float:
+        # A counter that went down has started again from zero.
+        return (new - old if new >= old else new) / (after.at - before.at)
+
+    # A task counts from its second sample: after a restart of swarmd its counters may be days old.
+    tasks: dict[ServiceID, list[tuple[Reading, Reading]]] = defaultdict(list)
+    for task_id, task in after.tasks.items():
+        if task_id in before.tasks:
+            tasks[task.service_id].append((before.tasks[task_id].reading, task.reading))
+    connections = {
+        service_id: rate(before.connections[service_id], count)
+        for service_id, count in after.connections.items()
+        if before.connections.get(service_id, count) != count
+    }
+    return Current(
+        cores=max(0, after.host.cpu_ns - before.host.cpu_ns) / (after.at - before.at) / 1e9,
+        memory_bytes=after.host.memory_bytes,
+        disk_bytes=after.disk.used_bytes,
+        disk_total_bytes=after.disk.total_bytes,
+        services={
+            service_id: Load(
+                tasks=len(tasks[service_id]),
+                cores=sum(rate(old.cpu_ns, new.cpu_ns) for old, new in tasks[service_id]) / 1e9,
+                memory_bytes=sum(new.memory_bytes for _, new in tasks[service_id]),
+                connections=connections.get(service_id, 0),
+            )
+            for service_id in {**tasks, **connections}
+        },
+    )

@@ -1,0 +1,65 @@
+"""What a node tells a manager about usage, and sums over nodes.
+
+A series has no timestamps.  It ends at the moment of the request, so the nodes' clocks need not agree.
+"""
+
+from collections.abc import Sequence
+from itertools import zip_longest
+from typing import Annotated
+
+import msgspec
+
+from swarmd.model.ids import ServiceID
+
+#: The time that one point of a series covers.
+STEP_S = 60
+#: The most points in a series: one day.
+POINTS = 24 * 60
+
+#: The bounds also refuse NaN, so that one faulty node cannot spoil a sum.
+Amount = Annotated[float, msgspec.Meta(ge=0, le=1e18)]
+Points = Annotated[Sequence[Amount], msgspec.Meta(max_length=POINTS)]
+
+
+class Load(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", gc=False):
+    """What one service uses on one node."""
+
+    #: tasks whose CPU and memory are included
+    tasks: Annotated[int, msgspec.Meta(ge=0)] = 0
+    cores: Amount = 0
+    memory_bytes: Amount = 0
+    #: new connections per second to the service's published ports on this node
+    connections: Amount = 0
+
+
+class Current(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """A node's latest sample."""
+
+    cores: Amount = 0
+    memory_bytes: Amount = 0
+    #: of the file system with the engine's data; both are 0 if it cannot be read
+    disk_bytes: Amount = 0
+    disk_total_bytes: Amount = 0
+    services: dict[ServiceID, Load] = {}
+
+
+class Series(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """A service's mean load in each step, oldest first."""
+
+    cores: Points = ()
+    memory_bytes: Points = ()
+    connections: Points = ()
+
+    def plus(self, other: "Series") -> "Series":
+        """The sum of two series that end at the same moment."""
+        return Series(
+            cores=_added(self.cores, other.cores),
+            memory_bytes=_added(self.memory_bytes, other.memory_bytes),
+            connections=_added(self.connections, other.connections),
+        )
+
+
+def _added(one: Sequence[float], other: Sequence[float]) -> Sequence[float]:
+    if not other:
+        return one
+    return [a + b for a, b in zip_longest(reversed(one), reversed(other), fillvalue=0.0)][::-1]
