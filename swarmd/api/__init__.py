@@ -35,6 +35,7 @@ Endpoints beyond Docker's:
     explaining            explains why a service does not run
     forecasting planning  predict the effect of changes and of requests
     usage metrics         what nodes and services use, as JSON and for Prometheus
+    history               past events and past states
     leadership            transfers leadership
     backup                exports and restores the swarm's state
 """

@@ -29,7 +29,7 @@ class Front:
     async def answer(self, name: str, request: Request) -> Response:
         """Run the handler called `name`, and turn its errors into Docker's error responses."""
         try:
-            return await self._handlers[name](request)
+            return await self._handlers[name](request.with_user())
         except SwarmError as error:
             return respond.refusal(error)
         except Exception:

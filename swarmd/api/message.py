@@ -10,7 +10,11 @@ from typing import TypeAlias
 import msgspec
 
 from swarmd.engine.version import ApiVersion
+from swarmd.errors import BadRequestError
 
+#: Names the user on whose behalf a client acts.
+USER_HEADER = "x-swarmd-user"
+_USER_CHARS = 128
 #: What Go's httputils.BoolValue takes for false.
 _FALSE = frozenset({"", "0", "no", "false", "none"})
 
@@ -51,6 +55,20 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     def header(self, name: str) -> str:
         """A header, or empty."""
         return self.headers.get(name.lower(), "")
+
+    def with_user(self) -> "Request":
+        """The request with the user of USER_HEADER in its principal.  Raises BadRequestError.
+
+        The name is only the client's claim, so the client's own principal stays beside it.
+        """
+        user = self.headers.get(USER_HEADER)
+        if not user:
+            return self
+        if len(user) > _USER_CHARS or not user.isprintable():
+            raise BadRequestError(
+                f"invalid X-Swarmd-User: use at most {_USER_CHARS} printable characters"
+            )
+        return msgspec.structs.replace(self, principal=f"{user} via {self.principal}")
 
 
 class Response(msgspec.Struct, frozen=True, kw_only=True):

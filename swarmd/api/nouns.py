@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from swarmd.api import (
     explaining,
     forecasting,
+    history,
     leadership,
     logs,
     networks,
@@ -31,6 +32,7 @@ _ROUTED: Mapping[str, CallHandler] = {
     **logs.HANDLERS,
     **explaining.HANDLERS,
     **forecasting.HANDLERS,
+    **history.HANDLERS,
 }
 
 

@@ -80,6 +80,8 @@ _OURS = """
     GET    /swarmd/doctor             doctor
     GET    /swarmd/usage              usage
     GET    /swarmd/services/{id}/usage  service_usage
+    GET    /swarmd/history            history
+    GET    /swarmd/history/state      history_state
     GET    /swarmd/whatif             whatif
     POST   /swarmd/plan               plan
     GET    /swarmd/services/{id}/explain  service_explain

@@ -18,6 +18,8 @@ forecast      predicts the effect of changes (pure)
 hasten        shortens long updates in a forecast (pure)
 differences   compares the states before and after, object by object (pure)
 fields        shows specs as Compose keys (pure)
+history       searches the history, and rebuilds past states (pure)
+event_text    describes its events and reasons (pure)
 explain       explains why a service has not converged (pure)
 explain_task  why a task is on its node, and the history of its slot (pure)
 """

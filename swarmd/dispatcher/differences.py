@@ -142,7 +142,7 @@ def differences(
 
 
 def _of_object(kind: _Kind, old: Any, new: Any) -> Difference | None:
-    changes = _changes(
+    changes = field_changes(
         kind.name, kind.fields(old) if old else None, kind.fields(new) if new else None
     )
     if old and new and not changes:
@@ -161,7 +161,7 @@ def _action(old: object, new: object) -> str:
     return "create" if new else "remove"
 
 
-def _changes(kind: str, was: Fields | None, is_: Fields | None) -> tuple[FieldChange, ...]:
+def field_changes(kind: str, was: Fields | None, is_: Fields | None) -> tuple[FieldChange, ...]:
     """Keys in order; of an object that is made, what is not so by default."""
     if is_ is None:
         return ()
@@ -232,7 +232,7 @@ class _Service:
         if new is None or (old is not None and old.spec_version == new.spec_version):
             return ()
         was = fields.of_spec(self._before, self._before.spec(old)) if old else None
-        return _changes("service", was, fields.of_spec(self._asked, self._asked.spec(new)))
+        return field_changes("service", was, fields.of_spec(self._asked, self._asked.spec(new)))
 
     def _tasks(self, name: str) -> tuple[TaskChange, ...]:
         was, is_ = self._was, self._is

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeAlias
 
 from swarmd.lib.golang import duration_text, number_text, size_text
+from swarmd.model.history import NetworkSummary, NodeSummary, PayloadSummary
 from swarmd.model.network import Network
 from swarmd.model.node import Node
 from swarmd.model.payload import Payload
@@ -51,7 +52,7 @@ def of_spec(view: View, spec: ServiceSpec) -> Fields:
     return dict(_walk(view, to_docker(with_defaults(spec)), "", ""))
 
 
-def of_node(node: Node) -> Fields:
+def of_node(node: Node | NodeSummary) -> Fields:
     """The fields of a node that an operator sets: role, availability and labels."""
     spec = node.spec
     return {
@@ -61,7 +62,7 @@ def of_node(node: Node) -> Fields:
     }
 
 
-def of_network(network: Network) -> Fields:
+def of_network(network: Network | NetworkSummary) -> Fields:
     """The fields of a network, all immutable: driver, options and subnets."""
     spec = network.spec
     options = {(f"driver_opts.{key}", ""): value for key, value in spec.options.items()}
@@ -69,7 +70,7 @@ def of_network(network: Network) -> Fields:
     return {("driver", ""): spec.driver, **options, **subnets}
 
 
-def of_payload(payload: Payload) -> Fields:
+def of_payload(payload: Payload | PayloadSummary) -> Fields:
     """The fields of a secret or config: revision, template driver and labels."""
     labels = dict(_labels("labels", payload.spec.labels))
     templating = payload.spec.templating

@@ -19,6 +19,8 @@ The other packages share these types.
     features      what older nodes cannot do
     service       a spec and its state
     task          one attempt to run one container
+    reason        why the leader made a change
+    history       the stored events of the history
     network       a network's spec and allocation
     devices       names of swarmd's interfaces and bridges
     plain         plain containers in cluster networks

@@ -36,6 +36,8 @@ AUXILIARY_LEVEL = 4
 SCHEDULES_LEVEL = 5
 #: From which level on a task records why its node was chosen.
 CHOICES_LEVEL = 5
+#: From which level on changes carry reasons, and managers record the history.
+HISTORY_LEVEL = 6
 #: From which level on stacks have revisions, and plans can be saved.
 STACKS_LEVEL = 6
 

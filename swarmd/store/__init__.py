@@ -8,6 +8,8 @@ rows       one row per kind of object, for generic code
 find       looks objects up by id, name or prefix
 usage      the resources that each node's tasks use
 stacks     copies objects into stack revisions
+history    a bounded log of events
+recording  derives those events from entries
 clock      cluster time
 sequencer  decides writes on the leader
 store      the loop around all of these

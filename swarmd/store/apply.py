@@ -1,7 +1,8 @@
 """Applying an entry: the same on every member, whatever its version of the code.
 
-The only thing computed here is what every put has in common: versions and times.  Everything else
-was decided by the proposer.  An entry whose request was answered before changes nothing.
+The only thing computed here is what every put has in common: versions and times, and the events of
+the history.  Everything else was decided by the proposer.
+An entry whose request was answered before changes nothing.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -28,6 +29,7 @@ from swarmd.store.entry import (
     encode_slice,
     level_of,
 )
+from swarmd.store.recording import record_event, replaced_record, start_recording
 from swarmd.store.rows import ROW_OF, ROW_OF_PUT, ROWS
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
@@ -62,11 +64,16 @@ def apply(tables: Tables, index: Version, entry: Entry) -> list[Touched]:
         return []
     if entry.request_id:
         tables.remember(entry.request_id, index)
-    return [
-        touched
-        for change in entry.changes
-        if (touched := change_one(tables, index, entry.time, change)) is not None
-    ]
+    is_recorded = start_recording(tables, entry)
+    all_touched = []
+    for change in entry.changes:
+        old = replaced_record(tables, change) if is_recorded else None
+        touched = change_one(tables, index, entry.time, change)
+        if touched is not None:
+            all_touched.append(touched)
+            if is_recorded:
+                record_event(tables, entry, change, touched.kind, old)
+    return all_touched
 
 
 def change_one(tables: Tables, index: Version, now: Timestamp, change: Change) -> Touched | None:
@@ -152,8 +159,18 @@ def snapshot(view: View) -> Iterator[bytes]:
     """The view in slices, each to be encoded when it is asked for."""
     results = tuple(view.results().items())
     level = level_of(view.cluster)
-    head = SnapshotHead(feature_level=level, index=view.index, time=view.time, results=results)
+    has_history = bool(view.object_history.complete_since)
+    head = SnapshotHead(
+        feature_level=level,
+        index=view.index,
+        time=view.time,
+        results=results,
+        has_history=has_history,
+    )
     yield encode_head(head)
+    if has_history:
+        yield from view.object_history.slices()
+        yield from view.task_history.slices()
     pending: list[Put] = []
     for put in _puts(view):
         pending.append(put)
@@ -174,6 +191,9 @@ def restore(slices: Iterable[bytes]) -> Tables:
     """Tables as they were when the snapshot was taken.  Raises WireError for what is no snapshot."""
     tables, parts = Tables(), iter(slices)
     head = decode_head(next(parts, b""))
+    if head.has_history:
+        tables.object_history = tables.object_history.restored(parts)
+        tables.task_history = tables.task_history.restored(parts)
     for part in parts:
         for put in decode_slice(part):
             # As it stands: versions and times are part of the record.

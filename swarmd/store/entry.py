@@ -21,6 +21,7 @@ from swarmd.model.network import Network
 from swarmd.model.node import Node
 from swarmd.model.payload import Config, Secret
 from swarmd.model.plain import PlainContainer
+from swarmd.model.reason import Reason
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
 from swarmd.model.task import Task, TaskState, TaskStatus
@@ -55,7 +56,10 @@ class Kind(StrEnum):
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
-    """One change.  Encoded as an array that begins with its tag."""
+    """One change.  Encoded as an array that begins with its tag.
+
+    The kinds that `control` makes have a `reason`, from `model.features.HISTORY_LEVEL` on.
+    """
 
 
 class PutCluster(_Change, frozen=True, kw_only=True, tag="c"):
@@ -68,30 +72,35 @@ class PutNode(_Change, frozen=True, kw_only=True, tag="n"):
     """Creates or replaces a node."""
 
     record: Node
+    reason: Reason | None = None
 
 
 class PutService(_Change, frozen=True, kw_only=True, tag="s"):
     """Creates or replaces a service."""
 
     record: Service
+    reason: Reason | None = None
 
 
 class PutSpec(_Change, frozen=True, kw_only=True, tag="p"):
     """A version of a service's spec, before the service that refers to it."""
 
     record: StoredSpec
+    reason: Reason | None = None
 
 
 class PutTask(_Change, frozen=True, kw_only=True, tag="t"):
     """Creates or replaces a task."""
 
     record: Task
+    reason: Reason | None = None
 
 
 class PutNetwork(_Change, frozen=True, kw_only=True, tag="w"):
     """Creates or replaces a network."""
 
     record: Network
+    reason: Reason | None = None
 
 
 class PutSecret(_Change, frozen=True, kw_only=True, tag="z"):
@@ -136,6 +145,7 @@ class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     id: TaskID
     desired_state: TaskState | None = None
     status: TaskStatus | None = None
+    reason: Reason | None = None
 
 
 class Delete(_Change, frozen=True, kw_only=True, tag="d"):
@@ -143,6 +153,7 @@ class Delete(_Change, frozen=True, kw_only=True, tag="d"):
 
     kind: Kind
     id: str
+    reason: Reason | None = None
 
 
 Put = (
@@ -191,6 +202,13 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     time: Timestamp
     #: answered requests, oldest first
     results: tuple[tuple[RequestID, Version], ...]
+    #: whether the slices of the history come next, before those of the records
+    has_history: bool = False
+
+
+def reason_of(change: Change) -> Reason | None:
+    """Why the leader decided on a change; None if somebody asked for it or reported it."""
+    return getattr(change, "reason", None)
 
 
 def level_of(cluster: Cluster | None) -> int:

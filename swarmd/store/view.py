@@ -27,6 +27,7 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
+from swarmd.store.history import NO_OBJECT_HISTORY, NO_TASK_HISTORY
 from swarmd.store.usage import UNUSED, NodeUsage
 
 T = TypeVar("T")
@@ -52,6 +53,9 @@ class View:
         self.index = Version(0)
         self.time: Timestamp = 0
         self.cluster: Cluster | None = None
+        #: the events of tasks, and those of all other objects
+        self.task_history = NO_TASK_HISTORY
+        self.object_history = NO_OBJECT_HISTORY
         self._nodes: dict[NodeID, Node] = {}
         self._services: dict[ServiceID, Service] = {}
         self._networks: dict[NetworkID, Network] = {}

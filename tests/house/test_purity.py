@@ -36,6 +36,7 @@ IO = {
     "swarmd.api.elsewhere",
     "swarmd.api.forecasting",
     "swarmd.api.hijack",
+    "swarmd.api.history",
     "swarmd.api.inherited",
     "swarmd.api.leader",
     "swarmd.api.leadership",

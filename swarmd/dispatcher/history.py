@@ -1,0 +1,132 @@
+"""Queries of the history: events by object, node and time, and the state at a past time.  Pure.
+
+Both read chunk by chunk and yield in between, so that the caller can let other work run.
+"""
+
+from collections.abc import Iterator
+from typing import TypeAlias
+
+import msgspec
+
+from swarmd.model.history import Event, Subject, Summary, TaskSummary
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Kind
+from swarmd.store.history import History
+from swarmd.store.recording import SUMMARIES, subject_of
+from swarmd.store.rows import ROW_OF
+from swarmd.store.view import View
+
+#: A shorter text is not taken for the prefix of an id.
+_MIN_PREFIX = 8
+#: Records summarized between two yields.
+_BATCH = 1_000
+
+#: (kind, id) → an object
+Objects: TypeAlias = dict[tuple[str, str], tuple[Subject, Summary]]
+
+
+class Query(msgspec.Struct, frozen=True, kw_only=True):
+    """Selects events.  An empty field selects all; names are in lower case."""
+
+    object: str = ""
+    node: str = ""
+    kinds: frozenset[str] = frozenset()
+    since: Timestamp = 0
+    until: Timestamp | None = None
+    #: only events with a lower number
+    before: int | None = None
+
+    def matches(self, event: Event) -> bool:
+        """Whether the event is selected."""
+        return (
+            self.selects(event.subject)
+            and event.time >= self.since
+            and not self.is_too_new(event.time, event.number)
+        )
+
+    def is_too_new(self, time: Timestamp, number: int) -> bool:
+        """Whether an event with this time and number comes after all selected ones."""
+        return (self.until is not None and time > self.until) or (
+            self.before is not None and number >= self.before
+        )
+
+    def selects(self, subject: Subject) -> bool:
+        """Whether the object is selected, at any time."""
+        return (
+            (not self.kinds or subject.kind in self.kinds)
+            and (not self.node or _is_on(subject, self.node))
+            and (not self.object or _is_named(subject, self.object))
+        )
+
+
+def _is_on(subject: Subject, node: str) -> bool:
+    return subject.hostname.lower() == node or _has_id(subject.node_id, node)
+
+
+def _is_named(subject: Subject, reference: str) -> bool:
+    """A service's name selects its tasks too, and a stack's name selects `STACK_*`."""
+    name = subject.name.lower()
+    return (
+        name == reference
+        or name.startswith(f"{reference}_")
+        or (subject.kind == Kind.TASK and name.rpartition(".")[0] == reference)
+        or _has_id(subject.id, reference)
+        or _has_id(subject.service_id, reference)
+    )
+
+
+def _has_id(identity: str, reference: str) -> bool:
+    return (
+        identity.startswith(reference) if len(reference) >= _MIN_PREFIX else identity == reference
+    )
+
+
+def search(view: View, query: Query, limit: int) -> Iterator[list[Event]]:
+    """Yield selected events in batches, in no order; the newest `limit` are among them."""
+    if query.kinds != {Kind.TASK}:
+        yield from _search(view.object_history, query, limit)
+    if not query.kinds or Kind.TASK in query.kinds:
+        yield from _search(view.task_history, query, limit)
+
+
+def _search(log: History, query: Query, limit: int) -> Iterator[list[Event]]:
+    terms = [term.encode() for term in (query.object, query.node) if term and term.isascii()]
+    for chunk in reversed(log.chunks()):
+        if limit <= 0 or chunk.last_time < query.since:
+            return
+        if not query.is_too_new(chunk.first_time, chunk.first_number):
+            found = list(filter(query.matches, chunk.events(terms)))
+            limit -= len(found)
+            yield found
+
+
+def rewind(view: View, at: Timestamp, objects: Objects) -> Iterator[None]:
+    """Fill `objects` with what existed at a time, by undoing the later events.
+
+    Tasks that had ended by then are left out, and all tasks if their history begins later.
+    """
+    has_tasks = at >= view.task_history.complete_since
+    for kind, summarize in SUMMARIES.items():
+        records = ROW_OF[kind].each(view) if has_tasks or kind is not Kind.TASK else ()
+        for count, record in enumerate(records, 1):
+            has_ended = kind is Kind.TASK and record.is_terminal
+            if not has_ended and (summary := summarize(view, record)):
+                objects[kind, record.id] = subject_of(view, kind, record), summary
+            if count % _BATCH == 0:
+                yield
+    yield from _undo(view.object_history, at, objects)
+    if has_tasks:
+        yield from _undo(view.task_history, at, objects)
+
+
+def _undo(log: History, at: Timestamp, objects: Objects) -> Iterator[None]:
+    for chunk in reversed(log.chunks()):
+        for event in chunk.events():
+            if event.time <= at:
+                return
+            subject, before = event.subject, event.before
+            if before is None or (isinstance(before, TaskSummary) and before.state.is_terminal):
+                objects.pop((subject.kind, subject.id), None)
+            else:
+                objects[subject.kind, subject.id] = subject, before
+        yield

@@ -1,0 +1,106 @@
+"""The stored format of the history: events, and the summaries of objects in them.
+
+A summary has only the fields that the history shows.  It has no place for the data of secrets and
+configs, for keys, or for registry credentials.  Fields may only be added at the end.
+"""
+
+import msgspec
+
+from swarmd.model.cluster import ClusterSpec
+from swarmd.model.network import NetworkSpec
+from swarmd.model.node import NodeSpec, NodeState
+from swarmd.model.payload import PayloadSpec
+from swarmd.model.reason import Reason
+from swarmd.model.service import UpdateState
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.task import TaskState
+from swarmd.ports import Timestamp
+
+
+class _Stored(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Encoded as an array."""
+
+
+class TaskSummary(_Stored, frozen=True, tag="t"):
+    """A task.  The states between ASSIGNED and RUNNING count as ASSIGNED."""
+
+    state: TaskState
+    desired_state: TaskState
+    error: str = ""
+
+
+class ServiceSummary(_Stored, frozen=True, tag="s"):
+    """A service, its spec and the state of its update."""
+
+    spec: ServiceSpec
+    update: UpdateState | None = None
+    update_message: str = ""
+    #: of a job
+    run: int | None = None
+
+
+class NodeSummary(_Stored, frozen=True, tag="n"):
+    """A node's spec and status."""
+
+    spec: NodeSpec
+    hostname: str
+    state: NodeState
+    message: str
+    engine_reachable: bool
+
+
+class NetworkSummary(_Stored, frozen=True, tag="w"):
+    """A network."""
+
+    spec: NetworkSpec
+
+
+class PayloadSummary(_Stored, frozen=True, tag="p"):
+    """One revision of a secret or config, without its data."""
+
+    spec: PayloadSpec
+    revision: int
+
+
+class ClusterSummary(_Stored, frozen=True, tag="c"):
+    """The cluster's settings.  Short hashes and a counter show when credentials were rotated."""
+
+    spec: ClusterSpec
+    worker_token_hash: str
+    manager_token_hash: str
+    root_hash: str
+    lock_number: int
+    begun_at: Timestamp
+
+
+Summary = (
+    TaskSummary | ServiceSummary | NodeSummary | NetworkSummary | PayloadSummary | ClusterSummary
+)
+
+
+class Subject(_Stored, frozen=True):
+    """The object of an event, with the names that it had then."""
+
+    #: a value of `store.entry.Kind`
+    kind: str
+    id: str
+    name: str
+    #: of a task
+    service_id: str = ""
+    node_id: str = ""
+    hostname: str = ""
+
+
+class Event(_Stored, frozen=True):
+    """One change of one object."""
+
+    #: counts all events of the cluster, from 1
+    number: int
+    time: Timestamp
+    principal: str
+    subject: Subject
+    #: None where the object does not exist
+    before: Summary | None
+    after: Summary | None
+    #: None for a user's change and for a report of a node
+    reason: Reason | None = None

@@ -1,0 +1,55 @@
+"""Reasons: why the leader made a change.
+
+Passes attach them to their changes, and the history stores them.  They contain no sentences:
+`dispatcher.event_text` makes those when somebody asks.
+"""
+
+from enum import StrEnum
+
+import msgspec
+
+
+class Cause(StrEnum):
+    """The kinds of reasons.  The values are stored, so a new one needs a new feature level."""
+
+    # The number of tasks
+    MISSING_REPLICA = "missing-replica"
+    SURPLUS_REPLICA = "surplus-replica"
+    NODE_ELIGIBLE = "node-eligible"
+    SERVICE_REMOVED = "service-removed"
+    # Restarts and moves
+    TASK_ENDED = "task-ended"
+    RESTART_FORBIDDEN = "restart-forbidden"
+    NODE_DOWN = "node-down"
+    NODE_DRAINED = "node-drained"
+    NODE_REMOVED = "node-removed"
+    CONSTRAINT_UNMET = "constraint-unmet"
+    OVERCOMMITTED = "overcommitted"
+    WAIT_OVER = "wait-over"
+    NEVER_ASSIGNED = "never-assigned"
+    # Updates
+    SPEC_CHANGED = "spec-changed"
+    ROLLBACK = "rollback"
+    UPDATE_FAILED = "update-failed"
+    UPDATE_STALLED = "update-stalled"
+    UPDATE_DONE = "update-done"
+    NEW_REVISION = "new-revision"
+    # Jobs
+    RUN_DUE = "run-due"
+    WORK_LEFT = "work-left"
+    WORK_OBSOLETE = "work-obsolete"
+    # Allocation and placement
+    ALLOCATION = "allocation"
+    NO_ADDRESS = "no-address"
+    BEST_NODE = "best-node"
+    NO_NODE = "no-node"
+    # Deletion of records
+    UNUSED = "unused"
+
+
+class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Why one change was made."""
+
+    cause: Cause
+    #: what caused it: the hostname of a node, or the id of a task; empty if the cause says it all
+    subject: str = ""

@@ -1,0 +1,146 @@
+"""A bounded, immutable log of history events.
+
+Events are kept encoded, and compressed in chunks, so they cost little memory and no time in the
+garbage collector.  An append returns a new log that shares the old one's data.  The oldest chunks are
+dropped when the log exceeds its size or its age.
+"""
+
+import zlib
+from collections.abc import Iterable, Iterator
+from typing import TypeAlias
+
+import msgspec
+
+from swarmd.errors import WireError
+from swarmd.model.history import Event
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+
+#: Sizes before compression.  Tasks have their own log, so a crash loop evicts no change by a user.
+OBJECT_BYTES = 16 << 20
+TASK_BYTES = 32 << 20
+MAX_AGE = 30 * 24 * 3600 * SECOND
+#: A chunk is closed at this size, which takes under a millisecond to compress, or at this age.
+CHUNK_BYTES = 64 << 10
+CHUNK_AGE = 24 * 3600 * SECOND
+
+#: A linked list of encoded events, newest first.
+_Tail: TypeAlias = "tuple[bytes, _Tail] | None"
+
+
+class Chunk(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Consecutive events."""
+
+    first_time: Timestamp
+    last_time: Timestamp
+    first_number: int
+    #: before compression
+    size: int
+    #: a compressed msgpack array, newest event first
+    data: bytes
+
+    def events(self, containing: Iterable[bytes] = ()) -> list[Event]:
+        """The events, newest first; none if one of the lower-case search terms occurs nowhere."""
+        data = zlib.decompress(self.data)
+        if not all(term in data.lower() for term in containing):
+            return []
+        return _events.decode(data)
+
+
+class _Head(msgspec.Struct, frozen=True, array_like=True):
+    """The first snapshot slice of a log.  One slice follows for each closed chunk."""
+
+    count: int
+    complete_since: Timestamp
+    chunks: int
+    tail: list[bytes]
+    tail_time: Timestamp
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_event = msgspec.msgpack.Decoder(Event)
+_events = msgspec.msgpack.Decoder(list[Event])
+
+
+class History(msgspec.Struct, frozen=True, gc=False):
+    """One log of events."""
+
+    max_bytes: int
+    #: of all events ever appended
+    count: int = 0
+    #: no event after this time is missing; 0 until recording begins
+    complete_since: Timestamp = 0
+    #: oldest first
+    closed: tuple[Chunk, ...] = ()
+    #: the events that are in no chunk yet, their size, and the time of the first
+    tail: _Tail = None
+    tail_size: int = 0
+    tail_time: Timestamp = 0
+
+    def appended(self, event: Event) -> "History":
+        """The log with one more event."""
+        log = self
+        if log.tail and (log.tail_size >= CHUNK_BYTES or event.time - log.tail_time > CHUNK_AGE):
+            log = log._rotated(event.time)
+        data = _encode(event)
+        return History(
+            log.max_bytes,
+            log.count + 1,
+            log.complete_since,
+            log.closed,
+            (data, log.tail),
+            log.tail_size + len(data),
+            log.tail_time or event.time,
+        )
+
+    def chunks(self) -> tuple[Chunk, ...]:
+        """All events in chunks, oldest chunk first."""
+        tail = self._tail()
+        if not tail:
+            return self.closed
+        first, last = _event.decode(tail[-1]), _event.decode(tail[0])
+        data = zlib.compress(_encode(list(map(msgspec.Raw, tail))), 1)
+        return (*self.closed, Chunk(first.time, last.time, first.number, self.tail_size, data))
+
+    def _tail(self) -> list[bytes]:
+        events, link = [], self.tail
+        while link is not None:
+            data, link = link
+            events.append(data)
+        return events
+
+    def _rotated(self, now: Timestamp) -> "History":
+        """Close the tail, and drop the chunks that are beyond the limits."""
+        chunks, since = self.chunks(), self.complete_since
+        size = sum(chunk.size for chunk in chunks)
+        while chunks and (size > self.max_bytes or now - chunks[0].last_time > MAX_AGE):
+            size, since, chunks = size - chunks[0].size, chunks[0].last_time, chunks[1:]
+        return History(self.max_bytes, self.count, since, chunks)
+
+    def slices(self) -> Iterator[bytes]:
+        """The log as slices of a snapshot."""
+        tail = self._tail()
+        yield _encode(
+            _Head(self.count, self.complete_since, len(self.closed), tail, self.tail_time)
+        )
+        yield from map(_encode, self.closed)
+
+    def restored(self, slices: Iterator[bytes]) -> "History":
+        """Read a log with this one's limit from the next slices.  Raises WireError."""
+        decode = msgspec.msgpack.decode
+        try:
+            head = decode(next(slices, b""), type=_Head)
+            closed = tuple(decode(next(slices, b""), type=Chunk) for _ in range(head.chunks))
+        except msgspec.DecodeError as error:
+            raise WireError(f"history in a snapshot: {error}") from error
+        tail: _Tail = None
+        for data in reversed(head.tail):
+            tail = (data, tail)
+        size = sum(map(len, head.tail))
+        return History(
+            self.max_bytes, head.count, head.complete_since, closed, tail, size, head.tail_time
+        )
+
+
+NO_OBJECT_HISTORY = History(OBJECT_BYTES)
+NO_TASK_HISTORY = History(TASK_BYTES)

@@ -1,0 +1,147 @@
+"""Records the history while entries are applied.
+
+Every manager derives the events from the entries, so the history adds no entry to the Raft log.  A
+change is an event if it changes the summary of its object.  No decision depends on the history.
+"""
+
+import hashlib
+from collections.abc import Callable
+from typing import Any
+
+import msgspec
+
+from swarmd.model.cluster import Cluster
+from swarmd.model.features import HISTORY_LEVEL
+from swarmd.model.history import (
+    ClusterSummary,
+    Event,
+    NetworkSummary,
+    NodeSummary,
+    PayloadSummary,
+    ServiceSummary,
+    Subject,
+    Summary,
+    TaskSummary,
+)
+from swarmd.model.node import Node
+from swarmd.model.reason import Cause
+from swarmd.model.service import Service
+from swarmd.model.task import Task, TaskState
+from swarmd.store.entry import Change, Delete, Entry, Kind, PatchTask, reason_of
+from swarmd.store.rows import ROW_OF, ROW_OF_PUT
+from swarmd.store.tables import Tables
+from swarmd.store.view import View
+
+#: Of a task's error.
+ERROR_CHARS = 500
+
+_STARTING = frozenset(
+    (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
+)
+
+
+def start_recording(tables: Tables, entry: Entry) -> bool:
+    """Whether the entry is to be recorded.  The first such entry marks the start of the history."""
+    if entry.feature_level < HISTORY_LEVEL or tables.cluster is None:
+        return False
+    if not tables.object_history.complete_since:
+        if tables.cluster.feature_level < HISTORY_LEVEL:
+            return False
+        replace = msgspec.structs.replace
+        tables.object_history = replace(tables.object_history, complete_since=entry.time)
+        tables.task_history = replace(tables.task_history, complete_since=entry.time)
+    return True
+
+
+def replaced_record(view: View, change: Change) -> Any:
+    """The record that a change is about to replace; None if it is new or its kind has no history."""
+    if isinstance(change, PatchTask):
+        return view.task(change.id)
+    if isinstance(change, Delete):
+        return ROW_OF[change.kind].find(view, change.id) if change.kind in SUMMARIES else None
+    row = ROW_OF_PUT[type(change)]
+    return row.find(view, row.id_of(change.record)) if row.kind in SUMMARIES else None
+
+
+def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: Any) -> None:
+    """Append the event, if any, of a change that was just applied to the record `old`."""
+    summarize = SUMMARIES.get(kind)
+    if summarize is None:
+        return
+    reason, is_task = reason_of(change), kind is Kind.TASK
+    has_ended = is_task and old is not None and old.is_terminal
+    if has_ended and not (reason and reason.cause is Cause.RESTART_FORBIDDEN):
+        return  # only bookkeeping follows the end of a task
+    new = (
+        tables.task(change.id) if isinstance(change, PatchTask) else getattr(change, "record", None)
+    )
+    before = None if old is None else summarize(tables, old)
+    after = None if new is None else summarize(tables, new)
+    if before == after:
+        return
+    number = tables.object_history.count + tables.task_history.count + 1
+    subject = subject_of(tables, kind, new or old)
+    event = Event(number, tables.time, entry.principal, subject, before, after, reason)
+    if is_task:
+        tables.task_history = tables.task_history.appended(event)
+    else:
+        tables.object_history = tables.object_history.appended(event)
+
+
+def subject_of(view: View, kind: Kind, record: Any) -> Subject:
+    """The ids and names by which the events of a record are found."""
+    if isinstance(record, Service):
+        return Subject(kind, record.id, record.name)
+    if isinstance(record, Task):
+        stored = view.stored_spec(record.service_id, record.spec_version)
+        node = view.node(record.node_id)
+        name = f"{stored.spec.name if stored else record.service_id}.{record.place_name or 0}"
+        hostname = node.hostname if node else ""
+        return Subject(kind, record.id, name, record.service_id, record.node_id, hostname)
+    if isinstance(record, Node):
+        name = record.hostname or record.id
+        return Subject(kind, record.id, name, "", record.id, record.hostname)
+    return Subject(kind, record.id, record.spec.name)
+
+
+def _task(_view: View, task: Task) -> Summary:
+    status = task.status
+    state = TaskState.ASSIGNED if status.state in _STARTING else status.state
+    return TaskSummary(state, task.desired_state, status.err[:ERROR_CHARS])
+
+
+def _service(view: View, service: Service) -> Summary | None:
+    stored = view.stored_spec(service.id, service.spec_version)
+    if stored is None:
+        return None
+    status, run = service.update_status, service.job.iteration if service.job else None
+    if status is None:
+        return ServiceSummary(stored.spec, run=run)
+    return ServiceSummary(stored.spec, status.state, status.message, run)
+
+
+def _node(_view: View, node: Node) -> Summary:
+    status = node.status
+    return NodeSummary(
+        node.spec, node.hostname, status.state, status.message, status.engine_reachable
+    )
+
+
+def _cluster(_view: View, cluster: Cluster) -> Summary:
+    texts = (cluster.join_secrets.worker, cluster.join_secrets.manager, cluster.signing_root[0])
+    worker, manager, root = (hashlib.sha256(text.encode()).hexdigest()[:8] for text in texts)
+    return ClusterSummary(
+        cluster.spec, worker, manager, root, cluster.lock.number, cluster.begun_at
+    )
+
+
+#: The kinds that have a history, and how to summarize one of their records.
+SUMMARIES: dict[Kind, Callable[[View, Any], Summary | None]] = {
+    Kind.CLUSTER: _cluster,
+    Kind.NODE: _node,
+    Kind.NETWORK: lambda _, network: NetworkSummary(network.spec),
+    Kind.SECRET: lambda _, secret: PayloadSummary(secret.spec, secret.revision),
+    Kind.CONFIG: lambda _, config: PayloadSummary(config.spec, config.revision),
+    Kind.SERVICE: _service,
+    Kind.TASK: _task,
+}

@@ -1,0 +1,126 @@
+"""The history through the API: principals, filters, pages and past states."""
+
+import base64
+import zlib
+from typing import Any
+
+import pytest
+
+from swarmd.cli.history import events_text, state_text
+from swarmd.store.entry import PutNode
+from swarmd.wire.times import rfc3339
+from tests.unit.api_nouns.parts import Api, FakeCluster, service, worker
+
+
+async def history(api: Api, route: str = "history", **query: Any) -> Any:
+    return await api.get(route, **query)
+
+
+async def lines(api: Api, **query: Any) -> list[str]:
+    return [f"{one['Name']} {one['Text']}" for one in (await history(api, **query))["Events"]]
+
+
+async def scale(api: Api, replicas: int) -> None:
+    query = {"version": api.cluster.tables.index}
+    answer = await api.ask("service_update", id="web", body=service("web", replicas), query=query)
+    assert answer.status == 200
+    await api.cluster.settle()
+
+
+async def test_a_removed_service_is_found_with_its_changes_and_tasks(api: Api) -> None:
+    identity = await api.create(service("web", 0))
+    await api.create(service("web2", 1))
+    await scale(api, 1)
+    await api.ask("service_remove", id="web")
+    await api.cluster.settle()
+    assert await lines(api, object="WEB") == [
+        "web created",
+        "web updated",
+        "web.1 created, assigned to host-n1",
+        "web.1 started on host-n1",
+        "web removed",
+        "web.1 asked to stop on host-n1",
+        "web.1 shutdown on host-n1",
+    ]
+    assert await lines(api, object=identity[:12]) == await lines(api, object="web")
+    printed = events_text(await history(api, object="web"))
+    assert "uid=0@unix" in printed
+    assert "~ deploy.replicas: 0 → 1" in printed
+
+
+async def test_the_user_survives_forwarding(api: Api) -> None:
+    follower = FakeCluster(first_token=1000)
+    follower.said, follower.leads, follower.leader = api.cluster.said, False, api.nouns
+    await Api(follower).create(service(), headers={"x-swarmd-user": "alice"})
+    (event,) = (await history(api, object="web"))["Events"]
+    assert event["Principal"] == "alice via uid=0@unix"
+
+
+@pytest.mark.parametrize("user", ["a\x1b[2J", "a" * 129, "\udcff"], ids=["escape", "long", "bytes"])
+async def test_an_invalid_user_changes_nothing(api: Api, user: str) -> None:
+    status, _ = await api.refused("service_create", body=service(), headers={"x-swarmd-user": user})
+    assert (status, api.cluster.tables.services()) == (400, {})
+
+
+async def test_filters_and_pages(api: Api) -> None:
+    await api.cluster.commit(PutNode(record=worker("n2")))
+    await api.create(service("shop_web", 2))
+    created = rfc3339(api.cluster.now)
+    await api.cluster.settle()
+    assert await lines(api, object="shop", kind="service") == ["shop_web created"]
+    assert await lines(api, since=created, until=created) == ["shop_web created"]
+    assert await lines(api, node="host-n2") == [
+        "host-n2 joined",
+        "shop_web.2 created, assigned to host-n2",
+        "shop_web.2 started on host-n2",
+    ]
+    last = await history(api, limit=3)
+    rest = await history(api, before=last["Events"][0]["Number"])
+    assert (last["HasMore"], rest["HasMore"]) == (True, False)
+    assert rest["Events"] + last["Events"] == (await history(api))["Events"]
+
+
+async def test_no_credentials_are_stored_and_passwords_are_not_shown(api: Api) -> None:
+    data = base64.b64encode(b"the content").decode()
+    for route in ("secret_create", "config_create"):
+        assert (await api.ask(route, body={"Name": "file", "Data": data})).status == 201
+    template = {"ContainerSpec": {"Image": "x", "Env": ["DB_PASSWORD=hunter2"]}}
+    await api.create(service(TaskTemplate=template), headers={"x-registry-auth": "cmVnaXN0cnk="})
+    view = api.cluster.view()
+    (secret,) = view.secrets().values()
+    stored = b"".join(zlib.decompress(chunk.data) for chunk in view.object_history.chunks())
+    assert secret.id.encode() in stored
+    for private in (b"the content", secret.key, secret.sealed, b"cmVnaXN0cnk="):
+        assert private not in stored
+    assert "+ environment.DB_PASSWORD: (hidden)" in events_text(await history(api))
+
+
+async def test_a_past_state_has_what_was_removed_since(api: Api) -> None:
+    await api.create(service("web", 2))
+    await api.cluster.settle()
+    then = rfc3339(api.cluster.now)
+    await scale(api, 3)
+    await api.ask("service_remove", id="web")
+    await api.create(service("later"))
+    await api.cluster.settle()
+    found = await history(api, "history_state", at=then)
+    assert [(s["Name"], s["Running"], s["Replicas"]) for s in found["Services"]] == [("web", 2, 2)]
+    rows = [line.split() for line in state_text(found).splitlines()]
+    assert ["web.2", "host-n1", "running", "running"] in rows
+
+
+@pytest.mark.parametrize(
+    ("route", "query", "message"),
+    [
+        ("history", {"since": "yesterday"}, "invalid since"),
+        ("history", {"limit": "0"}, "invalid limit"),
+        ("history", {"limit": "1001"}, "at most 1000"),
+        ("history", {"kind": "pod"}, "unknown kind pod"),
+        ("history_state", {}, "name a time"),
+        ("history_state", {"at": "5"}, "the history begins at"),
+    ],
+)
+async def test_bad_queries(api: Api, route: str, query: dict[str, str], message: str) -> None:
+    status, text = await api.refused(route, query=query)
+    assert status == 400
+    assert message in text
