@@ -169,12 +169,11 @@ def env_file(text: str, name: str, environment: Mapping[str, str]) -> list[str]:
             continue
         key, equals, _ = line.partition("=")
         if not key or re.search(r"\s", key):
-            problem = (
-                f"variable '{key}' contains whitespaces"
-                if key
-                else f"no variable name on line '{raw}'"
+            # The line is not quoted: any part of it may be a password.
+            problem = "the variable name contains whitespace" if key else "no variable name"
+            raise InvalidArgumentError(
+                f"invalid env file ({name}): line {number}: {problem}: write NAME=value"
             )
-            raise InvalidArgumentError(f"invalid env file ({name}): line {number}: {problem}")
         if equals or key in environment:
             found.append(env(line, environment))
     return found

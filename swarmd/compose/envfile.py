@@ -3,6 +3,8 @@
 The two have different rules, in Docker too.  A service's file is taken literally: what follows the
 first `=` is the value, quotes and all.  A `.env` file has quotes, comments behind values, and
 variables; a dollar that leads to no variable is a dollar.
+
+Errors give the line's number and none of its text: any part of a malformed line may be a password.
 """
 
 import re
@@ -18,6 +20,7 @@ _BARE = re.compile(r"[^\n]*")
 _COMMENT = re.compile(r"(?:^|[ \t]+)#.*$")
 _REST_OF_LINE = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|$)")
 _SKIPPED = re.compile(r"(?:[ \t]*(?:#[^\n]*)?\n)*[ \t]*(?:#[^\n]*$)?")
+_NO_NAME = "no variable name: write NAME=value"
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t"}
 
 
@@ -44,7 +47,8 @@ def parse_env_file(
                 content if literal else substitute(content, {**found, **known}, is_loose=True)
             )
         except TemplateError as error:
-            raise _error(name, line, str(error)) from error
+            problem = "variables are nested too deeply" if str(error) == content else str(error)
+            raise _error(name, line, problem) from None
     return found
 
 
@@ -57,9 +61,9 @@ def parse_service_env(text: str, name: str) -> list[tuple[str, str | None]]:
             continue
         key, equals, value = line.partition("=")
         if not key:
-            raise _error(name, number, f"no variable name on line '{line}'")
+            raise _error(name, number, _NO_NAME)
         if " " in key or "\t" in key:
-            raise _error(name, number, f"variable '{key}' contains whitespaces")
+            raise _error(name, number, "the variable name contains whitespace: write NAME=value")
         found.append((key, value if equals else None))
     return found
 
@@ -75,11 +79,11 @@ def _assignments(text: str, name: str) -> Iterator[tuple[int, str, tuple[bool, s
         line = text.count("\n", 0, at) + 1
         start = _ASSIGNMENT.match(text, at)
         if start is None:
-            raise _error(name, line, f"no variable name on line '{_BARE.findall(text, at)[0]}'")
+            raise _error(name, line, _NO_NAME)
         value = _value(text, start.end()) if start[2] else (None, start.end())
         end = _REST_OF_LINE.match(text, value[1])
         if end is None:
-            raise _error(name, line, f"unexpected text after variable '{start[1]}'")
+            raise _error(name, line, "unexpected text: write NAME=value, or quote the whole value")
         yield line, start[1], value[0]
         at = end.end()
 

@@ -1,6 +1,8 @@
 import pytest
 
+from swarmd.cli.parse import env_file
 from swarmd.compose import Variables, load, parse_env_file
+from swarmd.compose.envfile import parse_service_env
 from swarmd.errors import InvalidArgumentError
 from tests.unit.compose.files import loaded, refusal, service
 
@@ -32,10 +34,10 @@ def test_a_dot_env_file_is_read(text: str, found: dict[str, str]) -> None:
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("A=1\n=2", ".env:2: no variable name on line '=2'"),
-        ("A='x' y", ".env:1: unexpected text after variable 'A'"),
+        ("A=1\n=2", ".env:2: no variable name: write NAME=value"),
+        ("A='x' y", ".env:1: unexpected text: write NAME=value, or quote the whole value"),
         ("A=${B?gone}", ".env:1: required variable B is missing a value: gone"),
-        ("\n\nA B", ".env:3: unexpected text after variable 'A'"),
+        ("\n\nA B", ".env:3: unexpected text: write NAME=value, or quote the whole value"),
     ],
 )
 def test_a_broken_dot_env_file_is_refused_with_the_line(text: str, problem: str) -> None:
@@ -99,8 +101,11 @@ def test_a_missing_env_file_is_refused_with_its_place() -> None:
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("A B=1", "invalid env file: x.env:1: variable 'A B' contains whitespaces"),
-        ("\n=1", "invalid env file: x.env:2: no variable name on line '=1'"),
+        (
+            "A B=1",
+            "invalid env file: x.env:1: the variable name contains whitespace: write NAME=value",
+        ),
+        ("\n=1", "invalid env file: x.env:2: no variable name: write NAME=value"),
     ],
 )
 def test_a_broken_env_file_is_refused_with_both_places(text: str, problem: str) -> None:
@@ -122,3 +127,15 @@ def test_a_file_that_cannot_be_read_is_named() -> None:
         loaded(service("env_file: x.env"), read_file=_absent)
     with pytest.raises(InvalidArgumentError, match=r"cannot read x\.env: .*Permission denied"):
         loaded(service("env_file: x.env"), read_file=_forbidden)
+
+
+@pytest.mark.parametrize("line", ["=hunter2", "PASSWORD hunter2", "hunter2 and more"])
+def test_errors_do_not_quote_a_malformed_line(line: str) -> None:
+    for read in (
+        lambda: parse_env_file(line),
+        lambda: parse_service_env(line, "x.env"),
+        lambda: env_file(line, "x.env", {}),
+    ):
+        with pytest.raises(InvalidArgumentError, match="1: ") as caught:
+            read()
+        assert "hunter2" not in str(caught.value)
