@@ -78,5 +78,7 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     node_generic_resources: tuple[str, ...] = ()
     #: address:port on which `/metrics` is served; empty = nowhere
     metrics_addr: str = ""
+    #: host access that tasks may have here; see `model.grants`
+    grants: tuple[str, ...] = ()
     #: UDP port for what other nodes send encrypted
     encrypted_port: int = TUNNEL_PORT

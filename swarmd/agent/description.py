@@ -35,6 +35,8 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     tunnel_port: int = TUNNEL_PORT
     #: TCP port that the node advertises
     port: int = 0
+    #: `--allow`
+    grants: tuple[str, ...] = ()
 
 
 def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
@@ -50,6 +52,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
             tunnel_key=facts.tunnel_key,
             tunnel_port=facts.tunnel_port,
             port=facts.port,
+            grants=facts.grants,
         )
     found = {Plugin(type=kind, name=name) for kind, name in info.plugins} | {_OVERLAY}
     return NodeDescription(
@@ -72,6 +75,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
         tunnel_key=facts.tunnel_key,
         tunnel_port=facts.tunnel_port,
         port=facts.port,
+        grants=facts.grants,
     )
 
 

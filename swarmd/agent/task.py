@@ -163,12 +163,13 @@ def _run(local: Local, now: Timestamp, rules: Rules) -> Step:
 
 def _alive(local: Local, container: Container) -> Local:
     """The process runs; a task that has a check is RUNNING once it has passed."""
+    process = ContainerStatus(container_id=container.id, pid=container.pid)
     if container.health == "starting" and local.state is TaskState.STARTING:
-        return local
+        return with_status(local, msgspec.structs.replace(local.memory.status, container=process))
     running = TaskStatus(
         state=TaskState.RUNNING,
         message="started",
-        container=ContainerStatus(container_id=container.id, pid=container.pid),
+        container=process,
         host_ports=_host_ports(local.spec, container),
     )
     return with_status(local, running)

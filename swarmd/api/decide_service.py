@@ -20,6 +20,7 @@ from swarmd.dispatcher.control.reap import outlived
 from swarmd.dispatcher.control.revisions import Chosen, choose, digest_of, next_version
 from swarmd.dispatcher.control.rollback import BY_REQUEST, obstacle, registry_for, rolled_back
 from swarmd.dispatcher.scheduler.constraints import parse
+from swarmd.dispatcher.scheduler.readiness import cycle_problem
 from swarmd.errors import (
     InvalidArgumentError,
     NameInUseError,
@@ -29,7 +30,14 @@ from swarmd.errors import (
     UnknownCodeError,
     UnsupportedError,
 )
-from swarmd.model.features import JOBS_LEVEL, NAMED_UNITS_LEVEL, PAYLOADS_LEVEL, SCHEDULES_LEVEL
+from swarmd.model.container_options import NO_OPTIONS, options_of
+from swarmd.model.features import (
+    CONTAINER_OPTIONS_LEVEL,
+    JOBS_LEVEL,
+    NAMED_UNITS_LEVEL,
+    PAYLOADS_LEVEL,
+    SCHEDULES_LEVEL,
+)
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
 from swarmd.model.service import Service, StoredSpec
@@ -192,6 +200,7 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
             raise UnknownCodeError(str(error)) from error
     if any(one.named_resource_spec for one in reservations(spec).generic_resources):
         check_level(view, NAMED_UNITS_LEVEL, "reservations of a named resource")
+    _check_relations(view, spec)
     networks = tuple(_network(view, config) for config in template.networks)
     has_ingress = any(network.is_ingress for network in view.networks().values())
     if not has_ingress and any(port.is_ingress for port in spec.ports):
@@ -205,6 +214,13 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     return msgspec.structs.replace(
         spec, task_template=msgspec.structs.replace(template, networks=networks)
     )
+
+
+def _check_relations(view: View, spec: ServiceSpec) -> None:
+    if options_of(spec) != NO_OPTIONS:
+        check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
+    if problem := cycle_problem(view, spec):
+        raise InvalidArgumentError(problem)
 
 
 def _network(view: View, config: NetworkAttachmentConfig) -> NetworkAttachmentConfig:

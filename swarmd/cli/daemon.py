@@ -7,6 +7,7 @@ import click
 
 from swarmd.cli.command import Parsed, Session, command, repeated
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.grants import parse_grant
 
 _LEVELS = ("debug", "info", "warning", "error")
 _FORMATS = ("text", "json")
@@ -51,6 +52,12 @@ def _port(text: str) -> int:
     "--node-generic-resource",
     "node_generic_resources",
     text="Advertise user-defined resource (NAME=VALUE)",
+)
+@repeated(
+    "--allow",
+    "grants",
+    type=Parsed("list", parse_grant),
+    text='Allow tasks on this node host access ("privileged", "gpus", "devices", "device=/dev/NAME")',
 )
 @click.option(
     "--encrypted-port",

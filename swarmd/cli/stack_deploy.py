@@ -78,6 +78,7 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
 def _deploy(client: Client, stack: str, flags: Mapping[str, Any]) -> list[str]:
     """The ids of the services that were made or changed."""
     loaded = load(flags["compose_file"], flags["profile"])
+    loaded = compose.within_grants(loaded, lambda: _grants(client))
     for note in loaded.notes:
         click.echo(in_lines(str(note)), err=True)
     specs = compose.specs(loaded, stack, read_data=payload_data)
@@ -96,6 +97,10 @@ def _deploy(client: Client, stack: str, flags: Mapping[str, Any]) -> list[str]:
     )
     deployer = _Deployer(client, specs, sends_auth=flags["with_registry_auth"])
     return [found for operation in operations if (found := deployer.carry_out(operation))]
+
+
+def _grants(client: Client) -> list[list[str]]:
+    return [node["Description"].get("Grants", []) for node in client.list("/nodes")]
 
 
 def _existing(client: Client, specs: compose.StackSpecs) -> compose.Existing:

@@ -16,6 +16,8 @@ Inside, in the order in which a file goes through them:
     folder        other files, by their paths               reader        all of that, for a file
     merge         file over file                            include       and what files include
     load          the whole way, for all files
+    translation   keys that Docker ignores                  relations     depends_on, sharing
+    host_access   privileged, devices, gpus                 legacy        keys of version 2
     model         the types of the outcome                  notes errors  messages for the user
     containers networks payloads convert                    the model to the API
     notyet        valid keys that are not supported yet
@@ -28,7 +30,7 @@ The CLI imports this on every `stack deploy`, so it imports PyYAML and the stand
 from swarmd.compose.convert import StackSpecs, specs
 from swarmd.compose.envfile import parse_env_file
 from swarmd.compose.errors import ComposeError, NotYetError
-from swarmd.compose.load import Loaded, load
+from swarmd.compose.load import Loaded, load, within_grants
 from swarmd.compose.notes import Note, Severity
 from swarmd.compose.payloads import StackPayloads
 from swarmd.compose.stack import (
@@ -65,4 +67,5 @@ __all__ = [
     "parse_env_file",
     "specs",
     "stack_plan",
+    "within_grants",
 ]

@@ -71,6 +71,8 @@ def _part(loaded: Loaded, section: str, name: str, keys: Mapping[str, None]) -> 
         note.key.removeprefix(above) for note in notes if note.severity not in _TAKEN_ALL_THE_SAME
     }
     moved = {key: _MOVED[key] for key in keys if is_service and key in _MOVED and key not in out}
+    if is_service:
+        moved |= loaded.moved.get(name, {})
     return Part(title, tuple(key for key in keys if key not in out | moved.keys()), moved, notes)
 
 

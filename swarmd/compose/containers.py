@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from swarmd.compose import model
 from swarmd.compose.document import Json, Place
+from swarmd.compose.relations import container_labels
 from swarmd.lib.golang import nanoseconds
 from swarmd.model.capabilities import effective_capabilities
 from swarmd.model.names import NAMESPACE_LABEL
@@ -30,7 +31,7 @@ def container_spec(
     )
     spec: dict[str, Json] = {
         "Image": service.get("image", ""),
-        "Labels": {**service.get("labels", {}), NAMESPACE_LABEL: stack},
+        "Labels": _labels(service, stack),
         "Command": service.get("entrypoint"),
         "Args": service.get("command"),
         "Hostname": service.get("hostname"),
@@ -74,6 +75,13 @@ def given(spec: Mapping[str, Json]) -> dict[str, Json]:
 
 #: Fields in which zero was asked for and differs from nothing.
 _POINTERS = frozenset({"Init", "StopGracePeriod", "Delay", "MaxAttempts", "Window"})
+
+
+def _labels(service: model.Service, stack: str) -> model.Labels:
+    labels = container_labels(service, stack)
+    for options in service.get("options", {}).values():
+        labels |= options
+    return {**labels, **service.get("labels", {}), NAMESPACE_LABEL: stack}
 
 
 def _environment(service: model.Service) -> list[str]:

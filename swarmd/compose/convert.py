@@ -20,6 +20,7 @@ from swarmd.compose.payloads import (
     references,
     stack_payloads,
 )
+from swarmd.compose.relations import in_start_order, service_labels
 from swarmd.defaults import UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nano_cpus, nanoseconds
@@ -38,7 +39,7 @@ class StackSpecs:
     """
 
     stack: str
-    #: full name → ServiceSpec, sorted
+    #: full name → ServiceSpec, in the order in which they start
     services: Mapping[str, Mapping[str, Json]]
     #: full name → NetworkCreate, sorted
     networks: Mapping[str, Mapping[str, Json]]
@@ -62,7 +63,7 @@ def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
     refuse_not_yet(loaded)
     services = {
         f"{stack}_{name}": _Converter(loaded, stack, name).service_spec()
-        for name in sorted(loaded.model["services"])
+        for name in in_start_order(loaded.model["services"])
     }
     networks = stack_networks(loaded, stack)
     secrets = stack_payloads(loaded, stack, "secret", read_data)
@@ -112,7 +113,12 @@ class _Converter:
             raise self._at().refusal(f'"{full_name}": {problem}')
         deploy = self._service.get("deploy", {})
         image = self._image()
-        labels = {**deploy.get("labels", {}), NAMESPACE_LABEL: self.stack, IMAGE_LABEL: image}
+        labels = {
+            **service_labels(self._service, self.stack),
+            **deploy.get("labels", {}),
+            NAMESPACE_LABEL: self.stack,
+            IMAGE_LABEL: image,
+        }
         optional: dict[str, Json] = {
             "UpdateConfig": _update_config(deploy.get("update_config")),
             "RollbackConfig": _update_config(deploy.get("rollback_config")),

@@ -76,6 +76,13 @@ class Document:
     causes: Mapping[int, str] = field(default_factory=dict)
     #: filled while the file is read
     notes: list[Note] = field(default_factory=list)
+    #: service → the one that it extends; filled likewise
+    bases: dict[str, "Place"] = field(default_factory=dict, repr=False, compare=False)
+
+    @property
+    def major_version(self) -> str:
+        """`2` for `version: "2.4"`; empty if the file states no version."""
+        return str(self.values.get("version") or "").partition(".")[0]
 
     def line(self, path: Path) -> int:
         """The line, from 1, of the innermost part of `path` that the file has."""

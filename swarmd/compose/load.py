@@ -1,4 +1,4 @@
-"""Files to one model: parse, read, merge, choose.
+"""Files to one model: parse, read, merge, choose, translate.
 
     text → documents → normal form (reader) ┐
     text → ...                              ┴→ merged (include) → without what nobody asked for
@@ -6,23 +6,29 @@
 Nothing here reads a file or the environment: both come in as arguments.
 """
 
+import copy
 import posixpath
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import cast
 
-from swarmd.compose import profiles, shapes
+from swarmd.compose import legacy, profiles, shapes
 from swarmd.compose.document import Document, Path, Place, parse
 from swarmd.compose.folder import Folder, ReadFile
+from swarmd.compose.host_access import denied_keys, translate_host_access
 from swarmd.compose.include import combined, without_erased
 from swarmd.compose.model import Model
 from swarmd.compose.notes import Note, Severity
 from swarmd.compose.reader import SECTIONS, Reader, section
+from swarmd.compose.relations import Services, translate_relations
+from swarmd.compose.translation import Translation
 from swarmd.compose.variables import Variables
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.grants import allow_flags
 
 DEFAULT_VERSION = "3.13"
-_VERSIONS = tuple(f"3.{minor}" for minor in range(14))
+_VERSIONS = ("2", *(f"2.{minor}" for minor in range(5)), *(f"3.{minor}" for minor in range(14)))
 _PROFILES = "deployed only with --profile NAME"
 
 
@@ -36,6 +42,10 @@ class Loaded:
     documents: tuple[Document, ...]
     #: the client's variables, from which secrets and configs may come
     environment: Mapping[str, str] = field(repr=False)
+    #: the model before translation, as `stack config` prints it
+    written: Model
+    #: service → key → what it was translated to
+    moved: Mapping[str, Mapping[str, str]]
     #: services of the files that run only if one of their profiles is asked for
     left_out: tuple[str, ...] = ()
 
@@ -66,6 +76,7 @@ def load(
         raise InvalidArgumentError("Specify a Compose file (with --compose-file)")
     documents = without_erased([found for name, text in files for found in parse(name, text)])
     version = _version(documents)
+    is_version_3 = any(document.major_version == "3" for document in documents)
     variables = environment if isinstance(environment, Variables) else Variables(environment)
     shown = posixpath.dirname(files[0][0])
     reader = Reader(
@@ -80,11 +91,72 @@ def load(
     merged = profiles.without(merged, left_out)
     model = {**{section: {} for section in SECTIONS}, **merged, "version": version}
     # The shapes of `schema.FILE` and `resources` are what the types of `model` describe.
-    return Loaded(cast("Model", model), _notes(documents, left_out), documents, variables, left_out)
+    written = cast("Model", model)
+    services = _translated(written, documents, has_rules=not is_version_3)
+    return Loaded(
+        model={**written, "services": {name: one.service for name, one in services.items()}},
+        notes=_notes(documents, left_out),
+        documents=documents,
+        environment=variables,
+        written=written,
+        moved={name: one.moved for name, one in services.items()},
+        left_out=left_out,
+    )
+
+
+def _translated(written: Model, documents: Sequence[Document], *, has_rules: bool) -> Services:
+    def locate(*path: str) -> Place:
+        return _place(documents, ("services", *path))
+
+    services = {
+        name: Translation(name, copy.deepcopy(service), partial(locate, name))
+        for name, service in written["services"].items()
+    }
+    for one in services.values():
+        translate_host_access(one)
+        legacy.translate_limits(one)
+        if has_rules:
+            legacy.translate_rules(one)
+    translate_relations(services)
+    legacy.translate_single_host(services, is_version_2=written["version"].startswith("2"))
+    return services
+
+
+def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[str]]]) -> Loaded:
+    """The stack without the host access that no node allows, and with a note on each such key.
+
+    Docker runs these services without it.  Asking for it would replace their tasks by pending ones.
+    `node_grants` returns the grants of each node, and is called only if they matter.
+    """
+    services = dict(loaded.model["services"])
+    needy = [name for name, service in services.items() if denied_keys(service, [])]
+    nodes = node_grants() if needy else []
+    notes = list(loaded.notes)
+    for name in needy:
+        denied = denied_keys(services[name], nodes)
+        kept = {
+            key: labels for key, labels in services[name]["options"].items() if key not in denied
+        }
+        services[name] = {**services[name], "options": kept}
+        for key, grants in denied.items():
+            at = loaded.place("services", name, *key.split("."))
+            why = (
+                "no node allows it, so the service runs without it: start swarmd on a node with "
+                f"{allow_flags(grants)}, then deploy again"
+            )
+            line = at.document.line(at.path)
+            notes.append(Note(Severity.UNSUPPORTED, at.document.name, line, name, key, why))
+    return replace(loaded, model={**loaded.model, "services": services}, notes=tuple(notes))
 
 
 def _place(documents: Sequence[Document], path: Path) -> Place:
     best = max(reversed(documents), key=lambda document: document.depth(path))
+    if path[:1] == ("services",) and path[2:] and best.depth(path) == 2:
+        # The service lacks the key, and may have inherited it.
+        for base in filter(None, (document.bases.get(str(path[1])) for document in documents)):
+            inherited = _place([base.document], (*base.path, *path[2:]))
+            if inherited.document.depth(inherited.path) > 2:
+                return inherited
     return Place(best, path)
 
 
@@ -95,7 +167,8 @@ def _version(documents: Sequence[Document]) -> str:
         given = document.values.get("version")
         version = "" if given is None else shapes.text(given, at)
         versions.append(DEFAULT_VERSION if version in ("", "3") else version)
-        if versions[0] != versions[-1]:
+        is_compatible = versions[0].startswith("2") and document.major_version in ("", "2")
+        if versions[0] != versions[-1] and not is_compatible:
             raise at.error(
                 f"version mismatched between two composefiles : {versions[0]} and {versions[-1]}"
             )

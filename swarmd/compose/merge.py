@@ -83,6 +83,8 @@ def _mapping(base: Section, override: Section, path: tuple[str, ...]) -> dict[st
 def _value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
     if path in _REPLACED or path[:-1] == ("ulimits",) or path[2:] == ("aliases",):
         return override
+    if path == ("depends_on",) and type(base) is not type(override):
+        base, override = _as_mapping(base), _as_mapping(override)
     if isinstance(base, dict) and isinstance(override, dict):
         if path == ("logging",) and _has_other_driver(base, override):
             return override
@@ -91,6 +93,10 @@ def _value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
         identity = _KEYED.get(path)
         return [*base, *override] if identity is None else _keyed(base, override, identity)
     return override
+
+
+def _as_mapping(names: Json) -> Json:
+    return {str(name): {} for name in names} if isinstance(names, list) else names
 
 
 def _has_other_driver(base: Section, override: Section) -> bool:

@@ -206,6 +206,8 @@ class Service(TypedDict, total=False):
     cap_drop: list[str]
     command: list[str]
     configs: list[Reference]
+    cpu_period: int
+    cpu_quota: int
     credential_spec: CredentialSpec
     deploy: Deploy
     dns: list[str]
@@ -236,7 +238,15 @@ class Service(TypedDict, total=False):
     user: str
     oom_score_adj: int
     volumes: list[Mount]
+    volumes_from: list[str]
     working_dir: str
+    # The rest is not written in files: see `translation`.
+    #: key of the file → the container labels that it became
+    options: dict[str, Labels]
+    #: service → condition
+    waits_for: dict[str, str]
+    network_of: str
+    is_on_host_network: bool
 
 
 class Pool(TypedDict, total=False):

@@ -102,7 +102,7 @@ class Reader:
         for path in at.document.erased:
             if path[:2] == at.path[:2] and path[2:]:
                 value = erased(value, path[2:])
-        base = Place(document, ("services", name))
+        base = at.document.bases[at.service] = Place(document, ("services", name))
         _refuse_forbidden(document, {name: value})
         return reader._service(SERVICE(reader._interpolated(value, base), base), base, above)  # noqa: SLF001 - its own class
 
@@ -191,7 +191,7 @@ def _refuse_forbidden(document: Document, services: Mapping[str, Json]) -> None:
     found: list[tuple[int, Path]] = []
     for name, service in services.items():
         for key in service if isinstance(service, dict) else ():
-            if key in FORBIDDEN:
+            if key in FORBIDDEN and document.major_version != "2":
                 path = ("services", name, key)
                 found.append((document.line(path), path))
     if found:

@@ -30,7 +30,7 @@ def render(loaded: Loaded) -> str:
 
     A `$` is printed as it is: what is read again must not be interpolated again.
     """
-    model: dict[str, object] = {**loaded.model}
+    model: dict[str, object] = {**loaded.written}
     ordered = {key: model[key] for key in _TOP if model[key] or key == "services"}
     extras = {key: model[key] for key in sorted(model) if key.startswith("x-")}
     return yaml.dump(

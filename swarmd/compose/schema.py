@@ -1,4 +1,4 @@
-"""The 3.x format: every key of a compose file, the shape of its value, and what becomes of it.
+"""The formats 2.x and 3.x: every key of a compose file, the shape of its value, and what becomes of it.
 
 The tables are in the order in which `stack config` prints.  A key that stands in no table is an
 error; one that is understood and has no effect says why.  Keys of the newer compose specification
@@ -8,6 +8,7 @@ errors where the service would not be what was asked for.
 
 from swarmd.compose import shapes
 from swarmd.compose.document import Json, Place
+from swarmd.compose.interpolate import plain
 from swarmd.compose.mounts import volumes
 from swarmd.compose.notes import Severity
 from swarmd.compose.ports import ports
@@ -28,23 +29,11 @@ from swarmd.compose.shapes import (
     without_effect,
 )
 
-#: Service keys of older formats that Docker refuses, with its advice.
+#: Service keys of older formats that Docker refuses, with its advice; version 2 may have them.
 FORBIDDEN = {
     "volume_driver": (
         "Instead of setting the volume driver on the service, define a volume using the top-level "
         "`volumes` option and specify the driver there."
-    ),
-    "volumes_from": (
-        "To share a volume between services, define it using the top-level `volumes` option and "
-        "reference it from each service that shares it using the service-level `volumes` option."
-    ),
-    **dict.fromkeys(
-        (
-            *("cpu_quota", "cpu_shares", "cpuset", "memswap_limit"),
-            # Unknown to Docker's table; ignoring a limit would be worse than refusing it.
-            "cpu_period",
-        ),
-        "Set resource limits using deploy.resources",
     ),
 }
 
@@ -55,6 +44,16 @@ def _ignored(why: str) -> shapes.Shape:
 
 def _unsupported(why: str) -> shapes.Shape:
     return without_effect(Severity.UNSUPPORTED, why)
+
+
+def _translated(value: Json, _at: Place) -> Json:
+    """Kept as written, and checked after the files are merged; see `translation`."""
+    return plain(value)
+
+
+def _swap(value: Json, at: Place) -> str:
+    """A size, or -1 for no limit."""
+    return "-1" if str(value) == "-1" else shapes.size(value, at)
 
 
 def _test(value: Json, at: Place) -> list[str]:
@@ -218,7 +217,7 @@ _RESOURCES = fields(
                 "cpus": shapes.cpus,
                 "memory": shapes.size,
                 "generic_resources": _GENERIC_RESOURCES,
-                "devices": _unsupported("reserve generic_resources that the nodes offer instead"),
+                "devices": _translated,
             }
         ),
     },
@@ -247,7 +246,6 @@ _DEPLOY = fields(
     },
     keeps=("replicas", "update_config", "rollback_config", "restart_policy"),
 )
-_LINKS = "services of a network reach each other by name"
 _NOT_PRIVILEGED = "containers of a service have no such privileges in a swarm"
 #: One service.
 SERVICE = fields(
@@ -266,16 +264,22 @@ SERVICE = fields(
         "container_name": without_effect(
             Severity.DEPRECATED, "Setting the container name is not supported."
         ),
+        "cpu_count": _ignored("it applies to Windows only"),
+        "cpu_percent": _ignored("it applies to Windows only"),
+        "cpu_period": count,
+        "cpu_quota": integer,
+        "cpu_rt_period": _unsupported("services of a swarm cannot set it"),
+        "cpu_rt_runtime": _unsupported("services of a swarm cannot set it"),
+        "cpu_shares": count,
+        "cpuset": shapes.text_or_number,
         # This and the three with `mem` and `pids` go to deploy.resources, see `reader`.
         "cpus": shapes.cpus,
         "credential_spec": fields({"config": text, "file": text, "registry": text}),
-        "depends_on": _ignored(
-            "services of a swarm start in no order: a service waits for, or retries, what it needs"
-        ),
+        "depends_on": _translated,
         "deploy": or_null(_DEPLOY),
         "develop": _ignored("a swarm has no development mode"),
         "device_cgroup_rules": _unsupported(_NOT_PRIVILEGED),
-        "devices": _unsupported(_NOT_PRIVILEGED),
+        "devices": _translated,
         "dns": shapes.strings,
         "dns_opt": unique,
         "dns_search": shapes.strings,
@@ -285,9 +289,11 @@ SERVICE = fields(
         "env_file": _env_files,
         "expose": _expose,
         "extends": _extends,
-        "external_links": _unsupported(_LINKS),
+        "external_links": _unsupported(
+            "join an external network, in which services have their names"
+        ),
         "extra_hosts": shapes.hosts,
-        "gpus": _unsupported("reserve generic_resources that the nodes offer instead"),
+        "gpus": _translated,
         "group_add": each(shapes.text_or_number),
         "hostname": text,
         "healthcheck": _HEALTHCHECK,
@@ -296,20 +302,21 @@ SERVICE = fields(
         "ipc": _unsupported(_NOT_PRIVILEGED),
         "isolation": text,
         "labels": pairs,
-        "links": _unsupported(_LINKS),
+        "links": _translated,
         "logging": fields({"driver": text, "options": options}),
         "mac_address": _unsupported(_ON_ALL_NODES),
         "mem_limit": shapes.size,
         "mem_reservation": shapes.size,
         "mem_swappiness": _unsupported("services of a swarm cannot set it"),
-        "network_mode": _unsupported("name the network in `networks` (`host` as an external one)"),
+        "memswap_limit": _swap,
+        "network_mode": _translated,
         "networks": _networks,
         "oom_kill_disable": _unsupported("services of a swarm cannot set it"),
         "pid": _unsupported(_NOT_PRIVILEGED),
         "pids_limit": _pids,
         "platform": _ignored("nodes are chosen by what the image offers; see placement"),
         "ports": ports,
-        "privileged": _unsupported(_NOT_PRIVILEGED),
+        "privileged": _translated,
         "profiles": unique,
         "pull_policy": _ignored("images are pulled by the nodes that need them"),
         "read_only": boolean,
@@ -319,23 +326,25 @@ SERVICE = fields(
         "scale": count,
         "secrets": _references,
         "security_opt": _unsupported("services of a swarm cannot set it in a compose file"),
-        "shm_size": _unsupported("mount a tmpfs with a size on /dev/shm instead"),
+        "shm_size": _translated,
         "stdin_open": boolean,
         "stop_grace_period": duration,
         "stop_signal": text,
         "storage_opt": _unsupported("services of a swarm cannot set it"),
         "sysctls": pairs,
-        "tmpfs": _ignored("use `volumes` with `type: tmpfs`"),
+        "tmpfs": _translated,
         "tty": boolean,
         "ulimits": named(_ulimit),
         "user": text,
         "oom_score_adj": integer,
         "userns_mode": _unsupported("the engine's default is used"),
         "uts": _unsupported(_NOT_PRIVILEGED),
+        "volume_driver": _unsupported("set `driver` on a top-level volume instead"),
         "volumes": volumes,
+        "volumes_from": unique,
         "working_dir": text,
     },
-    keeps=("scale", "init", "healthcheck", "stop_grace_period"),
+    keeps=("scale", "privileged", "init", "healthcheck", "stop_grace_period"),
 )
 
 

@@ -19,6 +19,8 @@ from swarmd.lib import golang
 Shape: TypeAlias = Callable[[Json, Place], Json]
 T = TypeVar("T")
 
+#: How classic Swarm's scheduling rules in `environment` begin.
+CLASSIC_RULES = ("constraint:", "affinity:", "reschedule:")
 _TRUE = ("y", "yes", "true", "on")
 _FALSE = ("n", "no", "false", "off")
 #: Decimal digits that are the permissions people write in octal, and whose number stands for none.
@@ -164,7 +166,12 @@ def pairs(value: Json, at: Place) -> dict[str, Json]:
 
 def environment(value: Json, at: Place) -> dict[str, Json]:
     """Like `pairs`, but a missing value becomes None, which means the client's own variable."""
-    return dict(_pairs(value, at))
+    found: dict[str, Json] = dict(_pairs(value, at))
+    if isinstance(value, list) and at.document.major_version != "3":
+        # Rules stay whole: `constraint:node!=a` and `constraint:node!=b` are not one variable.
+        found = {name: item for name, item in found.items() if not name.startswith(CLASSIC_RULES)}
+        found |= {line: None for line in texts(value, at) if line.startswith(CLASSIC_RULES)}
+    return found
 
 
 def options(value: Json, at: Place) -> dict[str, Json]:

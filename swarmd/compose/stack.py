@@ -1,7 +1,7 @@
 """Plans the API calls that make a stack match its files.
 
 Order: services that are no longer wanted go first, because they hold names and ports; then
-networks, secrets and configs, which services need; then services, by name.  An existing network is
+networks, secrets and configs, which services need; then services, dependencies first.  A network is
 never changed.  All else is always updated: the server, which fills in defaults and knows the data
 of secrets, knows best whether that changes anything, and leaves the tasks alone if it does not.
 """

@@ -118,6 +118,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
             hostname=platform.node(),
             generic_resources=generic_resources(config.node_generic_resources),
             tunnel_port=config.encrypted_port,
+            grants=config.grants,
         ),
         state_dir=config.state_dir,
         api_socket=_own_socket([*config.hosts, *(one.host for one in held)]),

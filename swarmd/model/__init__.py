@@ -13,6 +13,9 @@ The other packages share these types.
     sameness      whether two specs are equivalent
     capabilities  Linux capabilities to add and drop
     settings      swarmd's own settings, stored in labels
+    dependencies  what a service waits for
+    container_options  devices, privileges and sharing, stored in container labels
+    grants        which of those a node allows
     schedule      cron schedules of jobs
     cluster       settings, root CA, keys
     node          a node's spec, description and status

@@ -3,6 +3,7 @@
 A node says its level when it describes itself.
 """
 
+from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.spec import ServiceSpec
 
 #: Of a node that reports none.
@@ -36,6 +37,8 @@ AUXILIARY_LEVEL = 4
 SCHEDULES_LEVEL = 5
 #: From which level on a task records why its node was chosen.
 CHOICES_LEVEL = 5
+#: From which level on containers can have devices and privileges, and tasks can have partners.
+CONTAINER_OPTIONS_LEVEL = 6
 #: From which level on changes carry reasons, and managers record the history.
 HISTORY_LEVEL = 6
 #: From which level on stacks have revisions, and plans can be saved.
@@ -51,5 +54,6 @@ def feature_level_needed(spec: ServiceSpec) -> int:
         PAYLOADS_LEVEL if has_files else FIRST_LEVEL,
         JOBS_LEVEL if spec.mode.kind.is_job else FIRST_LEVEL,
         NODE_LOCAL_LEVEL if has_local else FIRST_LEVEL,
+        CONTAINER_OPTIONS_LEVEL if options_of(spec) != NO_OPTIONS else FIRST_LEVEL,
         ENCRYPTION_LEVEL if spec.is_encrypted else FIRST_LEVEL,
     )

@@ -104,6 +104,8 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     tunnel_port: int = 0
     #: TCP port that it advertises to other nodes; 0 = an older swarmd, which does not tell
     port: int = 0
+    #: the values of its daemon's `--allow`; see `grants`
+    grants: tuple[str, ...] = ()
 
 
 class NodeStatus(Record, frozen=True, kw_only=True):
@@ -166,6 +168,11 @@ class Node(Record, frozen=True, kw_only=True):
     def feature_level(self) -> int:
         """The feature level that the node's swarmd supports for tasks."""
         return self.description.feature_level if self.description else FIRST_LEVEL
+
+    @property
+    def grants(self) -> tuple[str, ...]:
+        """The host access that the node's administrator allows."""
+        return self.description.grants if self.description else ()
 
     @property
     def is_ready(self) -> bool:

@@ -14,6 +14,8 @@ from swarmd.lib.golang import duration_text, nanoseconds
 PROGRESS_DEADLINE = "swarmd.progress-deadline"
 #: So many tasks run on while others of the service are stopped on purpose: `2`, or `50%`.
 MIN_RUNNING = "swarmd.min-running"
+#: Tasks start only when these services are ready; see `dependencies`.
+DEPENDS_ON = "swarmd.depends-on"
 #: Of a job: when its runs begin, as cron has it, in which zone (`Europe/Berlin`), what becomes of a
 #: run that is due while the one before goes on, and whether one that nobody began in time is made up for.
 SCHEDULE = "swarmd.schedule"

@@ -113,6 +113,16 @@ class Choice(Record, frozen=True, kw_only=True, gc=False, array_like=True):
     runner_up_rank: tuple[int, int, int] = (0, 0, 0)
 
 
+class Partner(Record, frozen=True, kw_only=True, gc=False):
+    """A task on the same node whose network namespace or volumes another task uses."""
+
+    #: as the other task's spec names it
+    service: str
+    task_id: TaskID
+    #: the name of its container
+    container: str
+
+
 class Task(Record, frozen=True, kw_only=True, gc=False):
     """One task.  Its spec is the service's at `spec_version`, stored once for all tasks."""
 
@@ -147,6 +157,8 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     local_attachments: tuple[Attachment, ...] = ()
     #: None for a task of a global service, and for one that an older version placed
     choice: Choice | None = None
+    #: set with its node; from `features.CONTAINER_OPTIONS_LEVEL` on
+    partners: tuple[Partner, ...] = ()
 
     @property
     def held(self) -> tuple[Attachment, ...]:
@@ -213,6 +225,12 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     def is_running(self) -> bool:
         """Whether the observed state is RUNNING."""
         return self.status.state is TaskState.RUNNING
+
+    @property
+    def has_process(self) -> bool:
+        """Whether its container runs; while the task is STARTING, it is not healthy yet."""
+        is_starting = self.status.state is TaskState.STARTING
+        return self.is_running or (is_starting and self.status.container is not None)
 
     def asked_to(self, desired: TaskState) -> "Task":
         """A copy with a new desired state, which must not be lower."""

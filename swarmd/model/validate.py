@@ -13,6 +13,8 @@ from collections.abc import Iterable
 import msgspec
 
 from swarmd.errors import BadRequestError, InvalidArgumentError, UnsupportedError
+from swarmd.model.container_options import check_options
+from swarmd.model.dependencies import parse_dependencies
 from swarmd.model.names import dns_name_problem, is_image
 from swarmd.model.schedule import check_schedule
 from swarmd.model.settings import check_settings
@@ -150,6 +152,8 @@ def check_service(spec: ServiceSpec) -> None:
     _check_words(spec)
     _check_name(spec.name)
     check_settings(spec.labels)
+    parse_dependencies(spec.labels)
+    check_options(spec)
     check_schedule(spec.labels, is_job=spec.mode.kind.is_job)
     _check_task(spec.task_template)
     if spec.mode.kind.is_job and spec.update_config is not None:

@@ -19,6 +19,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.gotemplate.literals import quoted
 from swarmd.lib.gotemplate.values import Struct
 from swarmd.model.base import Labels, Record
+from swarmd.model.container_options import options_of
 from swarmd.model.devices import engine_name
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.labels import NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL
@@ -45,6 +46,7 @@ from swarmd.wire.container_body import (
     PortBinding,
     RestartPolicy,
 )
+from swarmd.wire.container_options import with_options
 from swarmd.wire.mounts import check_known
 from swarmd.wire.node_local import NodeLocal, node_local
 from swarmd.wire.payload_files import payload_mounts
@@ -133,7 +135,7 @@ def container_request(
     `image` overrides the spec's image; `files_at` is the folder with its secrets and configs.
 
     Raises InvalidArgumentError, in words for the task's Err, if a template or a security profile
-    cannot be read, or the engine is too old for a mount.
+    cannot be read, the engine is too old for a mount, or the node does not allow the container.
     """
     container = _container_spec(spec)
     check_known(container.mounts, place.api_version)
@@ -142,10 +144,11 @@ def container_request(
     is_modern = place.api_version >= ALL_NETWORKS_AT_CREATE
     joined = tuple(e for e in networks.endpoints if e.network not in _ALONE)
     at_create = joined if is_modern else joined[:1]
+    host_config = _host_config(task, spec, networks, fields, files_at)
     body = CreateBody(
         image=image or container.image,
         labels=_labels(task, spec, place),
-        host_config=_host_config(task, spec, networks, fields, files_at),
+        host_config=with_options(host_config, options_of(spec), task, place.description.grants),
         networking_config=NetworkingConfig(
             {e.network: _endpoint(e, place.api_version, networks.names) for e in at_create}
         )

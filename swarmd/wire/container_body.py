@@ -56,6 +56,13 @@ class HostConfig(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal
     log_config: LogConfig | None = None
     port_bindings: Mapping[str, tuple[PortBinding, ...]] = {}
     isolation: str = ""
+    privileged: bool = False
+    devices: tuple[Mapping[str, str], ...] = ()
+    device_requests: tuple[Mapping[str, object], ...] = ()
+    volumes_from: tuple[str, ...] = ()
+    cpu_shares: int = 0
+    cpuset_cpus: str = ""
+    memory_swap: int = 0
 
 
 class EndpointIPAMConfig(msgspec.Struct, frozen=True, omit_defaults=True):

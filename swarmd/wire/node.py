@@ -70,6 +70,8 @@ def _description(description: NodeDescription) -> dict[str, Any]:
         },
         "TLSInfo": to_docker(description.tls_info) if description.tls_info else {},
     }
+    if description.grants:
+        document["Grants"] = description.grants
     if description.resources.generic_resources:
         generic = to_docker(description.resources.generic_resources)
         document["Resources"]["GenericResources"] = generic

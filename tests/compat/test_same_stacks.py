@@ -65,6 +65,8 @@ def test_a_file_becomes_the_same_services(twins: Twins, name: str) -> None:
         assert outs[0] == outs[1] == outs[2]
         assert specs[0]
         assert specs[0] == specs[1]
+        if name == "foreign.yml":  # Docker ignores depends_on
+            assert specs[2]["st_wordpress"]["Labels"].pop("swarmd.depends-on") == "st_db:started"
         assert specs[0] == specs[2]
     finally:
         twins.both("network rm elsewhere")
@@ -149,7 +151,7 @@ _WRONG = {
     "no services": 'version: "3"\nservices:\n',
     "an unknown key": 'version: "3"\nservices: {a: {image: x, foo: 1}}\n',
     "an unknown key at the top": 'version: "3"\nfoo: 1\nservices: {a: {image: x}}\n',
-    "another version": 'version: "2"\nservices: {a: {image: x}}\n',
+    "another version": 'version: "1"\nservices: {a: {image: x}}\n',
     "a newer version": 'version: "4.5"\nservices: {a: {image: x}}\n',
     "a number for a word": 'version: "3"\nservices: {a: {image: 5}}\n',
     "no image": 'version: "3"\nservices: {a: {command: x}}\n',

@@ -3,6 +3,7 @@
 loop             waits, plans, commits (the only I/O)
 control          the sequence of passes
 agenda           which services are due, and when
+dependents       which services wait for which
 draft            a fork on which passes see each other's changes
 step             what a pass returns
 slots            groups a service's tasks by slot

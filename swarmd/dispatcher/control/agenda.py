@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 from typing import assert_never
 
 from swarmd.dispatcher.control.control import Docket, Plan
+from swarmd.dispatcher.control.dependents import Dependents
 from swarmd.model.ids import ServiceID
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
@@ -35,6 +36,7 @@ class Agenda:
         self._queue: list[tuple[Timestamp, ServiceID]] = []
         self._wakes: dict[ServiceID, Timestamp] = {}
         self._waiting: set[ServiceID] = set()
+        self._dependents = Dependents()
         #: nodes or networks changed: a round is due even if no service is dirty
         self._is_due = False
 
@@ -47,6 +49,8 @@ class Agenda:
     def touched(self, view: View, touched: Sequence[Touched]) -> None:
         """Mark as dirty everything that a batch of entries affects."""
         self._shared(view, {one.kind for one in touched})
+        changed = (one.service_id for one in touched if one.kind in (Kind.SERVICE, Kind.TASK))
+        self._dirty.update(self._dependents.take(view, changed))
         for one in touched:
             match one.kind:
                 case Kind.SERVICE | Kind.SPEC:
@@ -71,6 +75,7 @@ class Agenda:
         if Kind.CLUSTER in kinds:
             self.everything(view)
         if Kind.NODE in kinds:
+            self._dirty.update(self._dependents.take_all())
             for service in view.services().values():
                 if view.spec(service).mode.kind.is_per_node:
                     self._dirty[service.id] = None
@@ -118,6 +123,7 @@ class Agenda:
             del self._dirty[service_id]
             self._wakes.pop(service_id, None)
             self._waiting.discard(service_id)
+            self._dependents.subscribe(view, service_id)
         return Docket(services=tuple(taken), has_nodes=has_nodes)
 
     def planned(self, plan: Plan) -> None:

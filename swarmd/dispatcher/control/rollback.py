@@ -12,6 +12,7 @@ import msgspec
 from swarmd.dispatcher.control.jobs import is_run_asked, is_same_work, next_run
 from swarmd.dispatcher.control.published import taken_port
 from swarmd.dispatcher.control.revisions import missing, outdated
+from swarmd.dispatcher.scheduler.readiness import cycle_problem
 from swarmd.model.ids import ID_LENGTH
 from swarmd.model.names import registry_of
 from swarmd.model.service import Service, UpdateState, UpdateStatus
@@ -71,7 +72,7 @@ def obstacle(view: View, service: Service) -> str:
     gone = [*missing(view, stored.spec), *_missing_networks(view, stored.spec)]
     if gone:
         return f"the previous spec needs what was removed: {', '.join(gone)}"
-    return taken_port(view, service.id, stored.spec)
+    return taken_port(view, service.id, stored.spec) or cycle_problem(view, stored.spec)
 
 
 def _missing_networks(view: View, spec: ServiceSpec) -> list[str]:

@@ -13,7 +13,9 @@ from swarmd.dispatcher.scheduler import refusals
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, unclaimed
+from swarmd.model.container_options import options_of
 from swarmd.model.features import FIRST_LEVEL, feature_level_needed
+from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
@@ -59,6 +61,7 @@ def pipeline(spec: ServiceSpec) -> list[Filter]:
         _ready(),
         _feature(spec),
         _encryption(spec),
+        _grants(spec),
         _resource(spec),
         _plugin(spec),
         _constraint(spec),
@@ -169,6 +172,19 @@ def _encryption(spec: ServiceSpec) -> Filter | None:
         passes=lambda c: c.node.description is not None and bool(c.node.description.tunnel_key),
         explain=lambda n: f"no encryption on {_nodes(n)}",
         tell=lambda _: refusals.NO_ENCRYPTION,
+    )
+
+
+def _grants(spec: ServiceSpec) -> Filter | None:
+    """Not in Swarm, whose tasks get no devices or privileges."""
+    options = options_of(spec)
+    needed = missing_grants(options, ())
+    if not needed:
+        return None
+    return Filter(
+        passes=lambda c: not missing_grants(options, c.node.grants),
+        explain=lambda n: f"{', '.join(needed)} not allowed on {_nodes(n)}",
+        tell=lambda c: refusals.not_allowed(missing_grants(options, c.node.grants)),
     )
 
 

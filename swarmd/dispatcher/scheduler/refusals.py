@@ -12,6 +12,7 @@ import msgspec
 from swarmd.dispatcher.scheduler.constraints import matches, parse
 from swarmd.lib.golang import size_text
 from swarmd.model.devices import TUNNEL_REMEDY
+from swarmd.model.grants import allow_flags
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
@@ -71,6 +72,11 @@ def no_room(wanted: Reservations, node: Node, usage: NodeUsage) -> Refusal:
 
 
 NO_ENCRYPTION = Refusal(text=f"it cannot encrypt: {TUNNEL_REMEDY}")
+
+
+def not_allowed(grants: Sequence[str]) -> Refusal:
+    """The refusal of a node whose administrator has not allowed the host access."""
+    return Refusal(text=f"its swarmd was started without {allow_flags(grants)}")
 
 
 def no_plugin(needed: Collection[tuple[str, str]]) -> Refusal:

@@ -91,7 +91,7 @@ def test_an_env_file_has_comments_and_names_without_values() -> None:
     assert parse.env_file(text, "f", {"HOME": "/root"}) == ["A=1", "HOME=/root", "B=x y"]
 
 
-@pytest.mark.parametrize(("text", "problem"), [("a b=1", "whitespaces"), ("=1", "no variable")])
+@pytest.mark.parametrize(("text", "problem"), [("a b=1", "whitespace"), ("=1", "no variable")])
 def test_an_env_files_error_names_file_and_line(text: str, problem: str) -> None:
     with pytest.raises(InvalidArgumentError, match=rf"\(f\): line 2: .*{problem}"):
         parse.env_file(f"A=1\n{text}\n", "f", {})

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import pytest
 
 from swarmd.compose import ComposeError, Loaded, load
+from swarmd.compose.schema import FORBIDDEN
 
 MAIN = "deploy/stack.yml"
 
@@ -93,7 +94,7 @@ services:
             "services:\n  a: {extends: {file: old.yml, service: b}}",
             (
                 "deploy/old.yml:3: Compose file contains unsupported options:\n\n"
-                "memswap_limit: Set resource limits using deploy.resources (deploy/old.yml:3, service b)"
+                f"volume_driver: {FORBIDDEN['volume_driver']} (deploy/old.yml:3, service b)"
             ),
         ),
         (
@@ -103,7 +104,7 @@ services:
     ],
 )
 def test_what_cannot_be_extended_is_refused(text: str, problem: str) -> None:
-    old = "services:\n  b:\n    memswap_limit: 1g\n"
+    old = "services:\n  b:\n    volume_driver: nfs\n"
     assert refusal({"main": text, "old.yml": old}) == problem
 
 

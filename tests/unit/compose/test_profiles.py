@@ -11,7 +11,7 @@ from tests.unit.compose.files import stack
 TEXT = """
 services:
   web: {image: busybox, secrets: [all]}
-  debug: {image: busybox, profiles: [debug], secrets: [all, key], devices: [/dev/kvm]}
+  debug: {image: busybox, profiles: [debug], secrets: [all, key], pid: host}
   migrate: {image: busybox, profiles: [once, debug]}
 secrets:
   all: {file: ./all}
@@ -46,7 +46,7 @@ def test_who_is_left_out_is_said_and_nothing_else_of_it() -> None:
     lines = [str(note) for note in chosen().notes]
     said = "profiles (left out): deployed only with --profile NAME"
     assert lines == [f"f.yml:4: service debug: {said}", f"f.yml:5: service migrate: {said}"]
-    assert [note.key for note in chosen("debug").notes] == ["devices"]
+    assert [note.key for note in chosen("debug").notes] == ["pid"]
 
 
 def test_secrets_that_only_such_services_use_are_not_made() -> None:

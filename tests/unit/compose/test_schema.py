@@ -1,6 +1,7 @@
 import pytest
 
 from swarmd.compose import ComposeError, NotYetError, load
+from swarmd.compose.schema import FORBIDDEN
 from swarmd.errors import InvalidArgumentError
 from tests.unit.compose.files import FOLDER, at, container, loaded, refusal, service, spec, stack
 
@@ -131,7 +132,7 @@ def test_nothing_behind_a_colon_is_as_good_as_no_key() -> None:
         ),
         ("services:\n  we b: {image: x}", 2, "services Additional property we b is not allowed"),
         ("version: 3.8\nservices: {}", 1, "version must be a string"),
-        ("version: '2.4'\nservices: {}", 1, "unsupported Compose file version: 2.4"),
+        ("version: '2.5'\nservices: {}", 1, "unsupported Compose file version: 2.5"),
         ("version: '3.14'\nservices: {}", 1, "unsupported Compose file version: 3.14"),
         ("networks:\n  a:\n    foo: 1", 3, "networks.a Additional property foo is not allowed"),
         (
@@ -178,18 +179,18 @@ def test_forbidden_keys_are_all_listed_with_advice_file_line_and_service() -> No
     services:
       a:
         image: x
-        memswap_limit: 1
+        volume_driver: nfs
       b:
         image: x
-        cpuset: a
+        volume_driver: nfs
     """
     error = refusal(text)
     assert error.problem == (
         "Compose file contains unsupported options:\n\n"
-        "memswap_limit: Set resource limits using deploy.resources (one.yml:5, service a)\n\n"
-        "cpuset: Set resource limits using deploy.resources (one.yml:8, service b)"
+        f"volume_driver: {FORBIDDEN['volume_driver']} (one.yml:5, service a)\n\n"
+        f"volume_driver: {FORBIDDEN['volume_driver']} (one.yml:8, service b)"
     )
-    assert (error.line, error.service, error.key) == (5, "a", "memswap_limit")
+    assert (error.line, error.service, error.key) == (5, "a", "volume_driver")
 
 
 @pytest.mark.parametrize(
@@ -202,18 +203,6 @@ def test_forbidden_keys_are_all_listed_with_advice_file_line_and_service() -> No
                 "top-level `volumes` option and specify the driver there."
             ),
         ),
-        (
-            "volumes_from",
-            (
-                "To share a volume between services, define it using the top-level `volumes` option "
-                "and reference it from each service that shares it using the service-level `volumes` "
-                "option."
-            ),
-        ),
-        ("cpu_quota", "Set resource limits using deploy.resources"),
-        ("cpu_shares", "Set resource limits using deploy.resources"),
-        ("cpuset", "Set resource limits using deploy.resources"),
-        ("memswap_limit", "Set resource limits using deploy.resources"),
     ],
 )
 def test_forbidden_keys_have_dockers_advice(key: str, advice: str) -> None:
@@ -246,14 +235,14 @@ def test_forbidden_keys_have_dockers_advice(key: str, advice: str) -> None:
                 "containers on any port."
             ),
         ),
-        ("depends_on: [db]", "ignored", "depends_on", "services of a swarm start in no order"),
-        ("depends_on: {db: {condition: service_healthy}}", "ignored", "depends_on", "in no order"),
+        ("depends_on: [db]", "ignored", "depends_on", "db is not part of this deployment"),
+        ("depends_on: {db: {condition: service_healthy}}", "ignored", "depends_on", "not part of"),
         ("tmpfs: /run", "ignored", "tmpfs", "use `volumes` with `type: tmpfs`"),
         ("profiles: [debug]", "left out", "profiles", "deployed only with --profile NAME"),
         ("platform: linux/amd64", "ignored", "platform", ""),
         ("pull_policy: always", "ignored", "pull_policy", ""),
         ("develop: {watch: []}", "ignored", "develop", ""),
-        ("gpus: all", "unsupported", "gpus", "generic_resources"),
+        ("gpus: many", "unsupported", "gpus", "write all, a count"),
         (
             "networks: {default: {ipv4_address: 10.0.0.9}}",
             "ignored",
@@ -289,12 +278,12 @@ def test_what_has_no_effect_is_noted_with_its_place_and_why(
 
 def test_notes_come_by_file_and_line() -> None:
     found = loaded(
-        "name: shop\nservices:\n  a: {image: x, privileged: true}\n",
+        "name: shop\nservices:\n  a: {image: x, pid: host}\n",
         "services:\n  b: {image: x, ipc: host, devices: [x]}\n",
     )
     assert [(note.file, note.line, note.key) for note in found.notes] == [
         ("one.yml", 1, "name"),
-        ("one.yml", 3, "privileged"),
+        ("one.yml", 3, "pid"),
         ("two.yml", 2, "devices"),
         ("two.yml", 2, "ipc"),
     ]

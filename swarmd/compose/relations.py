@@ -1,0 +1,179 @@
+"""Translates the keys that name other services: `depends_on`, `volumes_from`, `network_mode`."""
+
+import graphlib
+import itertools
+from collections.abc import Iterator, Mapping
+
+from swarmd.compose import model, shapes
+from swarmd.compose.document import Json, Place
+from swarmd.compose.notes import Severity
+from swarmd.compose.translation import Translation
+from swarmd.model.container_options import NETWORK_OF, VOLUMES_FROM
+from swarmd.model.dependencies import Condition
+from swarmd.model.settings import DEPENDS_ON
+
+Services = Mapping[str, Translation]
+
+_CONDITIONS = {
+    "service_started": Condition.STARTED,
+    "service_healthy": Condition.HEALTHY,
+    "service_completed_successfully": Condition.COMPLETED,
+}
+_DEPENDENCY = shapes.fields(
+    {
+        "condition": shapes.one_of(*_CONDITIONS),
+        "required": shapes.boolean,
+        "restart": shapes.boolean,
+    },
+    keeps=("required",),
+)
+
+
+def translate_relations(services: Services) -> None:
+    """Translate the relations of all services.  Raises ComposeError."""
+    for one in services.values():
+        with one.leniently("depends_on") as at:
+            for name, entry in _entries(one.written("depends_on"), at):
+                _depend(one, name, entry, services)
+        _share_network(one, services)
+        _share_volumes(one, services)
+    _check_cycles(services)
+    for one in services.values():
+        if one.service.get("waits_for"):
+            one.moved["depends_on"] = f"deploy.labels.{DEPENDS_ON}"
+        if "network_of" in one.service:
+            network_owner(one, services).add_alias(one.name)
+
+
+def network_owner(one: Translation, services: Services) -> Translation:
+    """The service whose network namespace this one's containers are in; itself, as a rule."""
+    while "network_of" in one.service:
+        one = services[one.service["network_of"]]
+    return one
+
+
+def in_start_order(services: Mapping[str, model.Service]) -> list[str]:
+    """The names, each after those that it waits for, otherwise sorted.  Raises CycleError."""
+    sorter = graphlib.TopologicalSorter({name: _awaited(one) for name, one in services.items()})
+    sorter.prepare()
+    order: list[str] = []
+    while ready := sorter.get_ready():
+        order += sorted(ready)
+        sorter.done(*ready)
+    return order
+
+
+def service_labels(service: model.Service, stack: str) -> model.Labels:
+    """The service label for its dependencies."""
+    entries = [f"{stack}_{name}:{until}" for name, until in service.get("waits_for", {}).items()]
+    return {DEPENDS_ON: ",".join(sorted(entries))} if entries else {}
+
+
+def container_labels(service: model.Service, stack: str) -> model.Labels:
+    """The container labels for what it shares with other services."""
+    labels = {}
+    if "network_of" in service:
+        labels[NETWORK_OF] = f"{stack}_{service['network_of']}"
+    if "volumes_from" in service:
+        labels[VOLUMES_FROM] = ",".join(f"{stack}_{entry}" for entry in service["volumes_from"])
+    return labels
+
+
+def _shared(service: model.Service) -> list[str]:
+    sources = [entry.partition(":")[0] for entry in service.get("volumes_from", [])]
+    return [*sources, *filter(None, [service.get("network_of")])]
+
+
+def _awaited(service: model.Service) -> list[str]:
+    return [*service.get("waits_for", {}), *_shared(service)]
+
+
+def _entries(value: Json, at: Place) -> Iterator[tuple[str, Mapping[str, Json]]]:
+    if isinstance(value, dict):
+        for name, entry in value.items():
+            yield name, shapes.mapped(_DEPENDENCY(entry or {}, at / name), at)
+    else:
+        for name in shapes.texts(value or [], at, expected="must be a mapping or list"):
+            yield name, {}
+
+
+def _depend(one: Translation, name: str, entry: Mapping[str, Json], services: Services) -> None:
+    at = one.at("depends_on")
+    if name not in services:
+        at.note(Severity.IGNORED, f"{name} is not part of this deployment")
+        return
+    if entry.get("required") is False:
+        at.note(Severity.IGNORED, f"{name} is optional, so tasks do not wait for it")
+        return
+    if entry.get("restart"):
+        (at / name / "restart").note(Severity.IGNORED, f"tasks keep running when {name} is updated")
+    condition = _CONDITIONS[str(entry.get("condition", "service_started"))]
+    one.service.setdefault("waits_for", {})[name] = condition.value
+    if condition is Condition.COMPLETED:
+        _let_finish(services[name], f"{one.name} waits for it to complete")
+
+
+def _let_finish(one: Translation, why: str) -> None:
+    """A swarm restarts a container that exits with 0, unless told otherwise.  Compose does not."""
+    deploy = one.service.setdefault("deploy", {})
+    is_decided = "restart_policy" in deploy or one.service.get("restart", "no") != "no"
+    if not is_decided and not deploy.get("mode", "").endswith("-job"):
+        deploy["restart_policy"] = {"condition": "on-failure"}
+        one.moved["restart"] = f"deploy.restart_policy (on-failure, because {why})"
+
+
+def _share_network(one: Translation, services: Services) -> None:
+    kind, _, name = str(one.written("network_mode")).partition(":")
+    if kind != "service":
+        return
+    if name not in services:
+        one.leave_out("network_mode", f"{name} is not part of this deployment")
+    elif own := [key for key in ("networks", "ports") if key in one.service]:
+        one.leave_out("network_mode", f"move the service's {' and '.join(own)} to {name} first")
+    else:
+        one.service["network_of"] = name
+        one.moved["network_mode"] = f"labels.{NETWORK_OF}"
+        for key in ("hostname", "extra_hosts", "dns", "dns_opt", "dns_search"):
+            if one.service.pop(key, None):  # type: ignore[misc]  # each is a key of Service
+                one.leave_out(key, f"the container uses the network of {name}: set it there")
+
+
+def _share_volumes(one: Translation, services: Services) -> None:
+    entries = [entry.removeprefix("service:") for entry in one.service.get("volumes_from", [])]
+    for entry in entries:
+        name, colon, mode = entry.partition(":")
+        if name not in services or (colon and mode not in ("ro", "rw")):
+            raise one.at("volumes_from").refusal(
+                f'"{entry}" is invalid: write SERVICE or SERVICE:ro, for a service of this stack'
+            )
+        _let_finish(services[name], f"{one.name} uses its volumes")
+    if entries:
+        one.service["volumes_from"] = list(dict.fromkeys(entries))
+        one.moved["volumes_from"] = f"labels.{VOLUMES_FROM}"
+
+
+def _check_cycles(services: Services) -> None:
+    """Refuse cycles, except through a plain list: Docker deploys those, so they are only broken."""
+    while cycle := _cycle(services):
+        problem = f"dependency cycle: {' → '.join(cycle)}"
+        listed = [
+            (services[name], other)
+            for name, other in itertools.pairwise(cycle)
+            if isinstance(services[name].written("depends_on"), list)
+            and other in services[name].service.get("waits_for", {})
+        ]
+        if not listed:
+            raise (
+                services[cycle[0]].locate().refusal(f"{problem}. Remove one of these dependencies")
+            )
+        for one, other in listed:
+            del one.service["waits_for"][other]
+            one.leave_out("depends_on", f"{problem}. Tasks do not wait for {other}")
+
+
+def _cycle(services: Services) -> list[str]:
+    try:
+        in_start_order({name: one.service for name, one in services.items()})
+    except graphlib.CycleError as error:
+        return list(reversed(error.args[1]))
+    return []

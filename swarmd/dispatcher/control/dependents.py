@@ -1,0 +1,35 @@
+"""The agenda's index from a service to the services that wait for it or share with it."""
+
+from collections.abc import Iterable
+
+from swarmd.model.dependencies import awaited_names
+from swarmd.model.ids import ServiceID
+from swarmd.store.view import View
+
+
+class Dependents:
+    """One-shot subscriptions: a service subscribes again each time it is processed."""
+
+    def __init__(self) -> None:
+        self._by_name: dict[str, dict[ServiceID, None]] = {}
+
+    def subscribe(self, view: View, service_id: ServiceID) -> None:
+        """Watch the services that any of its specs names: tasks of an old one may still run."""
+        for stored in view.specs_of(service_id).values():
+            for name in awaited_names(stored.spec):
+                self._by_name.setdefault(name, {})[service_id] = None
+
+    def take(self, view: View, changed: Iterable[ServiceID]) -> dict[ServiceID, None]:
+        """End the subscriptions to the changed services, and return the subscribers."""
+        found: dict[ServiceID, None] = {}
+        for service_id in changed if self._by_name else ():
+            service = view.service(service_id)
+            if service is None:  # removed, so its name is unknown
+                return found | self.take_all()
+            found |= self._by_name.pop(service.name.lower(), {})
+        return found
+
+    def take_all(self) -> dict[ServiceID, None]:
+        """End all subscriptions, and return the subscribers."""
+        by_name, self._by_name = self._by_name, {}
+        return {service_id: None for some in by_name.values() for service_id in some}

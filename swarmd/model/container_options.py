@@ -1,0 +1,190 @@
+"""Container options that Docker's service spec lacks, stored as `swarmd.*` container labels.
+
+Every client preserves labels.  These are labels of the container and not of the service, because a
+change of them has to replace the tasks.
+"""
+
+import contextlib
+import posixpath
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any
+
+from swarmd.errors import InvalidArgumentError
+
+if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
+    from swarmd.model.spec import ServiceSpec
+
+PRIVILEGED = "swarmd.privileged"
+DEVICES = "swarmd.devices"
+GPUS = "swarmd.gpus"
+GPU_DRIVER = "swarmd.gpu-driver"
+GPU_CAPABILITIES = "swarmd.gpu-capabilities"
+NETWORK_OF = "swarmd.network-of"
+VOLUMES_FROM = "swarmd.volumes-from"
+CPU_SHARES = "swarmd.cpu-shares"
+CPUSET = "swarmd.cpuset"
+MEMORY_SWAP = "swarmd.memory-swap"
+
+#: The engine's count for every GPU of the host.
+ALL_GPUS = -1
+_NAME = r"[\w.-]+"
+#: A device of the Container Device Interface: `nvidia.com/gpu=all`.
+_CDI = re.compile(rf"{_NAME}/{_NAME}=[\w.:-]+", re.ASCII)
+_DEVICE = re.compile(r"(/dev/[^:]+)(?::(/[^:]*))?(?::([rwm]{1,3}))?")
+
+
+@dataclass(frozen=True, slots=True)
+class Device:
+    """A device of the host: a path, or a CDI name, which has no target."""
+
+    source: str
+    target: str = ""
+    permissions: str = "rwm"
+
+
+@dataclass(frozen=True, slots=True)
+class Gpus:
+    """A number of GPUs, or particular ones."""
+
+    count: int = 0
+    ids: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeSource:
+    """A service whose mounts the container gets too."""
+
+    service: str
+    is_read_only: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ContainerOptions:
+    """The parsed labels; each field is named after its label."""
+
+    privileged: bool = False
+    devices: tuple[Device, ...] = ()
+    gpus: Gpus | None = None
+    gpu_driver: str = ""
+    gpu_capabilities: tuple[str, ...] = ()
+    network_of: str = ""
+    volumes_from: tuple[VolumeSource, ...] = ()
+    cpu_shares: int = 0
+    cpuset: str = ""
+    memory_swap: int = 0
+
+    @property
+    def shared(self) -> tuple[str, ...]:
+        """The services that the container shares something with; that of its network first."""
+        names = (self.network_of, *(source.service for source in self.volumes_from))
+        return tuple(dict.fromkeys(filter(None, names)))
+
+
+NO_OPTIONS = ContainerOptions()
+
+
+def options_of(spec: "ServiceSpec") -> ContainerOptions:
+    """The options of a stored spec.  An invalid label predates its meaning and is skipped."""
+    container = spec.task_template.container_spec
+    labels = container.labels if container else {}
+    options = NO_OPTIONS
+    for label in labels.keys() & _PARSERS.keys():
+        with contextlib.suppress(InvalidArgumentError):
+            options = with_label(options, label, labels[label])
+    return options
+
+
+def with_label(options: ContainerOptions, label: str, text: str) -> ContainerOptions:
+    """The options with one more label.  Raises InvalidArgumentError with the expected form."""
+    field = label.removeprefix("swarmd.").replace("-", "_")
+    return replace(options, **{field: _PARSERS[label](text)}) if text else options
+
+
+def check_options(spec: "ServiceSpec") -> None:
+    """Raise InvalidArgumentError if an option is invalid, misplaced or contradicts the spec."""
+    container = spec.task_template.container_spec
+    if container is None:
+        return
+    for label in _PARSERS:
+        if label in spec.labels:
+            raise InvalidArgumentError(
+                f"{label} is a container label: set it with --container-label, or under a "
+                "service's `labels` in a stack file"
+            )
+        try:
+            with_label(NO_OPTIONS, label, container.labels.get(label, ""))
+        except InvalidArgumentError as error:
+            raise InvalidArgumentError(f"container label {label}: {error}") from error
+    dns = container.dns_config
+    own = {
+        "networks": spec.task_template.networks,
+        "published ports": spec.ports,
+        "hostname": container.hostname,
+        "extra hosts": container.hosts,
+        "DNS settings": dns and (dns.nameservers or dns.search or dns.options),
+    }
+    owner = options_of(spec).network_of
+    if owner and (conflicts := [what for what, value in own.items() if value]):
+        raise InvalidArgumentError(
+            f"the service uses the network of {owner}: move its {' and '.join(conflicts)} there"
+        )
+
+
+def _matching(pattern: str, text: str, advice: str) -> str:
+    if not re.fullmatch(pattern, text, re.ASCII):
+        raise InvalidArgumentError(f'"{text}" is invalid: write {advice}')
+    return text
+
+
+def _items(text: str) -> list[str]:
+    return [item.strip() for item in text.split(",")]
+
+
+def _name(text: str) -> str:
+    return _matching(_NAME, text, "a name")
+
+
+def is_cdi_name(text: str) -> bool:
+    """Whether the text names a device of the Container Device Interface."""
+    return _CDI.fullmatch(text) is not None
+
+
+def _device(text: str) -> Device:
+    if is_cdi_name(text):
+        return Device(text)
+    match = _DEVICE.fullmatch(text)
+    # With `..`, a path could match a pattern of `--allow` and name another device.
+    if match is None or ".." in match[1].split("/"):
+        raise InvalidArgumentError(
+            f'"{text}" is invalid: write /dev/NAME[:TARGET][:rwm], or a CDI name'
+        )
+    source = posixpath.normpath(match[1])
+    return Device(source, match[2] or source, match[3] or "rwm")
+
+
+def _gpus(text: str) -> Gpus:
+    _matching(r"all|[1-9]\d{0,3}|device=[\w:/-]+(,[\w:/-]+)*", text, "all, a count or device=0,1")
+    if text.startswith("device="):
+        return Gpus(ids=tuple(_items(text.removeprefix("device="))))
+    return Gpus(count=ALL_GPUS if text == "all" else int(text))
+
+
+def _volume_source(text: str) -> VolumeSource:
+    name, _, mode = _matching(rf"{_NAME}(:r[ow])?", text, "SERVICE or SERVICE:ro").partition(":")
+    return VolumeSource(name, mode == "ro")
+
+
+_PARSERS: Mapping[str, Callable[[str], Any]] = {
+    PRIVILEGED: lambda text: _matching("yes|no", text, "yes or no") == "yes",
+    DEVICES: lambda text: tuple(map(_device, _items(text))),
+    GPUS: _gpus,
+    GPU_DRIVER: _name,
+    GPU_CAPABILITIES: lambda text: tuple(map(_name, _items(text))),
+    NETWORK_OF: _name,
+    VOLUMES_FROM: lambda text: tuple(map(_volume_source, _items(text))),
+    CPU_SHARES: lambda text: int(_matching(r"\d{1,6}", text, "a weight such as 512")),
+    CPUSET: lambda text: _matching(r"\d+(-\d+)?(,\d+(-\d+)?)*", text, "CPUs such as 0-2,4"),
+    MEMORY_SWAP: lambda text: int(_matching(r"-1|\d{1,18}", text, "a number of bytes, or -1")),
+}

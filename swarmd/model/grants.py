@@ -1,0 +1,48 @@
+"""Grants: the host access that a node's administrator allows with `swarmd daemon --allow`.
+
+The node reports its grants, so that the scheduler can choose it.  Its agent checks each container
+against the daemon's own flags, whatever a manager assigned.
+"""
+
+import shlex
+from collections.abc import Collection, Iterable
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.container_options import ContainerOptions, is_cdi_name
+
+_PRIVILEGED, _GPUS, _ALL_DEVICES, _DEVICE = "privileged", "gpus", "devices", "device="
+
+
+def parse_grant(text: str) -> str:
+    """A value of `--allow` in normal form.  Raises InvalidArgumentError."""
+    if text in (_PRIVILEGED, _GPUS, _ALL_DEVICES):
+        return text
+    device = text.removeprefix(_DEVICE)
+    is_path = device.startswith("/dev/") and "*" not in device[:-1]
+    if text.startswith(_DEVICE) and (is_path or is_cdi_name(device)):
+        return text.rstrip("/")
+    raise InvalidArgumentError(
+        "must be privileged, gpus, devices, or device=/dev/NAME, which may end with *"
+    )
+
+
+def missing_grants(options: ContainerOptions, granted: Collection[str]) -> list[str]:
+    """The grants that a container needs beyond those in `granted`."""
+    needed = [
+        *([_PRIVILEGED] if options.privileged else []),
+        *([_GPUS] if options.gpus else []),
+        *(_DEVICE + device.source for device in options.devices),
+    ]
+    return [need for need in needed if not any(_covers(grant, need) for grant in granted)]
+
+
+def allow_flags(grants: Iterable[str]) -> str:
+    """The flags of `swarmd daemon` that give these grants."""
+    return " ".join(f"--allow {shlex.quote(grant)}" for grant in grants)
+
+
+def _covers(grant: str, need: str) -> bool:
+    """A directory covers the devices in it, and a final `*` stands for any text."""
+    if grant == _ALL_DEVICES:
+        return need.startswith(_DEVICE)
+    return need == grant or need.startswith(grant[:-1] if grant.endswith("*") else f"{grant}/")

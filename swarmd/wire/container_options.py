@@ -1,0 +1,63 @@
+"""Adds the `swarmd.*` container options to the engine's create request."""
+
+from collections.abc import Collection, Iterator, Mapping
+
+import msgspec
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.container_options import ContainerOptions
+from swarmd.model.grants import allow_flags, missing_grants
+from swarmd.model.task import Task
+from swarmd.wire.container_body import HostConfig
+
+
+def with_options(
+    config: HostConfig, options: ContainerOptions, task: Task, granted: Collection[str]
+) -> HostConfig:
+    """The host config with the options.  Raises InvalidArgumentError if a grant is missing."""
+    if missing := missing_grants(options, granted):
+        raise InvalidArgumentError(
+            f"this node does not allow the container: start its swarmd with {allow_flags(missing)}"
+        )
+    owner = options.network_of
+    return msgspec.structs.replace(
+        config,
+        privileged=options.privileged,
+        devices=tuple(
+            {
+                "PathOnHost": d.source,
+                "PathInContainer": d.target,
+                "CgroupPermissions": d.permissions,
+            }
+            for d in options.devices
+            if d.target
+        ),
+        device_requests=tuple(_device_requests(options)),
+        network_mode=f"container:{_container(task, owner)}" if owner else config.network_mode,
+        volumes_from=tuple(
+            _container(task, source.service) + (":ro" if source.is_read_only else "")
+            for source in options.volumes_from
+        ),
+        cpu_shares=options.cpu_shares,
+        cpuset_cpus=options.cpuset,
+        memory_swap=options.memory_swap,
+    )
+
+
+def _device_requests(options: ContainerOptions) -> Iterator[Mapping[str, object]]:
+    if options.gpus:
+        yield {
+            "Driver": options.gpu_driver,
+            "Count": options.gpus.count,
+            "DeviceIDs": options.gpus.ids,
+            "Capabilities": [sorted({"gpu", *options.gpu_capabilities})],
+        }
+    if names := [device.source for device in options.devices if not device.target]:
+        yield {"Driver": "cdi", "DeviceIDs": names}
+
+
+def _container(task: Task, service: str) -> str:
+    for partner in task.partners:
+        if partner.service == service:
+            return partner.container
+    raise InvalidArgumentError(f"the task was not paired with {service}: upgrade the managers")
