@@ -7,11 +7,14 @@ from typing import Protocol
 
 import msgspec
 
+from swarmd.dispatcher.control.loop import PRINCIPAL as CONTROL
+from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.ids import RequestID, Version
 from swarmd.model.payload import Secret
 from swarmd.raft.member import RaftDriver
 from swarmd.sim.trace import Trace
 from swarmd.store.apply import Touched
+from swarmd.store.entry import Entry, reason_of
 from swarmd.store.rows import ROW_OF, ROWS
 from swarmd.store.store import Store
 from swarmd.store.view import View
@@ -100,9 +103,19 @@ class Agreement:
         self._remembers(name, view)
         if touched is not None:
             self._agree(name, view, "batch", _written(view, touched))
+            self._has_reasons(store.last_batch)
         if touched is None or view.index % WHOLE_EVERY == 0:
             self._agree(name, view, "state", _whole(view))
+            self._agree(name, view, "history", _events(view))
         self._told(name, view, touched)
+
+    def _has_reasons(self, batch: Sequence[Entry]) -> None:
+        """Every change that control makes has a reason."""
+        for entry in batch:
+            if entry.principal == CONTROL and entry.feature_level >= HISTORY_LEVEL:
+                for change in entry.changes:
+                    if reason_of(change) is None:
+                        self._violate(f"control made a change without a reason: {change}")
 
     def _remembers(self, name: str, view: View) -> None:
         """What clients were told of is in every state from then on."""
@@ -151,3 +164,10 @@ def _whole(view: View) -> Iterator[msgspec.Struct]:
     """Every record."""
     for row in ROWS:
         yield from sorted(row.each(view), key=row.id_of)
+
+
+def _events(view: View) -> Iterator[msgspec.Struct]:
+    """Every event of the history."""
+    for log in (view.object_history, view.task_history):
+        for chunk in reversed(log.chunks()):
+            yield from chunk.events()

@@ -91,6 +91,8 @@ class Store:
         self.time = ClusterTime(clock.wall(), clock.monotonic())
         #: batches proposed here: what is applied are the very records, not decoded copies
         self._proposed: dict[bytes, tuple[Entry, ...]] = {}
+        #: the entries that were applied last, for watchers
+        self.last_batch: Sequence[Entry] = ()
         self._watchers: list[Watcher] = []
         #: those who wait for an entry, and its index
         self._waiting: dict[asyncio.Future[None], Version] = {}
@@ -164,6 +166,7 @@ class Store:
         """
         batch = self._proposed.pop(command, None) or _readable(lambda: decode(command))
         self._view = None
+        self.last_batch = batch
         touched: list[Touched] = []
         for entry in batch:
             touched.extend(apply(self._tables, Version(index), entry))

@@ -6,6 +6,7 @@ agenda           which services are due, and when
 dependents       which services wait for which
 draft            a fork on which passes see each other's changes
 step             what a pass returns
+reasons          attaches reasons to changes
 slots            groups a service's tasks by slot
 replicated       keeps the number of replicas
 global_services  keeps one task per node

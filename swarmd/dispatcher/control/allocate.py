@@ -23,6 +23,7 @@ from swarmd.dispatcher.control.step import CHANGE_TASKS
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.network import IPAMConfig, Network, wished_vni
 from swarmd.model.node import Node, NodeAddress
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, VirtualIP
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.model.task import Attachment, Task, TaskState, TaskStatus
@@ -31,6 +32,7 @@ from swarmd.store.entry import Change, PatchTask, PutNetwork, PutNode, PutServic
 from swarmd.store.view import View
 
 PENDING = "pending task scheduling"
+_ALLOCATION = Reason(Cause.ALLOCATION)
 
 
 def allocate_networks(view: View) -> list[Change]:
@@ -56,7 +58,10 @@ def allocate_networks(view: View) -> list[Change]:
             networks[ingress.id], last_vni=vni, last_subnet=subnet
         )
         given.append(ingress.id)
-    return [PutNetwork(record=networks[network_id]) for network_id in dict.fromkeys(given)]
+    return [
+        PutNetwork(record=networks[network_id], reason=_ALLOCATION)
+        for network_id in dict.fromkeys(given)
+    ]
 
 
 def _wished(network: Network, *, ipv6: bool) -> list[IPAMConfig]:
@@ -134,7 +139,7 @@ class _Addresses:
             network = self._view.network(network_id)
             if network is not None:
                 marked = msgspec.structs.replace(network, last_address=address)
-                changes.append(PutNetwork(record=marked))
+                changes.append(PutNetwork(record=marked, reason=_ALLOCATION))
         return changes
 
 
@@ -150,7 +155,7 @@ class _Allocation:
         service = self._allocated()
         changes: list[Change] = []
         if service != self._service:
-            changes.append(PutService(record=service))
+            changes.append(PutService(record=service, reason=_ALLOCATION))
         tasks = self._view.tasks_of(service.id).values()
         new = TaskState.NEW
         for task in [task for task in tasks if task.status.state is new and task.is_wanted]:
@@ -189,7 +194,7 @@ class _Allocation:
                     status = TaskStatus(
                         state=TaskState.NEW, timestamp=self._now, message="created", err=err
                     )
-                    yield PatchTask(id=task.id, status=status)
+                    yield PatchTask(id=task.id, status=status, reason=Reason(Cause.NO_ADDRESS))
                 return
             attachments.append(Attachment(network_id=network_id, addresses=(address,)))
         status = TaskStatus(state=TaskState.PENDING, timestamp=self._now, message=PENDING)
@@ -198,7 +203,7 @@ class _Allocation:
             attachments=tuple(attachments[: len(overlays)]),
             local_attachments=tuple(attachments[len(overlays) :]),
         )
-        yield PutTask(record=task.observed(status, self._now))
+        yield PutTask(record=task.observed(status, self._now), reason=_ALLOCATION)
 
 
 def no_address(view: View, network: Network) -> str:
@@ -279,4 +284,6 @@ def _node(
         if network_id not in have and (address := addresses.next(network_id)) is not None
     )
     if tuple(kept) != node.addresses:
-        yield PutNode(record=msgspec.structs.replace(node, addresses=tuple(kept)))
+        yield PutNode(
+            record=msgspec.structs.replace(node, addresses=tuple(kept)), reason=_ALLOCATION
+        )

@@ -1,16 +1,21 @@
 """A plan under construction: a fork of the state in which each pass sees earlier passes' changes.
 
 The draft tracks which objects the passes touched, and `changes` returns the net change of each.  A
-task that is created, given addresses and placed in one round is one record in the log.
+task that is created, given addresses and placed in one round is one record in the log.  It keeps the
+reason of the first decision, from which the others followed.
 """
 
 from collections.abc import Iterable, Iterator
 
+import msgspec
+
+from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.ids import PROPOSED, TaskID
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.store.apply import change_one
-from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutTask
+from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutTask, level_of, reason_of
 from swarmd.store.rows import ROW_OF_PUT, ROWS
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
@@ -29,6 +34,8 @@ class Draft:
         self._status: dict[TaskID, TaskStatus] = {}
         self._deletes: dict[Delete, None] = {}
         self._created: set[TaskID] = set()
+        self._reasons: dict[tuple[Kind, str], Reason | None] = {}
+        self._stores_reasons = level_of(state.cluster) >= HISTORY_LEVEL
 
     def add(self, changes: Iterable[Change]) -> int:
         """Apply the changes of a pass to the fork, and return their number."""
@@ -47,6 +54,7 @@ class Draft:
     def _note(self, change: Change) -> None:
         match change:
             case PatchTask(id=task_id, desired_state=desired, status=status):
+                self._note_reason(Kind.TASK, task_id, change)
                 if desired is not None:
                     self._desired[task_id] = desired
                 if status is not None:
@@ -59,18 +67,25 @@ class Draft:
                 if isinstance(change, PutTask) and self.after.task(identity) is None:
                     self._created.add(TaskID(identity))
                 self._written[row.kind][identity] = None
+                self._note_reason(row.kind, identity, change)
+
+    def _note_reason(self, kind: Kind, identity: str, change: Change) -> None:
+        first = self._reasons.get((kind, identity))
+        # An allocation only prepares the placement, which says more.
+        if first is None or first.cause is Cause.ALLOCATION:
+            self._reasons[kind, identity] = reason_of(change)
 
     def changes(self) -> list[Change]:
         """The net changes of the draft; an object comes before those that refer to it."""
         changes: list[Change] = [
-            row.put(record=record)
+            _with_reason(row.put(record=record), self._reasons[row.kind, identity])
             for row in ROWS
             for identity in self._written[row.kind]
             if (record := row.find(self.after, identity)) is not None
         ]
         changes.extend(self._patches())
         changes.extend(d for d in self._deletes if not self._never_was(d))
-        return changes
+        return changes if self._stores_reasons else [_with_reason(one, None) for one in changes]
 
     def _patches(self) -> Iterator[Change]:
         for task_id in dict.fromkeys((*self._desired, *self._status)):
@@ -79,7 +94,12 @@ class Draft:
                     id=task_id,
                     desired_state=self._desired.get(task_id),
                     status=self._status.get(task_id),
+                    reason=self._reasons[Kind.TASK, task_id],
                 )
 
     def _never_was(self, delete: Delete) -> bool:
         return delete.kind is Kind.TASK and TaskID(delete.id) in self._created
+
+
+def _with_reason(change: Change, reason: Reason | None) -> Change:
+    return change if reason_of(change) is reason else msgspec.structs.replace(change, reason=reason)

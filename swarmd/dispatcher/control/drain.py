@@ -10,6 +10,7 @@ the task stays, and its pending replacement shows the reason.
 
 import msgspec
 
+from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.restart import is_draining, is_leaving, replacement
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, in_order, roster, running_count
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step, update_config
@@ -61,7 +62,7 @@ def drain(view: View, service: Service, now: Timestamp) -> Step:
                 continue
             running -= not (new and starts_first)
             changes = new if new and starts_first else [*_stop(slot), *new]
-        if not portion.takes(changes):
+        if not portion.takes(changes, node_reason(view, slot.wanted[-1].node_id)):
             break
     return portion.step()
 

@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterator
 
 import msgspec
 
+from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.restart import replacement
 from swarmd.dispatcher.control.slots import key_of, roster
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step, Wake, earliest
@@ -21,6 +22,7 @@ from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.scheduler.resources import unfounded
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.reason import Cause
 from swarmd.model.service import Service
 from swarmd.model.spec import SECOND, Placement, Reservations
 from swarmd.model.task import Task, TaskState
@@ -64,15 +66,16 @@ def enforce(view: View, service: Service, now: Timestamp) -> Step:
         if not _is_subject(task):
             continue
         if not (matches(placement.constraints, node) or _is_as_placed(view, task, node)):
-            err = "assigned node no longer meets constraints"
+            cause, err = Cause.CONSTRAINT_UNMET, "assigned node no longer meets constraints"
         elif _is_overcommitted(node, usage, reserved) or (
             task.id in _unfounded(view, node, reserved)
         ):
-            err = "insufficient resources on assigned node"
+            cause, err = Cause.OVERCOMMITTED, "insufficient resources on assigned node"
         else:
             continue
         freed[node.id] = usage.plus(task, reserved, -1)
-        if not portion.takes(_rejection(view, service, task, err, now)):
+        reason = node_reason(view, node.id, cause)
+        if not portion.takes(_rejection(view, service, task, err, now), reason):
             break
     return portion.step()
 
@@ -144,7 +147,9 @@ def orphan(view: View, tasks: Collection[Task], now: Timestamp) -> Step:
             timestamp=now,
             message=why,
         )
-        if not portion.takes([PatchTask(id=task.id, status=status)]):
+        if not portion.takes(
+            [PatchTask(id=task.id, status=status)], node_reason(view, task.node_id)
+        ):
             break
     return portion.step(wake)
 

@@ -8,17 +8,21 @@ Source: swarmkit orchestrator/global/global.go.
 
 from collections.abc import Callable
 
+from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.restart import is_given_up
 from swarmd.dispatcher.control.slots import Slot, new_task, removal, slots_of
 from swarmd.dispatcher.control.step import Portion, Step
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.node import Availability, Node
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.spec import Placement, ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutTask
 from swarmd.store.view import View
+
+_ELIGIBLE = Reason(Cause.NODE_ELIGIBLE)
 
 
 def global_service(view: View, service: Service, now: Timestamp) -> Step:
@@ -40,14 +44,15 @@ def on_each_node(
     for node in view.nodes().values():
         slot = slots.pop(node.id, None)
         changes: list[Change] = []
+        reason = _ELIGIBLE
         if not fits(spec, node):
-            changes = _shut_down(slot)
+            changes, reason = _shut_down(slot), node_reason(view, node.id, Cause.CONSTRAINT_UNMET)
         elif node.spec.availability is Availability.ACTIVE and not (slot and is_filled(slot)):
             changes = [PutTask(record=new_task(view, service, now, node_id=node.id))]
-        if changes and not portion.takes(changes):
+        if changes and not portion.takes(changes, reason):
             return portion.step()
     for slot in slots.values():  # of nodes that were deleted
-        if not portion.takes(removal(slot)):
+        if not portion.takes(removal(slot), node_reason(view, slot.newest.node_id)):
             break
     return portion.step()
 

@@ -19,6 +19,7 @@ from collections.abc import Iterator
 import msgspec
 
 from swarmd.dispatcher.control.global_services import on_each_node
+from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.restart import is_given_up, may_run
 from swarmd.dispatcher.control.revisions import outdated, renewed, with_ids
 from swarmd.dispatcher.control.slots import (
@@ -32,6 +33,7 @@ from swarmd.dispatcher.control.slots import (
 )
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step
 from swarmd.model.payload import payload_ids
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.sameness import in_one_order
 from swarmd.model.schedule import catches_up, replaces_runs, schedule_of
 from swarmd.model.service import JobStatus, Service
@@ -64,7 +66,8 @@ def schedule(view: View, service: Service, now: Timestamp) -> Step:
     *specs, put = changes or (PutService(record=service),)
     assert isinstance(put, PutService)
     begun = msgspec.structs.replace(put.record, job=next_run(service.job, now))
-    return Step(changes=(*specs, PutService(record=begun)), wake_at=plan.next_after(now))
+    changes = because(Reason(Cause.RUN_DUE), (*specs, PutService(record=begun)))
+    return Step(changes=changes, wake_at=plan.next_after(now))
 
 
 def is_before_its_first_run(view: View, service: Service) -> bool:
@@ -82,7 +85,8 @@ def retire(view: View, service: Service, _now: Timestamp) -> Step:
         is_of_this_run = task.job_iteration == service.job.iteration
         if is_of_this_run and key_of(task) not in done:
             continue
-        if not portion.takes([PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)]):
+        stop = PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
+        if not portion.takes([stop], Reason(Cause.WORK_OBSOLETE)):
             break
     return portion.step()
 
@@ -101,12 +105,15 @@ def replicated_job(view: View, service: Service, now: Timestamp) -> Step:
             continue
         # One that has not ended may complete all the same, which must not be forgotten.
         has_ended = all(task.is_terminal for task in slot.tasks)
-        if not portion.takes(removal(slot) if has_ended else _stop(slot)):
+        if not portion.takes(
+            removal(slot) if has_ended else _stop(slot), Reason(Cause.WORK_OBSOLETE)
+        ):
             return portion.step()
     settled = {s.number for s in slots if _has_given_up(view, service, s, now)} | done | busy
     left = (number for number in range(1, total + 1) if number not in settled)
     for number in itertools.islice(left, max(0, at_once - len(busy))):
-        if not portion.takes([PutTask(record=new_task(view, service, now, slot=number))]):
+        task = new_task(view, service, now, slot=number)
+        if not portion.takes([PutTask(record=task)], Reason(Cause.WORK_LEFT)):
             break
     return portion.step()
 

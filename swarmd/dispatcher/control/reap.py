@@ -10,10 +10,12 @@ import itertools
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator
 
+from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, is_completion, key_of, roster
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step, restart_policy
 from swarmd.model.ids import ServiceID
 from swarmd.model.payload import payload_ids
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
@@ -31,24 +33,26 @@ def reap(view: View, service: Service, _now: Timestamp) -> Step:
     # The newest stays, in force or not: its number must not be given to another spec.
     newest = max(view.specs_of(service.id))
     kept = (service.spec_version, service.previous_spec_version, newest)
-    return Step(changes=(*gone.changes, *_without(_unused_specs(view, service.id, gone, kept))))
+    specs = _without(_unused_specs(view, service.id, gone, kept))
+    return Step(changes=(*gone.changes, *because(Reason(Cause.UNUSED), specs)))
 
 
 def reap_gone(view: View, service_id: ServiceID) -> Step:
     """Remove the remaining tasks and specs of a removed service."""
     tasks = view.tasks_of(service_id).values()
-    told = Portion()
+    told, reason = Portion(), Reason(Cause.SERVICE_REMOVED)
     for task in tasks:
         if (
             task.desired_state is not TaskState.REMOVE
             and task.state is not TaskState.ORPHANED
-            and not told.takes([PatchTask(id=task.id, desired_state=TaskState.REMOVE)])
+            and not told.takes([PatchTask(id=task.id, desired_state=TaskState.REMOVE)], reason)
         ):
             return told.step()
     gone = _deleted(t for t in tasks if _may_go(t) or t.state is TaskState.ORPHANED)
     specs = () if gone.is_unfinished else _without(_unused_specs(view, service_id, gone))
     return Step(
-        changes=(*told.step().changes, *gone.changes, *specs), is_unfinished=gone.is_unfinished
+        changes=(*told.step().changes, *gone.changes, *because(Reason(Cause.UNUSED), specs)),
+        is_unfinished=gone.is_unfinished,
     )
 
 
@@ -106,7 +110,7 @@ def _slots_longer_than(count: int, listed: Roster) -> Iterator[Slot]:
 def _deleted(tasks: Iterable[Task]) -> Step:
     portion = Portion()
     for task in tasks:
-        if not portion.takes([Delete(kind=Kind.TASK, id=task.id)]):
+        if not portion.takes([Delete(kind=Kind.TASK, id=task.id)], Reason(Cause.UNUSED)):
             break
     return portion.step()
 

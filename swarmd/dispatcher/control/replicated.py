@@ -14,6 +14,7 @@ from swarmd.dispatcher.control.restart import is_given_up
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, new_task, removal, roster
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Portion, Step
 from swarmd.model.ids import NO_NODE, NodeID
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
@@ -37,7 +38,8 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
         taken = (*(t.slot for t in listed.quiet_tasks()), *(slot.number for slot in filled))
         new = list(itertools.islice(_free_numbers(taken), missing))
         for number in new:
-            if not portion.takes([PutTask(record=new_task(view, service, now, slot=number))]):
+            task = new_task(view, service, now, slot=number)
+            if not portion.takes([PutTask(record=task)], Reason(Cause.MISSING_REPLICA)):
                 break
         reused = frozenset(new)
         dead = [slot for slot in dead if slot.number not in reused]
@@ -45,7 +47,7 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
         surplus = victims(filled, listed, wanted)
     going = [*dead, *itertools.islice(surplus, CHANGE_TASKS)]
     for slot in listed.whole(going):
-        if not portion.takes(removal(slot)):
+        if not portion.takes(removal(slot), Reason(Cause.SURPLUS_REPLICA)):
             break
     return portion.step()
 

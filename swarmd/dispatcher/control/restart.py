@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.slots import PLACED, Slot, alone, in_order, new_task, roster
 from swarmd.dispatcher.control.step import (
     OLD_TASK_WAIT,
@@ -26,6 +27,7 @@ from swarmd.dispatcher.control.step import (
 )
 from swarmd.model.ids import NO_NODE, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeState
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.spec import ModeKind, RestartCondition, RestartPolicy, ServiceSpec
 from swarmd.model.task import Task, TaskState, TaskStatus, goal
@@ -65,9 +67,20 @@ def restart(view: View, service: Service, now: Timestamp) -> Step:
                 wake = earliest(wake, task.not_before)
             elif task.is_terminal or is_lost(view, task):
                 ended.append(task)
-        if ended and not portion.takes(_replacement(view, service, slot, ended, now)):
+        if not ended:
+            continue
+        changes = _replacement(view, service, slot, ended, now)
+        if not portion.takes(changes, _reason(view, service, ended[0], now)):
             break
     return portion.step(wake)
+
+
+def _reason(view: View, service: Service, task: Task, now: Timestamp) -> Reason:
+    if not task.is_terminal or task.state is TaskState.ORPHANED:
+        return node_reason(view, task.node_id, Cause.NODE_DOWN)
+    if _permits(restart_policy(view.spec(service)), task, now):
+        return Reason(Cause.TASK_ENDED, task.id)
+    return Reason(Cause.RESTART_FORBIDDEN)
 
 
 def _replacement(
@@ -214,7 +227,9 @@ def release(view: View, service: Service, now: Timestamp) -> Step:
             at = max(at, task.created_at + waits[old.spec_version])
         if at > now:
             later.append(at)
-        elif not portion.takes([PatchTask(id=task.id, desired_state=goal(task.job_iteration))]):
+        elif not portion.takes(
+            [PatchTask(id=task.id, desired_state=goal(task.job_iteration))], Reason(Cause.WAIT_OVER)
+        ):
             break
     return portion.step(min(later, default=None))
 
@@ -242,7 +257,7 @@ def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
         status = TaskStatus(
             state=TaskState.SHUTDOWN, timestamp=now, message="shutdown", err=task.status.err
         )
-        if not portion.takes([PatchTask(id=task.id, status=status)]):
+        if not portion.takes([PatchTask(id=task.id, status=status)], Reason(Cause.NEVER_ASSIGNED)):
             break
     return portion.step()
 

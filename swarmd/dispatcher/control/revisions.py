@@ -17,9 +17,11 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
+from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.step import Step
 from swarmd.model.ids import PROPOSED, Version
 from swarmd.model.payload import Payload, payload_ids, payload_references
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, StoredSpec, UpdateState
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.ports import Timestamp
@@ -49,7 +51,7 @@ def renew(view: View, service: Service, now: Timestamp) -> Step:
         due = max(due, now + SECOND)  # a client's update is on its way into the log
     if now < due:
         return Step(wake_at=due)
-    return Step(changes=renewed(view, service, newer))
+    return Step(changes=because(Reason(Cause.NEW_REVISION), renewed(view, service, newer)))
 
 
 def renewed(view: View, service: Service, newer: Mapping[str, Payload]) -> tuple[Change, ...]:
@@ -158,7 +160,7 @@ def unused(before: View, after: View, deletes: Iterable[Delete]) -> list[Change]
         if stored is not None:
             named.update(dict.fromkeys(payload_ids(stored.spec)))
     return [
-        Delete(kind=kind, id=identity)
+        Delete(kind=kind, id=identity, reason=Reason(Cause.UNUSED))
         for identity in named
         for kind, payload in (
             (Kind.SECRET, after.secret(identity)),

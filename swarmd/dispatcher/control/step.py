@@ -10,6 +10,8 @@ from typing import TypeAlias
 import msgspec
 
 from swarmd.defaults import RESTART_DELAY, STOP_GRACE, UPDATE_PARALLELISM
+from swarmd.dispatcher.control.reasons import because
+from swarmd.model.reason import Reason
 from swarmd.model.spec import SECOND, RestartPolicy, ServiceSpec, UpdateConfig
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
@@ -49,12 +51,12 @@ class Portion:
         self._changes: list[Change] = []
         self._was_refused = False
 
-    def takes(self, slot: Iterable[Change]) -> bool:
-        """Add all changes of a slot; False, and nothing is added, if the round is full."""
+    def takes(self, slot: Iterable[Change], reason: Reason) -> bool:
+        """Add a slot's changes with their reason; False, and nothing is added, if the round is full."""
         if len(self._changes) >= CHANGE_TASKS:
             self._was_refused = True
             return False
-        self._changes.extend(slot)
+        self._changes.extend(because(reason, slot))
         return True
 
     def step(self, wake_at: Wake = None) -> Step:

@@ -38,6 +38,7 @@ from swarmd.dispatcher.control.step import (
 )
 from swarmd.lib.golang import duration_text
 from swarmd.model.ids import NO_NODE, TaskID
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, UpdateState, UpdateStatus
 from swarmd.model.settings import min_running, progress_deadline
 from swarmd.model.spec import SECOND, FailureAction, UpdateConfig, UpdateOrder
@@ -150,6 +151,7 @@ class _Update:
         self._view, self._service, self._status, self._clean = view, service, status, clean
         self._is_rollback = status.state is UpdateState.ROLLBACK_STARTED
         self._word = "rollback" if self._is_rollback else "update"
+        self._reason = Reason(Cause.ROLLBACK if self._is_rollback else Cause.SPEC_CHANGED)
         self._completed = (
             UpdateState.ROLLBACK_COMPLETED if self._is_rollback else UpdateState.COMPLETED
         )
@@ -170,10 +172,11 @@ class _Update:
         status = self._with_failures(made)
         if self._has_failed(status):
             task = status.failed_tasks[-1]
-            return self._fail(status, f"due to failure or early termination of task {task}", now)
+            why = f"due to failure or early termination of task {task}"
+            return self._fail(status, Reason(Cause.UPDATE_FAILED, task), why, now)
         stalls_at = self._stalls_at(work, made)
         if stalls_at is not None and stalls_at <= now:
-            return self._fail(status, self._stalled(made), now)
+            return self._fail(status, Reason(Cause.UPDATE_STALLED), self._stalled(made), now)
         step = self._replace(work, made, now)
         wake = earliest(step.wake_at, stalls_at)
         if not work.dirty_count:
@@ -187,7 +190,8 @@ class _Update:
                 )
             else:
                 wake = earliest(wake, done_at)
-        changes = (*self._put(status), *step.changes)
+        reason = self._reason if status.state.is_under_way else Reason(Cause.UPDATE_DONE)
+        changes = (*self._put(status, reason), *step.changes)
         return Step(changes=changes, wake_at=wake, is_unfinished=step.is_unfinished)
 
     def _made(self) -> list[Task]:
@@ -200,11 +204,11 @@ class _Update:
             and not task.restarts
         ]
 
-    def _put(self, status: UpdateStatus) -> tuple[Change, ...]:
+    def _put(self, status: UpdateStatus, reason: Reason) -> tuple[Change, ...]:
         if status == self._service.update_status:
             return ()
         service = msgspec.structs.replace(self._service, update_status=status)
-        return (PutService(record=service),)
+        return (PutService(record=service, reason=reason),)
 
     # ---- failures
 
@@ -246,19 +250,19 @@ class _Update:
             return why
         return f"{why}: task {waiting.id}: {waiting.status.err or waiting.status.message}"
 
-    def _fail(self, status: UpdateStatus, why: str, now: Timestamp) -> Step:
+    def _fail(self, status: UpdateStatus, reason: Reason, why: str, now: Timestamp) -> Step:
         """Pause, or go back to the previous spec."""
         if self._config.failure_action is FailureAction.ROLLBACK and not self._is_rollback:
-            reason = obstacle(self._view, self._service)
-            if not reason:
+            blocker = obstacle(self._view, self._service)
+            if not blocker:
                 message = f"update rolled back {why}"
                 back = rolled_back(self._view, self._service, now, message, is_manual=False)
-                return Step(changes=(PutService(record=back),))
-            why += f"; cannot roll back: {reason}"
+                return Step(changes=(PutService(record=back, reason=reason),))
+            why += f"; cannot roll back: {blocker}"
         state = UpdateState.ROLLBACK_PAUSED if self._is_rollback else UpdateState.PAUSED
         # Docker calls it so of a rollback, too.
         paused = msgspec.structs.replace(status, state=state, message=f"update paused {why}")
-        return Step(changes=self._put(paused))
+        return Step(changes=self._put(paused, reason))
 
     # ---- progress
 
@@ -270,7 +274,7 @@ class _Update:
             finish = self._finish(slot)
             if finish is None:
                 old.append(slot)
-            elif finish and not portion.takes(finish):
+            elif finish and not portion.takes(finish, self._reason):
                 return portion.step(wake)
         room = (self._config.parallelism or work.count) - len(busy)
         spare = self._spare()
@@ -280,7 +284,7 @@ class _Update:
             stops_one = slot.is_running and not self._starts_first
             if slot.key in busy or (stops_one and spare <= 0):
                 continue
-            if not portion.takes(self._begin(slot, now)):
+            if not portion.takes(self._begin(slot, now), self._reason):
                 break
             room -= 1
             spare -= stops_one

@@ -30,6 +30,7 @@ from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
 from swarmd.model.features import CHOICES_LEVEL
 from swarmd.model.ids import NodeID
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.task import Choice, Task, TaskState
@@ -140,7 +141,7 @@ class _Group:
         to.usage = to.usage.plus(task, wanted, 1)
         to.own += 1
         to.host_ports |= self._needs.host_ports
-        self._changes.append(PutTask(record=task))
+        self._changes.append(PutTask(record=task, reason=Reason(Cause.BEST_NODE)))
 
     def _why(self) -> str:
         reasons = explanation(self._filters, self._refusals)
@@ -172,7 +173,8 @@ def _confirm(view: View, task: Task, now: Timestamp) -> Change:
     wanted = needs.reserved.generic_resources
     claims = claim(wanted, one.free_generic) if wanted else ()
     task = task.assigned_to(node.id, _CONFIRMED, now)
-    return PutTask(record=msgspec.structs.replace(task, generic_resources=claims))
+    task = msgspec.structs.replace(task, generic_resources=claims)
+    return PutTask(record=task, reason=Reason(Cause.NODE_ELIGIBLE))
 
 
 def _unplaced(tasks: Iterable[Task], why: str, now: Timestamp) -> list[Change]:
@@ -180,6 +182,7 @@ def _unplaced(tasks: Iterable[Task], why: str, now: Timestamp) -> list[Change]:
         PatchTask(
             id=task.id,
             status=msgspec.structs.replace(task.status, err=why, timestamp=now),
+            reason=Reason(Cause.NO_NODE),
         )
         for task in tasks
     ]

@@ -14,6 +14,7 @@ from swarmd.dispatcher.control.revisions import ahead_since
 from swarmd.dispatcher.forecast import next_state
 from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.cluster import ClusterSpec, JoinSecrets
+from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.ids import ClusterID, ConfigID, NetworkID, NodeID, RequestID, ServiceID, Version
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.node import (
@@ -55,6 +56,8 @@ from swarmd.store.entry import (
     PutNode,
     PutService,
     PutSpec,
+    level_of,
+    reason_of,
 )
 from swarmd.store.tables import Tables
 
@@ -254,6 +257,8 @@ class Cluster:
 
     def planned(self, plan: Plan) -> None:
         """A round is over."""
+        has_reasons = level_of(self.tables.cluster) >= HISTORY_LEVEL
+        assert [one for one in plan.changes if bool(reason_of(one)) != has_reasons] == []
         self.agenda.planned(plan)
 
     def agents(self) -> bool:
