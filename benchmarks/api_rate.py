@@ -9,15 +9,16 @@ with another label.  The services have no replicas: nothing but the API, the log
 Clients, managers and engines share this machine's cores.
 """
 
-import http.client
 import multiprocessing
+import socket
 import time
 from collections.abc import Callable
 from multiprocessing.synchronize import Barrier
 from pathlib import Path
 
+import msgspec
+
 from benchmarks.peers import (
-    Api,
     Member,
     RefusedError,
     arguments,
@@ -33,24 +34,50 @@ CLIENTS = (1, 16)
 CALLS = ("inspect", "list", "update")
 
 
-def inspect(api: Api, name: str, number: int) -> None:  # noqa: ARG001 - one of three alike
-    api.ask("GET", f"/services/{name}")
+class Connection:
+    """A lean HTTP client: with `http.client` the clients took a fifth of all CPU time.
+
+    Like Go's client, it sends a request's head and body in one write.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._socket = socket.socket(socket.AF_UNIX)
+        self._socket.connect(str(path))
+        self._reader = self._socket.makefile("rb")
+
+    def ask(self, request: str, body: bytes = b"") -> bytes:
+        """The body of the response to `METHOD target`.  Raises RefusedError."""
+        head = f"{request} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
+        self._socket.sendall(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
+        status, length = int(self._reader.readline().split()[1]), None
+        while line := self._reader.readline().strip():
+            name, _, value = line.partition(b":")
+            if name.lower() == b"content-length":
+                length = int(value)
+        answer = b"".join(iter(self._chunk, b"")) if length is None else self._reader.read(length)
+        if status >= 300:
+            raise RefusedError(f"{request}: {status} {answer!r}")
+        return answer
+
+    def _chunk(self) -> bytes:
+        return self._reader.read(int(self._reader.readline(), 16) + 2)[:-2]
 
 
-def list_all(api: Api, name: str, number: int) -> None:  # noqa: ARG001 - one of three alike
-    api.ask("GET", "/services")
+def inspect(api: Connection, name: str, _number: int) -> None:
+    api.ask(f"GET /services/{name}")
 
 
-def update(api: Api, name: str, number: int) -> None:
-    found = api.record("GET", f"/services/{name}")
-    spec, version = found["Spec"], found["Version"]
-    assert isinstance(spec, dict)
-    assert isinstance(version, dict)
-    spec["Labels"] = {"number": str(number)}
-    api.ask("POST", f"/services/{found['ID']}/update?version={version['Index']}", spec)
+def list_all(api: Connection, _name: str, _number: int) -> None:
+    api.ask("GET /services")
 
 
-DO: dict[str, Callable[[Api, str, int], None]] = {
+def update(api: Connection, name: str, number: int) -> None:
+    found = msgspec.json.decode(api.ask(f"GET /services/{name}"))
+    spec = msgspec.json.encode({**found["Spec"], "Labels": {"number": str(number)}})
+    api.ask(f"POST /services/{found['ID']}/update?version={found['Version']['Index']}", spec)
+
+
+DO: dict[str, Callable[[Connection, str, int], None]] = {
     "inspect": inspect,
     "list": list_all,
     "update": update,
@@ -59,7 +86,7 @@ DO: dict[str, Callable[[Api, str, int], None]] = {
 
 def client(path: Path, name: str, call: str, seconds: float, together: Barrier) -> tuple[int, int]:
     """Successes and refusals of one client, in its own process, in so many seconds."""
-    api, do = Api(path), DO[call]
+    api, do = Connection(path), DO[call]
     do(api, name, -1)
     done = refused = 0
     together.wait()
@@ -68,7 +95,7 @@ def client(path: Path, name: str, call: str, seconds: float, together: Barrier) 
         try:
             do(api, name, done)
             done += 1
-        except (RefusedError, OSError, http.client.HTTPException):
+        except RefusedError:
             refused += 1
     return done, refused
 
