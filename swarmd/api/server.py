@@ -360,7 +360,7 @@ async def _whole_body(request: web.BaseRequest, most: int) -> bytes:
     await _invite_body(request)
     body = bytearray()
     while request.can_read_body:
-        body += await _more_of(request)
+        body += request.content.read_nowait() or await _more_of(request)
         if len(body) > most:
             raise BadRequestError(f"the request's body is larger than {most} bytes")
     return bytes(body)

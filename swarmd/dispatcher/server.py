@@ -101,8 +101,9 @@ class Dispatcher:
         #: the same for the data plane, which tasks anywhere may change
         self._plane_events: _Events = {}
         self._planes = PlaneLog()
-        #: every session is told of them, and each node that comes or goes makes all of them look
-        self._managers = Remembered(managers_of)
+        #: as last announced to all sessions
+        self._managers: tuple[ManagerAddress, ...] = ()
+        self._managers_in = Remembered(managers_of)
         self._digests = DigestLoop(self._planes, store, ports.clock)
         #: all that is there is to be learned: taking office
         self._to_learn = Bell()
@@ -211,19 +212,22 @@ class Dispatcher:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         if touched is None:
+            self._managers = ()
             self._to_learn.ring()
             self._wake_everybody()
             return
         if self._planes.changed(self._store.glance(), touched):
             self._wake_planes()
-        if any(one.kind is Kind.CLUSTER for one in touched):
+        kinds = {one.kind for one in touched}
+        managers = managers_of(self._store.glance()) if Kind.NODE in kinds else self._managers
+        if Kind.CLUSTER in kinds or managers != self._managers:
+            self._managers = managers
             self._wake_everybody()
             return
         for one in touched:
             if one.kind is Kind.NODE:
-                self._wake_everybody()  # the list of managers may have changed
-                return
-            if one.node_id and not one.is_status:
+                self._wake(NodeID(one.id))
+            elif one.node_id and not one.is_status:
                 self._wake(one.node_id)
 
     def _wake_everybody(self) -> None:
@@ -424,7 +428,7 @@ class Dispatcher:
             session_id=session_id,
             term=self._term,
             cluster_id=cluster.id,
-            managers=self._managers(view),
+            managers=self._managers_in(view),
             heartbeat_period_s=_period_s(view),
             role=_role_told(node, peer, cluster),
             availability=node.spec.availability,
