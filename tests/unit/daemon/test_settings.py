@@ -68,6 +68,7 @@ def test_a_changed_snapshot_interval_is_kept_from_the_next_write_on(scene: Scene
         )
         for _ in range(8):
             await change(daemon, raft=settings)
+            await asyncio.sleep(1)  # a snapshot that is due gets written
         raft = manager.raft
         assert await scene.world.until(lambda: raft.status().snapshot_index > 6, 5)
         old = [name for name in scene.files() if name.startswith("raft/snapshot.0")]
