@@ -39,6 +39,7 @@ from swarmd.agent.orders import Order
 from swarmd.agent.pulls import Pulls
 from swarmd.config import AgentConfig
 from swarmd.errors import EngineError, PreconditionError, SwarmError, UnavailableError
+from swarmd.lib.tasks import expire
 from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
 from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
@@ -92,8 +93,7 @@ class Executor:
         """End an order now; its outcome will be Lost."""
         self._cut.add(key)
         deadline = self._deadlines.pop(key, None)
-        if deadline is not None and not deadline.expired():
-            deadline.reschedule(asyncio.get_running_loop().time())
+        expire(deadline)
 
     async def carry_out(self, order: Order) -> Outcome:
         """Execute an order.  Errors become outcomes; only cancellation propagates."""

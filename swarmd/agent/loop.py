@@ -30,7 +30,7 @@ from swarmd.agent.worker import Worker
 from swarmd.config import AgentConfig
 from swarmd.engine.version import parse_version
 from swarmd.errors import EngineError, UnavailableError
-from swarmd.lib.bell import Bell
+from swarmd.lib.bell import Bell, Broadcast
 from swarmd.model.assignment import PayloadData, SessionMessage, StatusUpdate
 from swarmd.model.ids import ClusterID, NodeID, TaskID
 from swarmd.model.node import NodeDescription
@@ -100,8 +100,8 @@ class Agent:
         self._save_bell = Bell()
         #: rung when tasks may have left files
         self._sweep_bell = Bell()
-        #: set, and replaced, when containers may have come or begun, or tasks ended without one
-        self._news = asyncio.Event()
+        #: notified when containers may have come or begun, or tasks ended without one
+        self._news = Broadcast()
         self._session: SessionLoop | None = None
         #: the engine's health as the session was last hurried with
         self._was_reachable = False
@@ -169,7 +169,7 @@ class Agent:
             for update in work.reached:
                 _log_state(update)
             if work.reached:
-                self._spread_news()
+                self._news.notify()
             if work.has_leftovers:
                 self._sweep_bell.ring()
             self._tell(worker)
@@ -199,15 +199,11 @@ class Agent:
         containers = worker.containers()
         if containers is not None:
             self._hooks.on_local(containers)
-            self._spread_news()
+            self._news.notify()
         if self._session is not None and worker.outbox.due_at is not None:
             self._session.reports.ring()
         if worker.is_dirty:
             self._save_bell.ring()
-
-    def _spread_news(self) -> None:
-        self._news.set()
-        self._news = asyncio.Event()
 
     async def _save(self, worker: Worker, clock: SteadyClock) -> None:
         """Keep the disk up to date: at once if an action waits for it, otherwise now and then."""

@@ -21,6 +21,7 @@ from swarmd.config import AgentConfig
 from swarmd.errors import UnavailableError
 from swarmd.lib.backoff import Backoff
 from swarmd.lib.bell import Bell
+from swarmd.lib.tasks import expire
 from swarmd.model.assignment import (
     Heartbeat,
     PayloadData,
@@ -92,8 +93,7 @@ class SessionLoop:
         Otherwise both TCP retransmissions and the agent's own retries would wait for their backoff.
         """
         self._heard.ring()
-        if self._patience is not None and not self._patience.expired():
-            self._patience.reschedule(asyncio.get_running_loop().time())
+        expire(self._patience)
 
     async def run(
         self,

@@ -15,13 +15,14 @@ import msgspec
 from swarmd.api import respond
 from swarmd.api.documents import answered
 from swarmd.api.message import Handler, Request, Response
-from swarmd.api.network_views import PREDEFINED, Listed, is_bridge, listed, resolve
+from swarmd.api.network_views import Listed, is_bridge, listed, resolve
 from swarmd.api.upstream import Upstream
 from swarmd.errors import NotFoundError, NotPermittedError
 from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.devices import engine_name
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.names import PREDEFINED_NETWORKS
 from swarmd.model.plain import Attached
 from swarmd.wire.plain import (
     ConnectWishes,
@@ -113,7 +114,7 @@ class Attaching:
         named = [
             name
             for name in wishes.networks
-            if name not in PREDEFINED and not name.startswith("container:")
+            if name not in PREDEFINED_NETWORKS and not name.startswith("container:")
         ]
         foreign = await self._foreign(request, named)
         if node is None or not foreign:

@@ -11,7 +11,6 @@ import msgspec
 
 from swarmd.api.cluster import Decide
 from swarmd.api.levels import check_level
-from swarmd.api.network_views import PREDEFINED
 from swarmd.dispatcher.control.addresses import subnet_config
 from swarmd.errors import (
     BadRequestError,
@@ -25,7 +24,7 @@ from swarmd.errors import (
 )
 from swarmd.model.features import AUXILIARY_LEVEL, ENCRYPTION_LEVEL, IPV6_LEVEL, NODE_LOCAL_LEVEL
 from swarmd.model.ids import NetworkID, RequestID, ServiceID, id_from
-from swarmd.model.names import dns_name_problem
+from swarmd.model.names import PREDEFINED_NETWORKS, dns_name_problem
 from swarmd.model.network import (
     ENCRYPTED,
     MTU_OPTION,
@@ -92,7 +91,7 @@ def check(spec: NetworkSpec) -> None:
 def _check_name(name: str) -> None:
     if not name.strip():
         raise BadRequestError("invalid name: name is empty")
-    if name in PREDEFINED:
+    if name in PREDEFINED_NETWORKS:
         raise NotPermittedError(f"operation is not permitted on predefined {name} network ")
     if problem := dns_name_problem(name):
         raise InvalidArgumentError(problem)

@@ -24,6 +24,7 @@ from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import Filters, filters_text, parse_filters
 from swarmd.api.upstream import Upstream
 from swarmd.errors import EngineError, UnavailableError
+from swarmd.lib.tasks import expire
 from swarmd.ports import Timestamp
 from swarmd.wire.events import Event, encode, matches
 
@@ -147,9 +148,8 @@ class _Inbox:
             self._ring()
 
     def _ring(self) -> None:
-        if self._reading is not None and not self._reading.expired():
-            self._reading.reschedule(asyncio.get_running_loop().time())
-            self._reading = None
+        expire(self._reading)
+        self._reading = None
 
     def take(self) -> bytes:
         """What has come, as lines.  Raises UnavailableError if it was too much."""

@@ -13,10 +13,10 @@ from swarmd.api.read import Filters
 from swarmd.errors import AmbiguousError
 from swarmd.model.devices import NETWORK_LABEL
 from swarmd.model.labels import has_labels
+from swarmd.model.names import PREDEFINED_NETWORKS
 
 #: Networks of every engine that a service may be attached to.
 SERVICE_NETWORKS = ("host", "bridge")
-PREDEFINED = frozenset({"bridge", "host", "none", "default"})
 
 
 class Seen(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -97,7 +97,7 @@ def matches(seen: Seen, filters: Filters) -> bool:
 
     As in Docker it counts as dangling whether or not tasks use it.
     """
-    kind = "builtin" if seen.name in PREDEFINED else "custom"
+    kind = "builtin" if seen.name in PREDEFINED_NETWORKS else "custom"
     return all(
         (
             _any_part(filters.get("name"), seen.name),

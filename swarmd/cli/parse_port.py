@@ -5,8 +5,8 @@ import ipaddress
 from swarmd.cli.output import Json
 from swarmd.cli.parse import csv_fields, is_long_syntax
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.names import PROTOCOLS
 
-_PROTOCOLS = ("tcp", "udp", "sctp")
 _MODES = ("ingress", "host")
 _MAX_PORT = 65535
 
@@ -28,7 +28,7 @@ def _long(text: str) -> Json:
             raise InvalidArgumentError(f"invalid field: {field}")
         match key:
             case "protocol":
-                if value not in _PROTOCOLS:
+                if value not in PROTOCOLS:
                     raise InvalidArgumentError(f"invalid protocol value '{value}'")
                 port["Protocol"] = value
             case "mode":
@@ -60,7 +60,7 @@ def _number(text: str, name: str) -> int:
 def _short(text: str) -> list[Json]:
     spec, _, protocol = text.partition("/")
     protocol = protocol.lower() or "tcp"
-    if protocol not in _PROTOCOLS:
+    if protocol not in PROTOCOLS:
         raise InvalidArgumentError(f"invalid proto: {protocol}")
     rest, _, target = spec.rpartition(":")
     address, _, published = rest.rpartition(":")

@@ -12,10 +12,7 @@ from swarmd.compose import model
 from swarmd.compose.containers import given
 from swarmd.compose.document import Json, Place
 from swarmd.compose.load import Loaded
-from swarmd.model.names import NAMESPACE_LABEL, dns_name_problem
-
-#: Networks of each node's own, which exist everywhere and have no aliases.
-PREDEFINED_NETWORKS = ("bridge", "host", "none", "default")
+from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS, dns_name_problem
 
 #: Drivers for which a stack gets an overlay network: files for one host say `bridge`.
 OVERLAY_DRIVERS = ("", "overlay", "bridge")

@@ -10,8 +10,8 @@ import re
 from swarmd.compose import shapes
 from swarmd.compose.document import Json, Place
 from swarmd.compose.notes import Severity
+from swarmd.model.names import PROTOCOLS
 
-_PROTOCOLS = ("tcp", "udp", "sctp")
 _SHORT = re.compile(
     r"(?:(?P<address>\[[^\]]*\]|[^:\[\]]*):)?(?:(?P<published>[^:]*):)?(?P<target>[^:/]*)"
     r"(?:/(?P<protocol>[^/]*))?"
@@ -42,7 +42,7 @@ def _expanded(spec: str, at: Place) -> list[dict[str, Json]]:
     if published is None:
         address, published = None, address
     protocol = (match["protocol"] or "tcp").lower()
-    if protocol not in _PROTOCOLS:
+    if protocol not in PROTOCOLS:
         raise at.refusal(f"invalid proto: {protocol}")
     if not match["target"]:
         raise at.refusal(f"no port specified: {spec}<empty>")
@@ -111,7 +111,7 @@ def _host_ip(value: Json, at: Place) -> None:
     _note_address(shapes.text(value, at), "", at)
 
 
-_ONE_PROTOCOL = shapes.one_of(*_PROTOCOLS)
+_ONE_PROTOCOL = shapes.one_of(*PROTOCOLS)
 _FIELDS = shapes.fields(
     {
         "mode": shapes.one_of("ingress", "host"),

@@ -12,10 +12,10 @@ from typing import TypeAlias
 
 from swarmd.compose.convert import IMAGE_LABEL, StackSpecs
 from swarmd.compose.document import Json
-from swarmd.compose.networks import PREDEFINED_NETWORKS, creation_of
+from swarmd.compose.networks import creation_of
 from swarmd.compose.payloads import Kind, StackPayloads
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
 
 RESOLVE_IMAGE = ("always", "changed", "never")
 

@@ -7,6 +7,7 @@ from contextlib import aclosing
 from swarmd.daemon import methods
 from swarmd.daemon.links import Links
 from swarmd.errors import NoLeaderError, UnavailableError
+from swarmd.lib.tasks import expire
 from swarmd.model.assignment import (
     Assignments,
     Heartbeat,
@@ -64,8 +65,7 @@ class RpcDispatcher:
     def give_up(self) -> None:
         """End the session at once, even during a hanging read, because the manager is dead."""
         self._is_given_up = True
-        if self._patience is not None and not self._patience.expired():
-            self._patience.reschedule(asyncio.get_running_loop().time())
+        expire(self._patience)
 
     async def assignments(self, session_id: str) -> AsyncGenerator[Assignments, None]:
         """See `DispatcherClient`."""

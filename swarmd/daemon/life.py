@@ -15,6 +15,7 @@ from swarmd.daemon.node import Node, NodeSettings
 from swarmd.daemon.ports import Ports
 from swarmd.daemon.sealing import opened
 from swarmd.errors import StateError, UnavailableError
+from swarmd.lib.bell import Broadcast
 from swarmd.lib.tasks import leaves
 from swarmd.ports import Seconds
 from swarmd.raft.interface import CorruptError
@@ -50,8 +51,8 @@ class Life:
         self._running: asyncio.Task[None] | None = None
         #: set when the node has a session with a leader
         self._ready = asyncio.Event()
-        #: set, and replaced, when something changed that somebody may wait for
-        self._news = asyncio.Event()
+        #: notified when something changed that somebody may wait for
+        self._news = Broadcast()
         #: a client waits for the node to come up: what stops it is for that client, not for us
         self._is_tried = False
 
@@ -155,8 +156,7 @@ class Life:
             await self._news.wait()
 
     def _tell(self) -> None:
-        self._news.set()
-        self._news = asyncio.Event()
+        self._news.notify()
 
     def _on_session(self) -> None:
         self._ready.set()

@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Collection
 
 from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
+from swarmd.lib.tasks import expire
 from swarmd.model.base import Record
 from swarmd.model.dataplane import NO_TASK, DataPlane, PlaneNode
 from swarmd.model.ids import NodeID, TaskID
@@ -63,8 +64,7 @@ class Withdrawals:
         now = asyncio.get_running_loop().time()
         self._lost.setdefault(node_id, now)
         for wait in self._waits.get(node_id, ()):
-            if not wait.expired():
-                wait.reschedule(now + DEAD_S)
+            expire(wait, after_s=DEAD_S)
 
     def announce(self, task_ids: Collection[TaskID], plane: DataPlane) -> None:
         """Queue the announcement that these tasks have stopped serving for good."""

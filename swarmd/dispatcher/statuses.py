@@ -15,8 +15,8 @@ from swarmd.errors import NotPermittedError
 from swarmd.model.assignment import FoundImage, StatusUpdate
 from swarmd.model.features import DIGESTS_LEVEL
 from swarmd.model.ids import NodeID
+from swarmd.model.names import PROTOCOLS
 from swarmd.model.task import TaskStatus
-from swarmd.model.validate import PROTOCOLS
 from swarmd.store.entry import Change, PatchTask, PutSpec, level_of
 from swarmd.store.view import View
 

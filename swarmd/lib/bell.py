@@ -1,4 +1,4 @@
-"""A bell: wakes the one loop that waits for it."""
+"""Wakes waiting tasks: a `Bell` its one loop, a `Broadcast` all that wait."""
 
 import asyncio
 import contextlib
@@ -22,3 +22,19 @@ class Bell:
         is_rung = self._event.is_set()
         self._event.clear()
         return is_rung
+
+
+class Broadcast:
+    """Wakes all tasks that wait.  A notification is not kept, so they check their condition first."""
+
+    def __init__(self) -> None:
+        self._event = asyncio.Event()
+
+    def notify(self) -> None:
+        """Wake every task that waits now."""
+        self._event.set()
+        self._event.clear()
+
+    async def wait(self) -> None:
+        """Wait for the next notification."""
+        await self._event.wait()

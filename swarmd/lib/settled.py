@@ -1,6 +1,6 @@
 """Lets callers wait until a loop has applied their change."""
 
-import asyncio
+from swarmd.lib.bell import Broadcast
 
 
 class Settled:
@@ -13,8 +13,8 @@ class Settled:
     def __init__(self) -> None:
         self._told = 0
         self._done = 0
-        #: set, and replaced, with each end
-        self._news = asyncio.Event()
+        #: notified with each end
+        self._news = Broadcast()
 
     def tell(self) -> None:
         """Count a new change for the loop to apply."""
@@ -27,8 +27,7 @@ class Settled:
     def end(self, number: int) -> None:
         """Mark all changes up to `number` as applied."""
         self._done = max(self._done, number)
-        self._news.set()
-        self._news = asyncio.Event()
+        self._news.notify()
 
     async def wait(self) -> None:
         """Wait, without a timeout, until all changes counted so far are applied."""

@@ -53,6 +53,12 @@ def _check_cancelled() -> None:
         raise asyncio.CancelledError
 
 
+def expire(timeout: asyncio.Timeout | None, after_s: float = 0.0) -> None:
+    """Move another task's timeout forward, unless it has fired and that task has yet to notice."""
+    if timeout is not None and not timeout.expired():
+        timeout.reschedule(asyncio.get_running_loop().time() + after_s)
+
+
 def leaves(error: BaseException) -> list[BaseException]:
     """The exceptions in a group, or the exception itself."""
     if not isinstance(error, BaseExceptionGroup):

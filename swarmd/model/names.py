@@ -4,6 +4,10 @@ import re
 
 #: Names the stack of whatever `stack deploy` makes.
 NAMESPACE_LABEL = "com.docker.stack.namespace"
+#: Networks that every engine has.  A container in one gets no address from the swarm, and no alias.
+PREDEFINED_NETWORKS = ("bridge", "host", "none", "default")
+#: The protocols of published ports.
+PROTOCOLS = ("tcp", "udp", "sctp")
 
 #: Swarmkit's rule for names that end up in DNS, without its nested repetition.
 _DNS_NAME = re.compile(r"[a-zA-Z0-9](?:[-_a-zA-Z0-9]*[a-zA-Z0-9])?")

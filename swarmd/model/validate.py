@@ -15,7 +15,7 @@ import msgspec
 from swarmd.errors import BadRequestError, InvalidArgumentError, UnsupportedError
 from swarmd.model.container_options import check_options
 from swarmd.model.dependencies import parse_dependencies
-from swarmd.model.names import dns_name_problem, is_image
+from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
 from swarmd.model.schedule import check_schedule
 from swarmd.model.settings import check_settings
 from swarmd.model.spec import (
@@ -45,7 +45,6 @@ _MIN_NANO_CPUS = 10**6
 _MIN_MEMORY = 4 << 20
 _MIN_HEALTH = 10**6
 _MAX_PORT = 65535
-PROTOCOLS = ("tcp", "udp", "sctp")
 _PUBLISH_MODES = ("ingress", "host")
 _ENDPOINT_MODES = ("vip", "dnsrr")
 _SECCOMP_MODES = ("", "default", "unconfined", "custom")

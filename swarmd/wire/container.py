@@ -23,6 +23,7 @@ from swarmd.model.container_options import options_of
 from swarmd.model.devices import engine_name
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.labels import NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL
+from swarmd.model.names import PREDEFINED_NETWORKS
 from swarmd.model.node import Node, NodeDescription
 from swarmd.model.spec import (
     SECOND,
@@ -63,8 +64,6 @@ ALL_NETWORKS_AT_CREATE = (1, 44)
 #: API version from which an endpoint says how much it wants the default route.
 GATEWAY_PRIORITY = (1, 48)
 
-#: Networks that every engine has; a container in one gets no address of ours.
-PREDEFINED_NETWORKS = ("host", "bridge", "none")
 #: Those of which a container can be in one alone.
 _ALONE = ("host", "none")
 

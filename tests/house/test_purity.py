@@ -64,7 +64,6 @@ IO = {
     "swarmd.ingress.relayed",
     "swarmd.ingress.vips",
     "swarmd.lib.bell",
-    "swarmd.lib.settled",
     "swarmd.lib.tasks",
     "swarmd.overlay.loop",
     "swarmd.overlay.probing",
