@@ -91,9 +91,19 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
     else:
         found = _global(tasks, active, is_rolling_back=is_rolling_back)
     rollback = (Line("rollback", message),) if is_rolling_back and message else ()
-    is_done = found.is_done and state not in _UPDATING
+    is_done = (found.is_done or _has_finished(service["Spec"], tasks)) and state not in _UPDATING
     is_rolled_back = is_done and is_rolling_back
     return Progress(found.lines + rollback, is_done, found.error, is_rolled_back)
+
+
+def _has_finished(spec: Json, tasks: Sequence[Json]) -> bool:
+    """Whether every replica has exited with 0 and will not be restarted, as after a migration."""
+    policy = spec.get("TaskTemplate", {}).get("RestartPolicy") or {}
+    if "Replicated" not in spec["Mode"] or policy.get("Condition", "any") == "any":
+        return False
+    slots = _by_place(tasks, "Slot").values()
+    finished = sum(_has_completed(slot[:1]) for slot in slots)
+    return bool(finished == spec["Mode"]["Replicated"].get("Replicas", 1))
 
 
 def _replicated(

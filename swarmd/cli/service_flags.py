@@ -122,6 +122,7 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
         _TEXT,
         "Minimum tasks kept running during a drain, update or rollback (2, 50%)",
     ),
+    ("--depends-on", _TEXT, 'Services that tasks wait for ("cache,db:healthy,migrate:completed")'),
     ("--schedule", _TEXT, 'When a job runs: cron\'s five fields ("0 3 * * *"), or "@daily"'),
     ("--time-zone", _TEXT, 'Time zone of the schedule, as "Europe/Berlin" (default "UTC")'),
     (

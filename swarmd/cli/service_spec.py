@@ -17,6 +17,7 @@ from swarmd.model.capabilities import effective_capabilities
 from swarmd.model.settings import (
     CATCH_UP,
     CONCURRENCY,
+    DEPENDS_ON,
     MIN_RUNNING,
     PROGRESS_DEADLINE,
     SCHEDULE,
@@ -90,6 +91,7 @@ def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str
 #: Flag → the label that has its value.
 _AS_GIVEN = {
     "min_running": MIN_RUNNING,
+    "depends_on": DEPENDS_ON,
     "schedule": SCHEDULE,
     "time_zone": TIME_ZONE,
     "concurrency": CONCURRENCY,

@@ -38,6 +38,8 @@ REASONS: Mapping[Cause, str] = {
     Cause.NODE_REMOVED: "node {0:.12} was removed",
     Cause.CONSTRAINT_UNMET: "node {0} no longer met the constraints",
     Cause.OVERCOMMITTED: "node {0} no longer had the reserved resources",
+    Cause.GRANT_WITHDRAWN: "node {0} no longer allowed its host access",
+    Cause.PARTNER_ENDED: "the task of {0} whose network or volumes it used had ended",
     Cause.WAIT_OVER: "the wait for the restart delay or the previous task was over",
     Cause.NEVER_ASSIGNED: "it was stopped before it had a node",
     Cause.SPEC_CHANGED: "the service's spec changed",
@@ -52,6 +54,8 @@ REASONS: Mapping[Cause, str] = {
     Cause.ALLOCATION: "addresses were allocated",
     Cause.NO_ADDRESS: "a network had no free address",
     Cause.BEST_NODE: "that was the best eligible node",
+    Cause.PARTNER_NODE: "it shares the network or volumes of {0} there",
+    Cause.DEPENDENCY_UNMET: "a service that it needs was not ready",
     Cause.NO_NODE: "every node refused it",
     Cause.UNUSED: "nothing used it any more",
 }

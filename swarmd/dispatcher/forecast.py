@@ -2,6 +2,7 @@
 
 In the copy every agent succeeds at once, and time passes only when nobody has anything left to do.
 So it tells where tasks would be, and not whether their programs would run.
+A task that another service waits to complete does so at once.
 """
 
 import itertools
@@ -13,6 +14,7 @@ import msgspec
 from swarmd.dispatcher.control.agenda import Agenda
 from swarmd.dispatcher.control.control import control
 from swarmd.dispatcher.control.slots import roster, running_count
+from swarmd.model.dependencies import Condition, dependencies
 from swarmd.model.ids import RequestID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeState
 from swarmd.model.service import Service
@@ -52,6 +54,9 @@ class Forecast:
         #: how many tasks ran when they were fewest, of services of which a task was touched
         self.least: dict[ServiceID, int] = {}
         self._uncounted: set[ServiceID] = set()
+        #: services that others wait to complete; None after a spec has changed
+        self._finite: set[str | None] | None = None
+        self._completed: set[tuple[ServiceID, Version, str, int | None]] = set()
 
     @property
     def now(self) -> Timestamp:
@@ -66,6 +71,8 @@ class Forecast:
         )
         touched = apply(self._tables, Version(self._tables.index + 1), entry)
         self._agenda.touched(self._tables, touched)
+        if any(one.kind is Kind.SPEC for one in touched):
+            self._finite = None
         self._touched.update(dict.fromkeys(TaskID(one.id) for one in touched))
         self._uncounted.update(one.service_id for one in touched if one.kind is Kind.TASK)
 
@@ -120,10 +127,26 @@ class Forecast:
             node = self._tables.node(task.node_id) if task else None
             if task is None or node is None or node.status.state is NodeState.DOWN:
                 continue
-            state = next_state(task)
+            state = next_state(task) or self._completion(task)
             if state is not None:
                 status = TaskStatus(state=state, timestamp=self._now)
                 yield PatchTask(id=task.id, status=status)
+
+    def _completion(self, task: Task) -> TaskState | None:
+        """COMPLETE for a running task that others wait for; once, in case it is restarted."""
+        if self._finite is None:
+            self._finite = {
+                self._tables.id_by_name("service", name)
+                for stored in self._tables.all_specs()
+                for name, condition in dependencies(stored.spec).items()
+                if condition is Condition.COMPLETED
+            }
+        if task.service_id not in self._finite or not task.is_running:
+            return None
+        work = (task.service_id, task.spec_version, task.slot_key, task.job_iteration)
+        is_first = work not in self._completed
+        self._completed.add(work)
+        return TaskState.COMPLETE if is_first else None
 
     def view(self) -> View:
         """The current state of the copy."""

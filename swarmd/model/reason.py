@@ -25,6 +25,8 @@ class Cause(StrEnum):
     NODE_REMOVED = "node-removed"
     CONSTRAINT_UNMET = "constraint-unmet"
     OVERCOMMITTED = "overcommitted"
+    GRANT_WITHDRAWN = "grant-withdrawn"
+    PARTNER_ENDED = "partner-ended"
     WAIT_OVER = "wait-over"
     NEVER_ASSIGNED = "never-assigned"
     # Updates
@@ -42,6 +44,8 @@ class Cause(StrEnum):
     ALLOCATION = "allocation"
     NO_ADDRESS = "no-address"
     BEST_NODE = "best-node"
+    PARTNER_NODE = "partner-node"
+    DEPENDENCY_UNMET = "dependency-unmet"
     NO_NODE = "no-node"
     # Deletion of records
     UNUSED = "unused"

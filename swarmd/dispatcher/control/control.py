@@ -1,9 +1,9 @@
 """The leader's decisions: a sequence of passes over the services affected by a change.
 
-    of a service:  orphan → renew → enforce → drain → restart → replicated | global → update
-                   → end_unplaced → release → reap
-    of a job:      orphan → schedule → retire → enforce → restart → replicated | global job
-                   → end_unplaced → release → reap
+    of a service:  orphan → enforce_options → renew → enforce → drain → restart
+                   → replicated | global → update → end_unplaced → release → reap
+    of a job:      orphan → enforce_options → schedule → retire → enforce → restart
+                   → replicated | global job → end_unplaced → release → reap
     across:        allocate (networks, then services and tasks) → place → allocate (nodes)
                    → unused revisions
 
@@ -25,7 +25,7 @@ from swarmd.dispatcher.control.allocate import (
 )
 from swarmd.dispatcher.control.draft import Draft
 from swarmd.dispatcher.control.drain import drain
-from swarmd.dispatcher.control.enforce import enforce, orphan
+from swarmd.dispatcher.control.enforce import enforce, enforce_options, orphan
 from swarmd.dispatcher.control.global_services import global_service
 from swarmd.dispatcher.control.jobs import global_job, replicated_job, retire, schedule
 from swarmd.dispatcher.control.reap import reap, reap_gone
@@ -98,7 +98,7 @@ def _reconcile(draft: Draft, service_id: ServiceID, now: Timestamp) -> Step:
         unfinished = step.is_unfinished or gone.is_unfinished
         return Step(wake_at=step.wake_at, is_unfinished=unfinished)
     wake = step.wake_at
-    for one in _row(draft.after, service_id):
+    for one in (enforce_options, *_row(draft.after, service_id)):
         if step.is_unfinished:
             break  # the next pass would see a service that is half done
         # The service record is read anew for each pass: `update` writes it.

@@ -19,10 +19,13 @@ from swarmd.dispatcher.control.restart import replacement
 from swarmd.dispatcher.control.slots import key_of, roster
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step, Wake, earliest
 from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.partners import lost_partner
 from swarmd.dispatcher.scheduler.resources import unfounded
+from swarmd.model.container_options import NO_OPTIONS, options_of
+from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Availability, Node, NodeState
-from swarmd.model.reason import Cause
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.spec import SECOND, Placement, Reservations
 from swarmd.model.task import Task, TaskState
@@ -75,6 +78,27 @@ def enforce(view: View, service: Service, now: Timestamp) -> Step:
             continue
         freed[node.id] = usage.plus(task, reserved, -1)
         reason = node_reason(view, node.id, cause)
+        if not portion.takes(_rejection(view, service, task, err, now), reason):
+            break
+    return portion.step()
+
+
+def enforce_options(view: View, service: Service, now: Timestamp) -> Step:
+    """Replace tasks whose partner has ended, or whose node has withdrawn a grant."""
+    options = {version: options_of(one.spec) for version, one in view.specs_of(service.id).items()}
+    if all(one == NO_OPTIONS for one in options.values()):
+        return NOTHING
+    portion = Portion()
+    for task in filter(_is_subject, view.tasks_of(service.id).values()):
+        node = view.node(task.node_id)
+        if node and (missing := missing_grants(options[task.spec_version], node.grants)):
+            reason = node_reason(view, node.id, Cause.GRANT_WITHDRAWN)
+            err = f"assigned node no longer allows {', '.join(missing)}"
+        elif partner := lost_partner(view, task):
+            reason = Reason(Cause.PARTNER_ENDED, partner.service)
+            err = f"the task of {partner.service} whose network or volumes it used has ended"
+        else:
+            continue
         if not portion.takes(_rejection(view, service, task, err, now), reason):
             break
     return portion.step()

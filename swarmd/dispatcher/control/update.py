@@ -36,6 +36,7 @@ from swarmd.dispatcher.control.step import (
     earliest,
     update_config,
 )
+from swarmd.dispatcher.scheduler.readiness import may_finish, unmet
 from swarmd.lib.golang import duration_text
 from swarmd.model.ids import NO_NODE, TaskID
 from swarmd.model.reason import Cause, Reason
@@ -215,6 +216,8 @@ class _Update:
     def _with_failures(self, made: Sequence[Task]) -> UpdateStatus:
         known = self._status.failed_tasks
         ended = [t for t in made if t.status.state in _FAILED and t.id not in known]
+        if ended and may_finish(self._view, self._service):
+            ended = [task for task in ended if task.state is not TaskState.COMPLETE]
         new = [t.id for t in _not_lost(ended, made) if self._counts_as_failed(t)]
         if not new:
             return self._status
@@ -292,6 +295,8 @@ class _Update:
 
     def _spare(self) -> float:
         """How many running slots may be stopped before others run again."""
+        if unmet(self._view, self._service, self._status.started_at):
+            return 0  # their replacements could not start
         if self._least is None:
             return math.inf
         return running_count(roster(self._view, self._service)) - self._least

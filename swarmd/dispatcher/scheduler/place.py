@@ -4,7 +4,7 @@ Tasks of one service and spec version form a group and are placed together: filt
 may go, preferences divide them, and at a leaf the better node comes first: not one where this
 service keeps failing, then the one with fewest tasks of the service, then with fewest in all.
 A task that knows its node already (global services) is checked against it.  A task that finds no
-place keeps PENDING and is told why.
+place keeps PENDING and is told why.  So does one that waits for a dependency or a partner.
 
 Source: swarmkit manager/scheduler/scheduler.go.
 """
@@ -26,8 +26,12 @@ from swarmd.dispatcher.scheduler.filters import (
     own_counts,
     pipeline,
 )
+from swarmd.dispatcher.scheduler.partners import Pairing
+from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
+from swarmd.model.container_options import options_of
+from swarmd.model.dependencies import dependencies
 from swarmd.model.features import CHOICES_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.reason import Cause, Reason
@@ -57,13 +61,34 @@ def place(view: View, service: Service, now: Timestamp, *, most: int) -> Iterato
     pending = TaskState.PENDING
     tasks = view.tasks_of(service.id).values()
     waiting = [task for task in tasks if task.status.state is pending and task.is_wanted]
+    if waiting and dependencies(view.spec(service)):
+        if why := unmet(view, service, min(task.created_at for task in waiting)):
+            yield from _news(view, _unplaced(waiting, why, now, Cause.DEPENDENCY_UNMET), most)
+            return
+        # A dependency may fail during the restart delay, so it is checked when that ends.
+        delayed = [task for task in waiting if task.not_before > now]
+        yield from _news(view, _unplaced(delayed, "", now, Cause.WAIT_OVER), most)
+        waiting = [task for task in waiting if task.not_before <= now]
+    yield from _place(view, service, waiting, now, most)
+
+
+def _place(
+    view: View, service: Service, waiting: Sequence[Task], now: Timestamp, most: int
+) -> Iterator[Change]:
+    pairings = {
+        version: Pairing(view, like)
+        for version, like in {task.spec_version: task for task in waiting}.items()
+        if options_of(view.spec_of(like)).shared
+    }
     groups: dict[int, list[Task]] = {}
     left = most
     for task in sorted(waiting, key=lambda task: (task.slot, task.id)):
-        if not task.node_id:
+        pairing = pairings.get(task.spec_version)
+        if not (task.node_id or pairing):
             groups.setdefault(task.spec_version, []).append(task)
         elif left:
-            news = _news(view, [_confirm(view, task, now)], 1)
+            change = _pair(view, pairing, task, now) if pairing else _confirm(view, task, now)
+            news = _news(view, [change], 1)
             left -= len(news)
             yield from news
     for group in groups.values():
@@ -157,6 +182,13 @@ def _choice(heap: Sequence[tuple[tuple[int, int, int], int, Candidate]]) -> Choi
     )
 
 
+def _pair(view: View, pairing: Pairing, task: Task, now: Timestamp) -> Change:
+    paired = pairing.paired(task)
+    if isinstance(paired, str):
+        return _unplaced([task], paired, now, Cause.DEPENDENCY_UNMET)[0]
+    return _confirm(view, paired, now)
+
+
 def _confirm(view: View, task: Task, now: Timestamp) -> Change:
     spec = view.spec_of(task)
     node = view.node(task.node_id)
@@ -165,24 +197,30 @@ def _confirm(view: View, task: Task, now: Timestamp) -> Change:
     others = view.tasks_on(node.id).values()
     own = sum(t.service_id == task.service_id and t.is_active and t.id != task.id for t in others)
     needs = Needs.of(spec)
-    one = candidate(view, node, needs, own=own, excluding=task)
+    is_counted = task.id in view.tasks_on(node.id)
+    one = candidate(view, node, needs, own=own, excluding=task if is_counted else None)
     filters = pipeline(spec)
     refusal = first_no(filters, one)
     if refusal is not None:
-        return _unplaced([task], filters[refusal].explain(1), now)[0]
+        where = f": {node.hostname}, where {task.partners[0].service} runs" if task.partners else ""
+        return _unplaced([task], filters[refusal].explain(1) + where, now)[0]
     wanted = needs.reserved.generic_resources
     claims = claim(wanted, one.free_generic) if wanted else ()
     task = task.assigned_to(node.id, _CONFIRMED, now)
     task = msgspec.structs.replace(task, generic_resources=claims)
+    if task.partners:
+        return PutTask(record=task, reason=Reason(Cause.PARTNER_NODE, task.partners[0].service))
     return PutTask(record=task, reason=Reason(Cause.NODE_ELIGIBLE))
 
 
-def _unplaced(tasks: Iterable[Task], why: str, now: Timestamp) -> list[Change]:
+def _unplaced(
+    tasks: Iterable[Task], why: str, now: Timestamp, cause: Cause = Cause.NO_NODE
+) -> list[Change]:
     return [
         PatchTask(
             id=task.id,
             status=msgspec.structs.replace(task.status, err=why, timestamp=now),
-            reason=Reason(Cause.NO_NODE),
+            reason=Reason(cause),
         )
         for task in tasks
     ]

@@ -5,6 +5,7 @@ Dependencies only delay starts.  A running task is never stopped because a depen
 
 from swarmd.dispatcher.control.slots import Cleanliness, key_of
 from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import Condition, awaited_names, dependencies
 from swarmd.model.node import NodeState
 from swarmd.model.service import Service
@@ -79,6 +80,16 @@ def _has_completed(view: View, service: Service) -> bool:
         return len(done) >= slots
     nodes = (view.node(task.node_id) for task in tasks)
     return bool(done) and all(node.id in done for node in nodes if node and not node.is_invalid)
+
+
+def may_finish(view: View, service: Service) -> bool:
+    """Whether exiting with 0 is a success: another service waits for that, or uses its volumes."""
+    for spec in map(view.spec, view.services().values()):
+        names = [name for name, until in dependencies(spec).items() if until is Condition.COMPLETED]
+        names += [source.service for source in options_of(spec).volumes_from]
+        if service.name.lower() in map(str.lower, names):
+            return True
+    return False
 
 
 def cycle_problem(view: View, spec: ServiceSpec) -> str:

@@ -1,0 +1,114 @@
+"""Pairs a task with its partners: the tasks whose network namespace or volumes it uses.
+
+The first partner determines the node, and the others must be on that node too.  Tasks are spread
+over the slots of the first partner's service, including slots that do not run yet.  So two services
+with the same number of replicas pair one to one, in whatever order their tasks start.
+"""
+
+from collections import Counter
+
+import msgspec
+
+from swarmd.dispatcher.control.slots import Slot, SlotKey, key_of, roster, slots_of
+from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.readiness import is_up, service_named
+from swarmd.model.container_options import options_of
+from swarmd.model.ids import NodeID
+from swarmd.model.spec import Placement
+from swarmd.model.task import Partner, Task, TaskState, task_name
+from swarmd.store.view import View
+
+
+class Pairing:
+    """Finds partners for pending tasks of one spec version; lives for one round."""
+
+    def __init__(self, view: View, like: Task) -> None:
+        spec = view.spec_of(like)
+        self._view, self._options = view, options_of(spec)
+        self._constraints = (spec.task_template.placement or Placement()).constraints
+        #: service name → slot → its task that can be a partner now
+        self._offers = {name: self._offers_of(name) for name in self._options.shared}
+        self._by_node = {
+            name: {task.node_id: task for task in offers.values() if task}
+            for name, offers in self._offers.items()
+        }
+        #: own slot → the slot of its first partner
+        self._chosen = {
+            key_of(task): key_of(partner)
+            for task in view.tasks_of(like.service_id).values()
+            if task.is_active and task.partners and (partner := view.task(task.partners[0].task_id))
+        }
+        self._load = Counter(self._chosen.values())
+
+    def paired(self, task: Task) -> Task | str:
+        """The task with its node and partners, or what it waits for."""
+        first, *others = self._options.shared
+        lead = self._by_node[first].get(task.node_id) if task.node_id else self._lead(task, first)
+        if lead is None:
+            return self._waiting(first, task.node_id)
+        found = {first: lead}
+        for name in others:
+            if lead.node_id not in self._by_node[name]:
+                return self._waiting(name, lead.node_id)
+            found[name] = self._by_node[name][lead.node_id]
+        partners = tuple(
+            Partner(
+                service=name, task_id=one.id, container=task_name(one, self._view.spec_of(one).name)
+            )
+            for name, one in found.items()
+        )
+        return msgspec.structs.replace(task, node_id=lead.node_id, partners=partners)
+
+    def _lead(self, task: Task, name: str) -> Task | None:
+        """The task of the least used slot; among equals, of the slot with the same number."""
+        offers, own = self._offers[name], key_of(task)
+        if not offers:
+            return None
+        if self._chosen.get(own) not in offers:
+
+            def rank(key: SlotKey) -> tuple[bool, int, bool]:
+                return self._is_excluded(offers[key]), self._load[key], key != own
+
+            is_ideal = own in offers and not any(rank(own))
+            self._chosen[own] = own if is_ideal else min(offers, key=rank)
+            self._load[self._chosen[own]] += 1
+        return offers[self._chosen[own]]
+
+    def _is_excluded(self, offer: Task | None) -> bool:
+        node = self._view.node(offer.node_id) if offer and self._constraints else None
+        return node is not None and not matches(self._constraints, node)
+
+    def _offers_of(self, name: str) -> dict[SlotKey, Task | None]:
+        service = service_named(self._view, name)
+        slots = slots_of(self._view, service) if service else {}
+        offers = {key: self._offer(name, slot) for key, slot in slots.items()}
+        return {key: offer for key, offer in offers.items() if offer or slots[key].wanted}
+
+    def _offer(self, name: str, slot: Slot) -> Task | None:
+        if name != self._options.network_of and slot.newest.state is TaskState.COMPLETE:
+            return slot.newest  # a data container keeps its volumes after it has exited
+        return next((task for task in slot.wanted if is_up(self._view, task)), None)
+
+    def _waiting(self, name: str, node_id: NodeID) -> str:
+        node = self._view.node(node_id)
+        what = "network" if name == self._options.network_of else "volumes"
+        where = f" on {node.hostname}" if node else ""
+        return f"waiting for {name} to start{where}, to share its {what}"
+
+
+def lost_partner(view: View, task: Task) -> Partner | None:
+    """The task's first partner whose network namespace or volumes are gone."""
+    return next((partner for partner in task.partners if _is_lost(view, task, partner)), None)
+
+
+def _is_lost(view: View, task: Task, partner: Partner) -> bool:
+    other = view.task(partner.task_id)
+    if other is None:
+        return True
+    if not other.is_terminal:
+        return False
+    service = view.service(other.service_id)
+    if service is None or partner.service == options_of(view.spec_of(task)).network_of:
+        return True
+    slot = roster(view, service).slots.get(key_of(other))
+    return slot is None or slot.newest.id != other.id
