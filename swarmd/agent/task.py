@@ -313,7 +313,10 @@ def ended(local: Local, state: TaskState, err: str, container: Container | None 
     before = local.memory.status
     seen = before.container
     if container is not None:
-        seen = ContainerStatus(container_id=container.id, exit_code=container.exit_code)
+        output = container.health_output if err.endswith(UNHEALTHY) else ""
+        seen = ContainerStatus(
+            container_id=container.id, exit_code=container.exit_code, health_output=output
+        )
     elif seen is not None:
         seen = msgspec.structs.replace(seen, pid=0)
     return with_status(

@@ -4,10 +4,17 @@ from collections.abc import Mapping
 
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.history import newest
 from swarmd.api.message import Response
 from swarmd.dispatcher.explain import explain
 from swarmd.dispatcher.explain_task import explain_task
+from swarmd.dispatcher.history import Query
+from swarmd.store.entry import Kind
 from swarmd.store.find import find_named_task, find_service
+from swarmd.store.recording import subject_of
+
+#: Events of a slot that are shown: those of about ten tasks.
+_EVENTS = 40
 
 
 async def service(call: Call) -> Response:
@@ -17,8 +24,12 @@ async def service(call: Call) -> Response:
 
 async def task(call: Call) -> Response:
     """Explain a task, given by id, id prefix, name or slot."""
-    found = find_named_task(call.view, call.request.params["id"])
-    return respond.json(explain_task(call.view, found))
+    view = call.view
+    found = find_named_task(view, call.request.params["id"])
+    name = subject_of(view, Kind.TASK, found).name.lower()
+    events = await newest(view, Query(object=name, kinds=frozenset({Kind.TASK})), _EVENTS)
+    own = [event for event in events if event.subject.service_id == found.service_id]
+    return respond.json(explain_task(view, found, own))
 
 
 HANDLERS: Mapping[str, CallHandler] = {"service_explain": service, "task_explain": task}

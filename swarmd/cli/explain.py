@@ -7,11 +7,13 @@ import click
 
 from swarmd.cli.client import quoted
 from swarmd.cli.command import Session, command, switch
-from swarmd.cli.output import Json, age, short_id, utc_now
+from swarmd.cli.output import Json, age, short_id, table, utc_now
 from swarmd.lib.printable import one_line
 
 #: So many nodes that say the same are named.
 _NAMED = 8
+#: Rows of the table of nodes and filters, and nodes named in one row.
+_ROWS, _ROW_NAMES = 20, 3
 
 
 @command("explain", "SERVICE", count=(1, 1))
@@ -59,6 +61,8 @@ def told(found: Json) -> Iterator[str]:
     name, wanted, running = found["Service"], found["Wanted"], found["Running"]
     waiting = found["Waiting"]
     yield from _summary(found)
+    if found.get("Cause"):
+        yield f"Main cause: {found['Cause']}"
     yield from _obstacles(found)
     if found["Failures"]:
         yield from ("", "Recent failures:")
@@ -72,7 +76,11 @@ def told(found: Json) -> Iterator[str]:
 
 
 def _obstacles(found: Json) -> Iterator[str]:
-    if found["Nodes"]:
+    refusals = [refusal for node in found["Nodes"] for refusal in node["Refusals"]]
+    if refusals and all(refusal.get("Gaps") for refusal in refusals):
+        yield from ("", "Why each node cannot run a task:")
+        yield from (f"  {line}".rstrip() for line in _gap_table(found["Nodes"]))
+    elif found["Nodes"]:
         yield from ("", "Why each node cannot run a task:")
         for reasons, nodes in _by_reasons(found["Nodes"]):
             more = f" and {len(nodes) - _NAMED} more" if len(nodes) > _NAMED else ""
@@ -81,8 +89,35 @@ def _obstacles(found: Json) -> Iterator[str]:
                 f"    {reason}"
                 for reason in reasons or ("no obstacle: the task is about to be assigned",)
             )
+    if found.get("Changes"):
+        yield from ("", "Any one of these changes would place a task, cheapest first:")
+        yield from (f"  {change}" for change in found["Changes"])
     if found["Remedy"]:
         yield from ("", f"Try: {found['Remedy']}")
+
+
+def _gap_table(nodes: list[Json]) -> Iterator[str]:
+    """A column for each filter that refuses, and a row for each group of equal nodes."""
+    haves = [
+        {
+            (gap["Filter"], gap["Need"]): gap["Have"]
+            for one in node["Refusals"]
+            for gap in one["Gaps"]
+        }
+        for node in nodes
+    ]
+    columns = list(dict.fromkeys(column for have in haves for column in have))
+    groups: dict[tuple[str, ...], list[str]] = {}
+    for node, have in zip(nodes, haves, strict=True):
+        cells = tuple(have.get(column, "ok") for column in columns)
+        groups.setdefault(cells, []).append(node["Hostname"])
+    rows = list(zip(("", "a task needs"), *columns, strict=True))
+    for cells, names in list(groups.items())[:_ROWS]:
+        more = f" and {len(names) - _ROW_NAMES} more" if len(names) > _ROW_NAMES else ""
+        rows.append((", ".join(names[:_ROW_NAMES]) + more, *cells))
+    yield from table([list(map(one_line, row)) for row in rows]).splitlines()
+    if len(groups) > _ROWS:
+        yield "To see the other nodes, use --json."
 
 
 def _summary(found: Json) -> Iterator[str]:

@@ -17,6 +17,8 @@ from swarmd.store.view import View
 
 #: So many different failures are told, the most frequent first.
 _FAILURES = 5
+#: So many alternative changes are suggested.
+_CHANGES = 3
 _FAILED = frozenset((TaskState.FAILED, TaskState.REJECTED))
 #: What is another for each container in an engine's words: its name as a task (`web.3.<id>`), ids, the
 #: ends of its links, the source port of a query.  Digests say which image.
@@ -31,6 +33,11 @@ class NodeSays(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
     hostname: str
     refusals: tuple[Refusal, ...]
+
+    @property
+    def cost(self) -> float:
+        """How much has to change before the node takes the task."""
+        return sum(sum(gap.cost for gap in one.gaps) or 1 for one in self.refusals)
 
 
 class Failure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -62,6 +69,10 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     failures: tuple[Failure, ...] = ()
     #: commands after which a node would take a task, or that undo a paused update; empty if no commands can do it
     remedy: str = ""
+    #: alternatives after each of which a node would take a task, cheapest first
+    changes: tuple[str, ...] = ()
+    #: what to fix first; empty if the service has converged, or its tasks are just starting
+    cause: str = ""
 
 
 def explain(view: View, service: Service) -> Explanation:
@@ -82,10 +93,33 @@ def explain(view: View, service: Service) -> Explanation:
         is_rolled_back=state is UpdateState.ROLLBACK_COMPLETED,
         completed=_completed(view, service),
         nodes=nodes,
+        changes=cheapest_changes(nodes),
+        cause=_cause(view, service),
         failures=_failures(view, [task for task in tasks if not task.is_running]),
         remedy=shortest_remedy(nodes)
         or (f"swarmd service rollback {service.name}" if can_go_back else ""),
     )
+
+
+def _cause(view: View, service: Service) -> str:
+    """The error in the slots that lack a running task of the current spec.
+
+    A failure comes before a lack of nodes, because more nodes would only fail the same way.
+    """
+    clean = Cleanliness(view, service)
+    tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]
+    good = {key_of(t) for t in tasks if t.has_completed or (t.is_wanted and t.is_running)}
+    latest = {
+        key_of(task): task
+        for task in sorted(tasks, key=lambda one: one.created_at)
+        if key_of(task) not in good
+        and task.status.err
+        and (task.is_wanted or task.state in _FAILED)
+    }
+    if failures := _failures(view, list(latest.values())):
+        first = failures[0]
+        return f"on {first.hostname}: {first.text}" if first.hostname else first.text
+    return next((task.status.err for task in latest.values()), "")
 
 
 def _completed(view: View, service: Service) -> int | None:
@@ -110,7 +144,7 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
             one = candidate(view, node, needs, own=count, excluding=mine)
             refusals = tuple(each.tell(one) for each in filters if not each.passes(one))
             found.append(NodeSays(hostname=node.hostname or node.id, refusals=refusals))
-    return tuple(sorted(found, key=lambda says: (len(says.refusals), says.hostname)))
+    return tuple(sorted(found, key=lambda says: (says.cost, says.hostname)))
 
 
 def _failures(view: View, tasks: Sequence[Task]) -> tuple[Failure, ...]:
@@ -123,8 +157,21 @@ def _failures(view: View, tasks: Sequence[Task]) -> tuple[Failure, ...]:
             kind = _OF_ONE.sub("…", text)
             count = found[kind].count if kind in found else 0
             hostname = node.hostname if node else ""
-            found[kind] = Failure(text=text, count=count + 1, hostname=hostname)
+            found[kind] = Failure(text=task.status.full_error, count=count + 1, hostname=hostname)
     return tuple(sorted(found.values(), key=lambda failure: -failure.count)[:_FAILURES])
+
+
+def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
+    """For nodes sorted by cost, the changes that would place a task: one for each kind of obstacle."""
+    found: dict[frozenset[str], str] = {}
+    for says in nodes:
+        if not says.refusals:
+            return ()
+        gaps = [gap for refusal in says.refusals for gap in refusal.gaps]
+        filters = frozenset(gap.filter for gap in gaps)
+        if all(one.gaps for one in says.refusals) and not any(seen <= filters for seen in found):
+            found[filters] = f"{says.hostname}: {' and '.join(gap.change for gap in gaps)}"
+    return tuple(found.values())[:_CHANGES]
 
 
 def shortest_remedy(nodes: Sequence[NodeSays]) -> str:

@@ -1,14 +1,16 @@
 """Why a task is on its node, and what happened in its slot.  Pure.
 
 The placement is explained by what the scheduler recorded when it chose (`Choice`), not by today's load.
-The history goes back as far as the task history limit keeps tasks.
+Events come from the cluster's history.  Where that has none, they are derived from the stored tasks.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from swarmd.dispatcher.explain import NodeSays, refusing_nodes, shortest_remedy
+from swarmd.dispatcher.event_text import event_text, reason_text
+from swarmd.dispatcher.explain import NodeSays, cheapest_changes, refusing_nodes, shortest_remedy
+from swarmd.model.history import Event
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import NodeState
 from swarmd.model.spec import Placement
@@ -39,22 +41,29 @@ class TaskExplanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     #: of a pending task, as in the explanation of a service
     nodes: tuple[NodeSays, ...]
     remedy: str
+    changes: tuple[str, ...]
     #: oldest first
     events: tuple[SlotEvent, ...]
 
 
-def explain_task(view: View, task: Task) -> TaskExplanation:
-    """Explain a task's placement and history, even if its service or node was removed."""
+def explain_task(view: View, task: Task, history: Sequence[Event] = ()) -> TaskExplanation:
+    """Explain a task's placement and history, even if its service or node was removed.
+
+    `history` has the recorded events of its slot, oldest first.
+    """
     service = view.service(task.service_id)
     is_waiting = task.is_wanted and task.state is TaskState.PENDING
     nodes = refusing_nodes(view, service, [task]) if service and is_waiting else ()
     slot = [t for t in view.tasks_of(task.service_id).values() if t.slot_key == task.slot_key]
     slot.sort(key=lambda one: one.created_at)
+    recorded = {event.subject.id for event in history}
     events = [
         (at, SlotEvent(time=rfc3339(at), task=one.id, text=text))
         for before, one in zip([None, *slot], slot, strict=False)
         for at, text in _events(view, one, before)
+        if one.id not in recorded or at < history[0].time
     ]
+    events += [(event.time, _recorded(event)) for event in history]
     return TaskExplanation(
         id=task.id,
         name=f"{view.spec_of(task).name}.{task.place_name}".removesuffix("."),
@@ -62,9 +71,16 @@ def explain_task(view: View, task: Task) -> TaskExplanation:
         hostname=_hostname(view, task.node_id),
         placement=tuple(_placement(view, task)) if task.node_id else (),
         nodes=nodes,
+        changes=cheapest_changes(nodes),
         remedy=shortest_remedy(nodes),
         events=tuple(event for _, event in sorted(events, key=lambda pair: pair[0])),
     )
+
+
+def _recorded(event: Event) -> SlotEvent:
+    why = f", because {reason_text(event.reason)}" if event.reason else ""
+    text = event_text(event) + why
+    return SlotEvent(time=rfc3339(event.time), task=TaskID(event.subject.id), text=text)
 
 
 def _hostname(view: View, node_id: NodeID) -> str:
@@ -116,7 +132,7 @@ def _events(view: View, task: Task, before: Task | None) -> Iterator[tuple[Times
     if task.running_at:
         yield task.running_at, f"started{where}"
     if task.state not in (TaskState.NEW, TaskState.RUNNING):
-        error = f": {task.status.err}" if task.status.err else ""
+        error = f": {task.status.full_error}" if task.status.err else ""
         yield max(task.observed_at, task.created_at), f"{task.state.value}{where}{error}"
     node = view.node(task.node_id)
     if node is not None and node.status.state is NodeState.DOWN and not task.is_terminal:

@@ -13,7 +13,7 @@ import msgspec
 
 from swarmd.errors import NotPermittedError
 from swarmd.model.assignment import FoundImage, StatusUpdate
-from swarmd.model.features import DIGESTS_LEVEL
+from swarmd.model.features import DIGESTS_LEVEL, HISTORY_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import PROTOCOLS
 from swarmd.model.task import TaskStatus
@@ -35,7 +35,7 @@ def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> It
             continue
         if task.node_id != node_id:
             raise NotPermittedError(f"task {task.id} is not assigned to node {node_id}")
-        status = _cut(update.status)
+        status = _cut(update.status, level_of(view.cluster))
         if task.is_terminal and status.state is not task.state:
             continue
         if status.state.rank >= task.state.rank and status != task.status:
@@ -54,11 +54,12 @@ def first_images(view: View, node_id: NodeID, images: Iterable[FoundImage]) -> I
             yield PutSpec(record=msgspec.structs.replace(stored, digest=image.digest))
 
 
-def _cut(status: TaskStatus) -> TaskStatus:
+def _cut(status: TaskStatus, level: int) -> TaskStatus:
     container = status.container
     if container is not None:
+        output = container.health_output[:MOST_TEXT_CHARS] if level >= HISTORY_LEVEL else ""
         container = msgspec.structs.replace(
-            container, container_id=container.container_id[:_ID_CHARS]
+            container, container_id=container.container_id[:_ID_CHARS], health_output=output
         )
     return msgspec.structs.replace(
         status,

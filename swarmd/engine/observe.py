@@ -26,9 +26,27 @@ S = TypeVar("S")
 
 _NANO = 1_000_000_000
 
+#: Of the output of a health check.
+_OUTPUT_CHARS = 300
+
+
+class _Probe(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    exit_code: int = 0
+    output: str = ""
+
 
 class _Health(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     status: str = ""
+    log: tuple[_Probe, ...] | None = None
+
+    def failure(self) -> str:
+        """The latest output of the failing checks.  One that a stop interrupted prints nothing."""
+        for probe in reversed(self.log or ()):
+            if not probe.exit_code:
+                break
+            if probe.output.strip():
+                return " ".join(probe.output.split())[-_OUTPUT_CHARS:]
+        return ""
 
 
 class _State(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -219,6 +237,7 @@ def container(data: bytes) -> Container:
         oom_killed=state.oom_killed,
         # "none" is the engine's word for a check that is switched off.
         health="" if state.health is None or state.health.status == "none" else state.health.status,
+        health_output=state.health.failure() if state.health else "",
         started_at=timestamp(state.started_at),
         finished_at=timestamp(state.finished_at),
         image=seen.config.image,

@@ -69,6 +69,8 @@ class ContainerStatus(Record, frozen=True, kw_only=True, gc=False):
     container_id: str
     pid: int = 0
     exit_code: int = 0
+    #: of the last failed check of an unhealthy container; from `model.features.HISTORY_LEVEL` on
+    health_output: str = ""
 
 
 class HostPort(Record, frozen=True, kw_only=True, gc=False):
@@ -89,6 +91,12 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
     err: str = ""
     container: ContainerStatus | None = None
     host_ports: tuple[HostPort, ...] = ()
+
+    @property
+    def full_error(self) -> str:
+        """`err`, which is Docker's text, and the output of a failed health check."""
+        output = self.container.health_output if self.container else ""
+        return f"{self.err}; its health check printed: {output}" if output else self.err
 
 
 class Attachment(Record, frozen=True, kw_only=True, gc=False):

@@ -40,6 +40,8 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     oom_killed: bool = False
     #: "" (no check) | starting | healthy | unhealthy
     health: str = ""
+    #: the end of what the last failed check printed, unless a later one passed
+    health_output: str = ""
     started_at: Timestamp = 0
     finished_at: Timestamp = 0
     image: str = ""

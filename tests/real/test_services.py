@@ -6,6 +6,7 @@ import pytest
 
 from tests.real.registry import PASSWORD, USER, registry
 from tests.real.swarm import SLEEP, DockerError, RealSwarm
+from tests.real.test_swarmd_command import swarmd
 
 pytestmark = pytest.mark.real
 
@@ -43,7 +44,7 @@ _IMAGE = "{{.Spec.TaskTemplate.ContainerSpec.Image}}"
 def test_a_task_runs_when_its_container_is_healthy_and_is_replaced_when_it_is_not(
     swarm: RealSwarm,
 ) -> None:
-    check = ("--health-cmd", "test -e /tmp/well", "--health-interval", "100ms")
+    check = ("--health-cmd", "ls /tmp/well", "--health-interval", "100ms")
     argv = ("service", "create", "--name", "judged", "--detach", *check, "--health-retries", "3")
     swarm.docker(1, *argv, "--health-start-period", "60s", *SLEEP)
     started = swarm.awaited("a container has started", lambda: swarm.containers("judged") or None)
@@ -56,6 +57,8 @@ def test_a_task_runs_when_its_container_is_healthy_and_is_replaced_when_it_is_no
     swarm.docker(place, "exec", container, "rm", "/tmp/well")
     swarm.eventually("it is given up", lambda: _states(swarm, "judged")[1:2] == ["failed"])
     assert "unhealthy container" in _errors(swarm, "judged")[1]
+    cause = swarmd(swarm, "service", "explain", "judged").splitlines()[1]
+    assert "its health check printed: ls: /tmp/well: No such file" in cause
 
 
 def test_a_rolling_update_starts_first_and_never_runs_fewer(swarm: RealSwarm) -> None:

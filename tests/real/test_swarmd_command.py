@@ -178,7 +178,7 @@ def test_a_service_that_waits_is_explained_and_runs_after_the_command_that_is_ad
     swarmd(swarm, *create, "node.labels.disk==ssd", *SLEEP)
     swarm.eventually("it waits", lambda: "1 waits" in swarmd(swarm, "service", "explain", "picky"))
     said = swarmd(swarm, "service", "explain", "picky")
-    assert "does not meet node.labels.disk==ssd: it has no label disk" in said
+    assert "drop the constraint node.labels.disk==ssd" in said
     advice = said.partition("Try: swarmd ")[2].split()
     swarmd(swarm, *advice)
     swarm.settled("picky", 1)
@@ -186,6 +186,9 @@ def test_a_service_that_waits_is_explained_and_runs_after_the_command_that_is_ad
     placed = swarmd(swarm, "task", "explain", "picky.1")
     assert "No other node could run the task." in placed
     assert f"started on {advice[-1]}" in placed
+    assert "because the service had too few tasks" in placed
+    assert "+ labels.disk: ssd" in ran(swarm, "history", "--node", advice[-1], by=2).stdout
+    assert re.search(r"uid=0@unix +service picky +created", swarmd(swarm, "history", "picky"))
     # No other node has the label.
     assert "picky: 1 → 0 tasks" in swarmd(swarm, "whatif", "--drain", advice[-1])
     assert swarmd(swarm, "whatif", "--scale", "picky=1").startswith("Every task would stay")

@@ -46,6 +46,13 @@ def matches(expressions: Sequence[str], node: Node) -> bool:
     return all(_holds(parse(expression), node) for expression in expressions)
 
 
+def value_of(key: str, node: Node) -> str:
+    """The node's value for the key of a constraint; empty if it has none."""
+    if key.lower() == "node.ip":
+        return node.status.addr
+    return "".join(_values(key, key.lower(), node) or ())
+
+
 def _holds(constraint: Constraint, node: Node) -> bool:
     key = constraint.key.lower()
     if key == "node.ip":

@@ -206,7 +206,7 @@ def _resource(spec: ServiceSpec) -> Filter | None:
     return Filter(
         passes=passes,
         explain=lambda n: f"insufficient resources on {_nodes(n)}",
-        tell=lambda c: refusals.no_room(wanted, c.node, c.usage),
+        tell=lambda c: refusals.no_room(wanted, c.node, c.usage, c.free_generic),
     )
 
 
@@ -300,5 +300,5 @@ def _max_replicas(spec: ServiceSpec) -> Filter | None:
     return Filter(
         passes=lambda c: c.own < most,
         explain=lambda _: "max replicas per node limit exceed",
-        tell=lambda _: refusals.enough(most),
+        tell=lambda c: refusals.enough(most, c.own),
     )

@@ -5,11 +5,12 @@ shell-quoted, since users paste them and nodes choose their own names.
 """
 
 import shlex
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 import msgspec
 
-from swarmd.dispatcher.scheduler.constraints import matches, parse
+from swarmd.dispatcher.scheduler.constraints import matches, parse, value_of
+from swarmd.dispatcher.scheduler.resources import Free, can_claim
 from swarmd.lib.golang import size_text
 from swarmd.model.devices import TUNNEL_REMEDY
 from swarmd.model.grants import allow_flags
@@ -21,46 +22,67 @@ _LABEL = "node.labels."
 _NANO = 1_000_000_000
 
 
+class Gap(msgspec.Struct, frozen=True, rename="pascal"):
+    """One thing that a task needs and a node lacks: a cell of the table of nodes and filters."""
+
+    filter: str
+    need: str
+    have: str
+    #: what would close the gap, as an instruction
+    change: str
+    #: the missing share of a resource; 1 for a change of a setting, 2 for work on the host
+    cost: float = 1.0
+
+
 class Refusal(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """One reason why a node refuses a task, and the command that fixes it, if any."""
 
     text: str
     remedy: str = ""
+    gaps: tuple[Gap, ...] = ()
 
 
 def not_ready(node: Node) -> Refusal:
     """The refusal of a node that is down or otherwise closed to new tasks."""
     if node.status.state is NodeState.DOWN:
-        return Refusal(text="is down")
+        return Refusal(text="is down", gaps=(Gap("status", "ready", "down", "start the node", 2),))
     if not node.status.engine_reachable:
-        return Refusal(text="its engine does not answer")
+        gap = Gap("status", "ready", "no engine", "start its engine", 2)
+        return Refusal(text="its engine does not answer", gaps=(gap,))
     if node.spec.availability is Availability.ACTIVE:
-        return Refusal(text="is not ready yet")
+        gap = Gap("status", "ready", node.status.state, "wait until it connects")
+        return Refusal(text="is not ready yet", gaps=(gap,))
     word = "drained" if node.spec.availability is Availability.DRAIN else "paused"
     activate = shlex.join(("swarmd", "node", "update", "--availability", "active", node.hostname))
-    return Refusal(text=f"is {word}", remedy=activate)
+    gap = Gap("status", "ready", word, "activate the node")
+    return Refusal(text=f"is {word}", remedy=activate, gaps=(gap,))
 
 
 def too_old(node: Node) -> Refusal:
     """The refusal of a node whose swarmd lacks a feature that the service needs."""
-    del node
-    return Refusal(text="its swarmd is too old for what the service asks for: upgrade it")
+    gap = Gap("swarmd", "newer", f"feature level {node.feature_level}", "upgrade swarmd", 2)
+    return Refusal(
+        text="its swarmd is too old for what the service asks for: upgrade it", gaps=(gap,)
+    )
 
 
-def no_room(wanted: Reservations, node: Node, usage: NodeUsage) -> Refusal:
+def no_room(wanted: Reservations, node: Node, usage: NodeUsage, generic: Free) -> Refusal:
     """The refusal for reservations that do not fit, each with the amount that is free."""
     has = node.description.resources if node.description else None
     if has is None:
-        return Refusal(text="has not reported its resources yet")
-    lacks = []
+        gap = Gap("resources", "reported", "unknown", "wait until it reports its resources")
+        return Refusal(text="has not reported its resources yet", gaps=(gap,))
+    lacks, gaps = [], []
     free = has.memory_bytes - usage.memory_bytes
     if wanted.memory_bytes > free:
+        gaps.append(_shortage("memory", wanted.memory_bytes, free, has.memory_bytes, size_text))
         lacks.append(
             f"{size_text(wanted.memory_bytes)} of memory: {size_text(max(0, free))} of "
             f"{size_text(has.memory_bytes)} are free"
         )
     free = has.nano_cpus - usage.nano_cpus
     if wanted.nano_cpus > free:
+        gaps.append(_shortage("CPU", wanted.nano_cpus, free, has.nano_cpus, _cores))
         lacks.append(
             f"{wanted.nano_cpus / _NANO:g} CPUs: {max(0, free) / _NANO:g} of "
             f"{has.nano_cpus / _NANO:g} are free"
@@ -68,29 +90,69 @@ def no_room(wanted: Reservations, node: Node, usage: NodeUsage) -> Refusal:
     if not lacks:
         kinds = dict.fromkeys(map(kind_of, wanted.generic_resources))
         lacks.append(f"{', '.join(kinds)}: not enough are free")
-    return Refusal(text=f"each task reserves {' and '.join(lacks)}")
+    gaps.extend(_generic_gaps(wanted, generic))
+    return Refusal(text=f"each task reserves {' and '.join(lacks)}", gaps=tuple(gaps))
 
 
-NO_ENCRYPTION = Refusal(text=f"it cannot encrypt: {TUNNEL_REMEDY}")
+def _cores(nano_cpus: int) -> str:
+    return "1 core" if nano_cpus == _NANO else f"{nano_cpus / _NANO:g} cores"
+
+
+def _shortage(name: str, need: int, free: int, total: int, text: Callable[[int], str]) -> Gap:
+    have = text(max(0, free))
+    change = f"free {text(need - free)}" if need <= total else f"reserve at most {have}"
+    cost = min(1.0, (need - free) / max(1, need))
+    return Gap(f"free {name}", text(need), have, f"{change} of {name}", cost)
+
+
+def _generic_gaps(wanted: Reservations, free: Free) -> Iterator[Gap]:
+    for resource in wanted.generic_resources:
+        asked = resource.discrete_resource_spec or resource.named_resource_spec
+        if asked is not None and not can_claim((resource,), free):
+            units = free.get(asked.kind, 0)
+            have = str(units) if isinstance(units, int) else ", ".join(units) or "0"
+            change = f"make {asked.kind}={asked.value} available"
+            yield Gap(f"free {asked.kind}", str(asked.value), have, change)
+
+
+NO_ENCRYPTION = Refusal(
+    text=f"it cannot encrypt: {TUNNEL_REMEDY}",
+    gaps=(Gap("encryption", "WireGuard", "none", TUNNEL_REMEDY, 2),),
+)
 
 
 def not_allowed(grants: Sequence[str]) -> Refusal:
     """The refusal of a node whose administrator has not allowed the host access."""
-    return Refusal(text=f"its swarmd was started without {allow_flags(grants)}")
+    flags = allow_flags(grants)
+    gap = Gap("host access", ", ".join(grants), "not allowed", f"start swarmd with {flags}", 2)
+    return Refusal(text=f"its swarmd was started without {flags}", gaps=(gap,))
 
 
 def no_plugin(needed: Collection[tuple[str, str]]) -> Refusal:
     """The refusal of a node whose engine lacks a volume, network or log driver."""
     names = ", ".join(sorted(name for _, name in needed))
-    return Refusal(text=f"its engine lacks a plugin that the service needs ({names})")
+    gap = Gap("plugins", names, "missing", f"install the plugins {names}", 2)
+    return Refusal(text=f"its engine lacks a plugin that the service needs ({names})", gaps=(gap,))
 
 
 def constraints(expressions: Sequence[str], node: Node) -> Refusal:
-    """The refusal for the first unmet constraint, with the label change that would meet it."""
-    failing = next(one for one in expressions if not matches([one], node))
+    """The refusal for all unmet constraints, with the label changes that would meet them."""
+    unmet = [_constraint(one, node) for one in expressions if not matches([one], node)]
+    remedies = [one.remedy for one in unmet]
+    return Refusal(
+        text="; ".join(one.text for one in unmet),
+        remedy=" && ".join(remedies) if all(remedies) else "",
+        gaps=tuple(gap for one in unmet for gap in one.gaps),
+    )
+
+
+def _constraint(failing: str, node: Node) -> Refusal:
     asked = parse(failing)
+    need = asked.value if asked.is_equal else f"not {asked.value}"
+    have = value_of(asked.key, node) or "not set"
+    gaps = (Gap(asked.key, need, have, f"drop the constraint {failing}"),)
     if not asked.key.lower().startswith(_LABEL):
-        return Refusal(text=f"does not meet {failing}")
+        return Refusal(text=f"does not meet {failing}", gaps=gaps)
     label = asked.key[len(_LABEL) :]
     value = node.spec.labels.get(label)
     text = f"does not meet {failing}: " + (
@@ -101,7 +163,9 @@ def constraints(expressions: Sequence[str], node: Node) -> Refusal:
     else:
         change = ("--label-add", f"{label}={asked.value}")
     return Refusal(
-        text=text, remedy=shlex.join(("swarmd", "node", "update", *change, node.hostname))
+        text=text,
+        remedy=shlex.join(("swarmd", "node", "update", *change, node.hostname)),
+        gaps=gaps,
     )
 
 
@@ -109,16 +173,21 @@ def platform(wanted: Sequence[Platform], node: Node) -> Refusal:
     """The refusal of a node whose platform the image does not support."""
     has = node.description.platform if node.description else Platform()
     images = ", ".join(f"{one.os}/{one.architecture}" for one in wanted)
-    return Refusal(text=f"is {has.os}/{has.architecture}, and the image is for {images}")
+    have = f"{has.os}/{has.architecture}"
+    gap = Gap("platform", images, have, f"use an image for {have}", 2)
+    return Refusal(text=f"is {have}, and the image is for {images}", gaps=(gap,))
 
 
 def ports(taken: Collection[tuple[str, int]]) -> Refusal:
     """The refusal for host-mode ports that other tasks use."""
     names = ", ".join(f"{port}/{protocol}" for protocol, port in sorted(taken))
-    return Refusal(text=f"another task uses port {names}")
+    gap = Gap("host port", names, "in use", f"free port {names}")
+    return Refusal(text=f"another task uses port {names}", gaps=(gap,))
 
 
-def enough(most: int) -> Refusal:
+def enough(most: int, count: int) -> Refusal:
     """The refusal of a node that already has the maximum number of replicas per node."""
     are = "is 1" if most == 1 else f"are {most}"
-    return Refusal(text=f"there {are} of the service already, the maximum per node")
+    change = f"raise --replicas-max-per-node to {count + 1}"
+    gap = Gap("replicas", f"under {most}", str(count), change)
+    return Refusal(text=f"there {are} of the service already, the maximum per node", gaps=(gap,))

@@ -1,7 +1,9 @@
 """A user asks why a service does not run, and is told what each node says and what would help."""
 
+import msgspec
 import pytest
 
+from swarmd.cli.explain import told
 from swarmd.dispatcher.explain import Explanation, explain
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.spec import (
@@ -59,6 +61,37 @@ def test_each_node_says_all_that_it_has_against_a_task_and_the_shortest_way_out_
         ],
     }
     assert found.remedy == "swarmd node update --label-add zone=east host-n2"
+    assert list(told(msgspec.to_builtins(found)))[4:-2] == [
+        "                 free memory   node.labels.zone   status",
+        "  a task needs   2GiB          east               ready",
+        "  host-n1        1GiB          ok                 ok",
+        "  host-n2        ok            west               ok",
+        "  host-n3        ok            ok                 drained",
+        "  host-n4        1GiB          not set            ok",
+        "",
+        "Any one of these changes would place a task, cheapest first:",
+        "  host-n1: free 1GiB of memory",
+        "  host-n2: drop the constraint node.labels.zone==east",
+        "  host-n3: activate the node",
+    ]
+
+
+def test_the_remedy_meets_every_constraint() -> None:
+    cluster = Cluster(nodes=1)
+    cluster.deploy(spec(1, placement=constraints("node.labels.a==1", "node.labels.b==2")))
+    assert explained(cluster).remedy == (
+        "swarmd node update --label-add a=1 host-n1 && swarmd node update --label-add b=2 host-n1"
+    )
+
+
+def test_the_main_cause_is_a_failure_until_its_slot_runs() -> None:
+    cluster = Cluster(nodes=1)
+    cluster.deploy(spec(2, endpoint_spec=port(80), restart_policy=no_delay()))
+    cluster.set_status(cluster.tasks()[0], TaskState.REJECTED, err="pull access denied")
+    cluster.think()
+    assert explained(cluster).cause == "on host-n1: pull access denied"
+    cluster.settle()
+    assert "port already in use" in explained(cluster).cause
 
 
 def test_a_name_that_a_node_gave_itself_is_a_word_in_the_command_to_copy() -> None:
