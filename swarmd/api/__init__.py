@@ -36,6 +36,8 @@ Endpoints beyond Docker's:
     forecasting planning  predict the effect of changes and of requests
     usage metrics         what nodes and services use, as JSON and for Prometheus
     history               past events and past states
+    stacks                revisions of stacks, with `decide_rollback` and `decide_cleanup`
+    saved_plans           saves plans, and applies each as one `transaction`
     leadership            transfers leadership
     backup                exports and restores the swarm's state
 """

@@ -10,6 +10,7 @@ from typing import Protocol, TypeAlias
 import msgspec
 
 from swarmd.api.message import Request, Response
+from swarmd.dispatcher.stacks.recording import Author, recorded
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.ids import NodeID, RequestID, Version
@@ -20,6 +21,9 @@ from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.wire.node import ManagerStatus
 from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
+
+#: Requests with the same value form one revision of their stack.
+DEPLOYMENT_HEADER = "x-swarmd-deployment"
 
 #: What a request makes of the cluster's state at a cluster time; raises SwarmError to refuse.
 Decide: TypeAlias = Callable[[View, Timestamp], Sequence[Change]]
@@ -119,6 +123,8 @@ class Call:
         self.request_id = request_id
         #: index of the state that shows what was written; 0 = nothing
         self.index = Version(0)
+        #: for the revision that the write makes, if it changes a stack
+        self.author = Author(_principal(request), request.header(DEPLOYMENT_HEADER))
 
     @property
     def view(self) -> View:
@@ -128,7 +134,14 @@ class Call:
     async def write(self, decide: Decide) -> None:
         """Commit the changes from `decide`.  Only once per call: the request id identifies them."""
         assert not self.index, "a request is one write"
-        write = Write(request_id=self.request_id, principal=_principal(self.request), decide=decide)
+
+        def with_revisions(view: View, now: Timestamp) -> Sequence[Change]:
+            changes = decide(view, now)
+            return recorded(view, changes, now, self.author)
+
+        write = Write(
+            request_id=self.request_id, principal=self.author.principal, decide=with_revisions
+        )
         self.index = await self.cluster.write(write)
 
     async def time(self) -> Timestamp:
@@ -139,7 +152,7 @@ class Call:
             times.append(now)
             return ()
 
-        await self.write(look)
+        await self.cluster.write(Write(request_id=RequestID(""), principal="", decide=look))
         return times[-1]
 
 

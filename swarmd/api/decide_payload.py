@@ -72,7 +72,7 @@ def create(kind: Kind, payload: Payload) -> Decide:
         if view.id_by_name(kind, payload.spec.name) is not None:
             raise NameInUseError(kind, payload.spec.name)
         check_new(view, kind, payload.id)
-        return [_put(payload)]
+        return [put(payload)]
 
     return decide
 
@@ -91,7 +91,7 @@ def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Cr
         spec = msgspec.structs.replace(wanted.spec, templating=templating)
         is_same = not has_data(wanted) or has_same_data(crypto, newest, wanted)
         if is_same and templating == newest.spec.templating:
-            return [_put(msgspec.structs.replace(newest, spec=spec))]
+            return [put(msgspec.structs.replace(newest, spec=spec))]
         _check_stack(kind, newest.spec, spec)
         check_new(view, kind, wanted.id)
         revision = msgspec.structs.replace(
@@ -102,7 +102,7 @@ def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Cr
             ahead_since=ahead_since(view, newest, now),
         )
         unused = (i for i in view.revisions(newest) if not view.users(i))
-        return [_put(revision), *(Delete(kind=kind, id=i) for i in unused)]
+        return [put(revision), *(Delete(kind=kind, id=i) for i in unused)]
 
     return decide
 
@@ -122,7 +122,8 @@ def _check_stack(kind: Kind, present: PayloadSpec, wanted: PayloadSpec) -> None:
     )
 
 
-def _put(payload: Payload) -> Change:
+def put(payload: Payload) -> Change:
+    """The change that writes a secret or config."""
     if isinstance(payload, Secret):
         return PutSecret(record=payload)
     return PutConfig(record=payload)

@@ -18,7 +18,7 @@ from typing import Protocol
 
 import msgspec
 
-from swarmd.api.cluster import Answered, Call, CallHandler, Cluster
+from swarmd.api.cluster import DEPLOYMENT_HEADER, Answered, Call, CallHandler, Cluster
 from swarmd.api.message import Handler, Request, Response
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import (
@@ -42,7 +42,7 @@ RETRY_S: Seconds = 0.1
 #: Pieces in which a long answer travels between managers.
 PIECE_BYTES = 256 * 1024
 #: Headers that a handler reads; others stay at the manager that was asked.
-HEADERS = ("content-type", "x-registry-auth")
+HEADERS = ("content-type", "x-registry-auth", DEPLOYMENT_HEADER)
 #: A client that retries may name its request itself: the same name is the same request.
 REQUEST_ID_HEADER = "x-swarmd-request-id"
 

@@ -8,6 +8,7 @@ from swarmd.api.leadership import await_managers
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
+from swarmd.dispatcher.nodes import left
 from swarmd.store.find import find_node
 from swarmd.wire.filters import NODE_KEYS, check_node_filters, node_matches
 from swarmd.wire.node import decode_spec, encode
@@ -55,6 +56,16 @@ async def remove(call: Call) -> Response:
     await call.write(decide_node.remove(call.request.params["id"], force=force))
     return respond.empty()
 
+
+async def leave(call: Call) -> Response:
+    """Record that the node in the query has left, as the leader would.  Only for plans."""
+    node = find_node(call.view, call.request.query.get("node", ""))
+    await call.write(lambda view, now: left(view, node.id, now))
+    return respond.empty()
+
+
+#: Handlers that stand in for a node's own in a plan.
+PLANNED: Mapping[str, CallHandler] = {"swarm_leave": leave}
 
 HANDLERS: Mapping[str, CallHandler] = {
     "node_list": list_,

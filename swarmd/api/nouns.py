@@ -11,6 +11,7 @@ from swarmd.api import (
     networks,
     nodes,
     services,
+    stacks,
     swarm,
     tasks,
 )
@@ -21,6 +22,7 @@ from swarmd.api.message import Handler
 from swarmd.api.networks import ForwardedNetworks
 from swarmd.api.payloads import Payloads
 from swarmd.api.planning import Planning
+from swarmd.api.saved_plans import SavedPlans
 from swarmd.api.swarm_settings import Settings
 from swarmd.ports import Crypto
 from swarmd.store.entry import Kind
@@ -33,6 +35,7 @@ _ROUTED: Mapping[str, CallHandler] = {
     **explaining.HANDLERS,
     **forecasting.HANDLERS,
     **history.HANDLERS,
+    **stacks.HANDLERS,
 }
 
 
@@ -52,11 +55,13 @@ class Nouns:
             **Payloads(Kind.CONFIG, crypto).handlers(),
         }
         planned = {**nodes.HANDLERS, **services.HANDLERS, **payloads, **networks.PLANNED}
+        planning = Planning({**planned, **nodes.PLANNED})
         self._routed = {
             **_ROUTED,
             **Settings(crypto).handlers(),
             **payloads,
-            **Planning(planned).handlers(),
+            **planning.handlers(),
+            **SavedPlans(planning, crypto).handlers(),
         }
         parts = {**self._routed, **networks.HANDLERS, **leadership.HANDLERS}
         self.forwarder = Forwarder(cluster, leading, parts)

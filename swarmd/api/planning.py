@@ -13,12 +13,14 @@ from swarmd.api import respond, routes
 from swarmd.api.cluster import Call, CallHandler, Cluster, Decide
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
+from swarmd.api.transaction import releasing_ports
 from swarmd.dispatcher.differences import Difference, beyond, differences
 from swarmd.dispatcher.forecast import HORIZON, Forecast
 from swarmd.dispatcher.hasten import hastened
 from swarmd.errors import BadRequestError, SwarmError
 from swarmd.model.ids import RequestID, id_from
 from swarmd.ports import Timestamp
+from swarmd.store.entry import Change
 from swarmd.store.view import View
 
 #: Objects compared between two turns of the loop.
@@ -38,6 +40,8 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     requests: tuple[Asked, ...] = ()
+    #: the ids of new objects derive from it
+    seed: str = ""
 
 
 class Answer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -72,7 +76,8 @@ class _PlannedCall(Call):
 
     async def write(self, decide: Decide) -> None:
         """Into the fork."""
-        self._forecast.change(*decide(self.view, self._forecast.now))
+        view = self.view
+        self._forecast.change(*releasing_ports(view, decide(view, self._forecast.now)))
         self.index = self.view.index
 
 
@@ -88,14 +93,14 @@ class Planning:
 
     async def plan(self, call: Call) -> Response:
         """Simulate the requests.  `answers=1` returns only responses, for a partial plan."""
-        asked = read_json(call.request, _decode, _Body()).requests
+        body = read_json(call.request, _decode, _Body())
         now = await call.time()
         before = call.view
         forecast = Forecast(before, now)
         is_whole = not call.request.flag("answers")
         answers = []
-        for number, one in enumerate(asked):
-            answers.append(await self._answer(call, forecast, number, one))
+        for number, one in enumerate(body.requests):
+            answers.append(await self._answer(call, forecast, planned_id(body.seed, number), one))
             await asyncio.sleep(0)  # the leader has a cluster to lead
             for _ in forecast.decide() if is_whole else ():
                 await asyncio.sleep(0)
@@ -104,11 +109,11 @@ class Planning:
         found, is_exact = await _outcome(before, now, forecast)
         return respond.json(Planned(answers=answers, differences=found, is_exact=is_exact))
 
-    async def _answer(self, call: Call, forecast: Forecast, number: int, asked: Asked) -> Answer:
-        # The same at each question, so that a client can name what an earlier request made.
-        request_id = RequestID(id_from("planned", number))
+    async def _answer(
+        self, call: Call, forecast: Forecast, request_id: RequestID, asked: Asked
+    ) -> Answer:
         try:
-            handler, request = self._found(call.request, asked)
+            handler, request = self.route(call.request, asked)
             response = await handler(_PlannedCall(call.cluster, request, request_id, forecast))
         except SwarmError as error:
             response = respond.refusal(error)
@@ -116,7 +121,8 @@ class Planning:
         body = msgspec.Raw(response.body) if response.body.strip() else None
         return Answer(status=response.status, body=body)
 
-    def _found(self, around: Request, asked: Asked) -> tuple[CallHandler, Request]:
+    def route(self, around: Request, asked: Asked) -> tuple[CallHandler, Request]:
+        """The handler and the request for one part of a plan.  Raises BadRequestError."""
         match = routes.find(asked.method, asked.path)
         if match.name not in self._parts:
             raise BadRequestError(f"{asked.method} {asked.path} cannot be planned")
@@ -133,6 +139,22 @@ class Planning:
             body=bytes(asked.body),
         )
         return self._parts[match.name], request
+
+
+def planned_id(seed: str, number: int) -> RequestID:
+    """The id of a planned request.  It is stable, so a client can name what the request creates."""
+    return RequestID(id_from(f"planned{seed}", number))
+
+
+async def forecast_of(
+    view: View, now: Timestamp, changes: Sequence[Change]
+) -> tuple[Sequence[Difference], bool]:
+    """The differences that one write would cause, and whether the placement is exact."""
+    forecast = Forecast(view, now)
+    forecast.change(*changes)
+    for _ in forecast.decide():
+        await asyncio.sleep(0)
+    return await _outcome(view, now, forecast)
 
 
 def _decode(body: bytes) -> _Body:

@@ -86,6 +86,16 @@ _OURS = """
     POST   /swarmd/plan               plan
     GET    /swarmd/services/{id}/explain  service_explain
     GET    /swarmd/tasks/{id}/explain  task_explain
+    GET    /swarmd/stacks             stack_list
+    GET    /swarmd/stacks/{id}/revisions  stack_history
+    DELETE /swarmd/stacks/{id}/revisions  stack_purge
+    GET    /swarmd/stacks/{id}/revisions/{number}  stack_revision
+    GET    /swarmd/stacks/{id}/diff      stack_diff
+    GET    /swarmd/stacks/{id}/rollback  stack_rollback_plan
+    POST   /swarmd/stacks/{id}/rollback  stack_rollback
+    POST   /swarmd/stacks/{id}/report    stack_report
+    POST   /swarmd/stacks/{id}/plan      stack_plan
+    POST   /swarmd/stacks/{id}/apply     stack_apply
     POST   /swarmd/transfer-leadership  transfer_leadership
     POST   /swarmd/backup             backup
     POST   /swarmd/restore            restore

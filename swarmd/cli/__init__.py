@@ -19,6 +19,8 @@
     completion  scripts for shells, and what they ask for at the tab key
     files       the bytes of files that a user names
     stack_files stack files, with the .env and env_files beside them
+    stack_history stack_revision   read and restore the revisions of a stack; make a new one
+    leave_plan  the dry run of `swarm leave`
     stack_check reports how each key is handled
 
 Pure, with table-driven tests:

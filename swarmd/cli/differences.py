@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import TypeAlias
 
 from swarmd.cli.output import Json
+from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 
 #: A line and its colour, or none.
@@ -23,6 +24,8 @@ GAP = (
 )
 #: So many tasks of a service are told one by one.
 _TASKS = 12
+#: The remaining capacity of so many nodes is shown for a service.
+_NODES = 3
 
 
 def told(differences: Sequence[Json], *, is_exact: bool = True) -> Iterator[Line]:
@@ -30,14 +33,19 @@ def told(differences: Sequence[Json], *, is_exact: bool = True) -> Iterator[Line
     if not any(one["Action"] for one in differences):
         yield "Nothing would change.", ""
         return
+    yield from objects(differences)
+    yield _sum(differences), ""
+    if not is_exact:
+        yield "So many tasks move that some may run on a different node than shown.", ""
+
+
+def objects(differences: Sequence[Json]) -> Iterator[Line]:
+    """The lines of each object, and an empty one at the end."""
     for one in differences:
         lines = [*_object(one)]
         yield from lines
         if len(lines) > 1 or one is differences[-1]:
             yield "", ""
-    yield _sum(differences), ""
-    if not is_exact:
-        yield "So many tasks move that some may run on a different node than shown.", ""
 
 
 def _object(one: Json) -> Iterator[Line]:
@@ -51,6 +59,7 @@ def _object(one: Json) -> Iterator[Line]:
         yield f"    {text}", ""
     if len(tasks) > _TASKS:
         yield f"    and {len(tasks) - _TASKS} tasks more (--json names them all)", ""
+    yield from _capacity(one.get("Capacity", ()))
     if one["Waiting"]:
         yield one_line(f"  ! No node for {_tasks(one['Waiting'])}: {one['Reason']}"), "red"
     if one["Remedy"]:
@@ -66,6 +75,12 @@ def _object(one: Json) -> Iterator[Line]:
             one_line(f"  ! Each node has its own volume: {names} does not move with the task."),
             "yellow",
         )
+
+
+def _capacity(nodes: Sequence[Json]) -> Iterator[Line]:
+    for node in nodes[:_NODES]:
+        free = f"{node['NanoCPUs'] / 1e9:g} CPUs, {size_text(node['MemoryBytes'])}"
+        yield one_line(f"    capacity left on {node['Hostname']}: {free}"), ""
 
 
 def _tasks(count: int) -> str:

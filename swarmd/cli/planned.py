@@ -9,13 +9,13 @@ import io
 import json
 import os
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 import click
 
-from swarmd.cli.client import ApiError, Client, Response
+from swarmd.cli.client import ApiError, Client, Response, path
 from swarmd.cli.command import Session
-from swarmd.cli.differences import told
+from swarmd.cli.differences import Line, told
 from swarmd.cli.output import Json
 from swarmd.errors import SwarmError
 
@@ -32,6 +32,7 @@ class PlannedClient(Client):
     def __init__(self, host: str) -> None:
         super().__init__(host)
         self._written: list[Json] = []
+        self._seed = os.urandom(12).hex()
 
     @property
     def has_written(self) -> bool:
@@ -77,8 +78,22 @@ class PlannedClient(Client):
         """The daemon's forecast for all recorded writes."""
         return self._plan(self._written, {})
 
+    def save(self, stack: str, files: Sequence[Json]) -> Json:
+        """As `outcome`, and the cluster keeps the plan.  If it cannot, a warning says why."""
+        body = {"Requests": self._written, "Seed": self._seed, "Files": files}
+        try:
+            answer = super().call("POST", path("swarmd", "stacks", stack, "plan"), body=body)
+        except ApiError as error:
+            reason = "this swarmd is too old" if error.is_not_found else error.message
+            click.echo(f"The plan was not saved: {reason}", err=True)
+            return self.outcome()
+        found: Json = json.loads(answer.read())
+        return found
+
     def _plan(self, requests: list[Json], query: Mapping[str, str]) -> Json:
-        answer = super().call("POST", "/swarmd/plan", query, body={"Requests": requests})
+        answer = super().call(
+            "POST", "/swarmd/plan", query, body={"Requests": requests, "Seed": self._seed}
+        )
         found: Json = json.loads(answer.read())
         return found
 
@@ -97,7 +112,14 @@ class _Told(Response):
 
 
 def plan(session: Session, command: Callable[[Session], object], *, is_json: bool) -> int:
-    """Print what `command` would do.  The returned exit status says whether anything would change.
+    """Print what `command` would do.  The returned exit status says whether anything would change."""
+    return show(record(session, command, is_json=is_json).outcome(), is_json=is_json)
+
+
+def record(
+    session: Session, command: Callable[[Session], object], *, is_json: bool
+) -> PlannedClient:
+    """Run `command` with a client that records its writes, and return that client.
 
     The command's progress output is hidden; its warnings are shown.  If it raises, the plan up to
     that point is printed first.
@@ -109,17 +131,22 @@ def plan(session: Session, command: Callable[[Session], object], *, is_json: boo
     except SwarmError:
         if client.has_written and not is_json:
             click.echo("These changes would be made before the error below:\n")
-            _show(client.outcome())
+            show(client.outcome(), is_json=False)
         raise
-    found = client.outcome()
+    return client
+
+
+def show(found: Json, *, is_json: bool) -> int:
+    """Print a forecast, and return the exit status for it."""
     if is_json:
         click.echo(json.dumps(found["Differences"], indent=4, ensure_ascii=False))
     else:
-        _show(found)
+        print_lines(told(found["Differences"], is_exact=found["IsExact"]))
     return CHANGES if any(one["Action"] for one in found["Differences"]) else 0
 
 
-def _show(found: Json) -> None:
+def print_lines(lines: Iterable[Line]) -> None:
+    """Print the lines, in colour on a terminal."""
     is_coloured = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
-    for text, colour in told(found["Differences"], is_exact=found["IsExact"]):
+    for text, colour in lines:
         click.echo(click.style(text, fg=colour) if colour and is_coloured else text)

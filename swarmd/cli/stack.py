@@ -87,19 +87,25 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
 
 @command("rm", "STACK [STACK...]", count=(1, None))
 @switch("-d", "--detach", default=True, text="Do not wait for stack removal (default true)")
-def rm(session: Session, args: list[str], *, detach: bool) -> None:
+@switch("--purge", text="Delete the stack's revisions too, so that it cannot be rolled back")
+def rm(session: Session, args: list[str], *, detach: bool, purge: bool) -> None:
     """Remove one or more stacks."""
-    client = session.client
+    from swarmd.cli.stack_revision import DeploymentClient  # noqa: PLC0415 - keep `ls` lean
+
+    client = DeploymentClient(session.client.host)
     problems: list[str] = []
     for stack in map(valid_name, args):
         found = [(kind, client.list(f"/{kind}s", filters(_of_stack(stack)))) for kind in _KINDS]
-        if not any(objects for _, objects in found):
+        if not purge and not any(objects for _, objects in found):
             click.echo(f"Nothing found in stack: {stack}", err=True)
             continue
         failures = [_remove(client, kind, objects) for kind, objects in found]
         if any(failures):
             problems.append(f"failed to remove some resources from stack: {stack}")
-        elif not detach:
+            continue
+        if purge:
+            client.delete(path("swarmd", "stacks", stack, "revisions"))
+        if not detach:
             _wait_for_tasks(client, stack)
     if problems:
         raise SeveralError(problems)

@@ -3,7 +3,7 @@
 `compose` is pure; the calls and the messages are here, reading files is in `stack_files`.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any
 
@@ -11,16 +11,23 @@ import click
 
 from swarmd import compose
 from swarmd.cli.client import ApiError, Client, filters, path
-from swarmd.cli.command import Function, Session, SeveralError, command, repeated, switch
+from swarmd.cli.command import (
+    Function,
+    Session,
+    command,
+    given_names,
+    repeated,
+    switch,
+)
 from swarmd.cli.files import payload_data
 from swarmd.cli.output import Json
 from swarmd.cli.payload import named, with_ids
 from swarmd.cli.registry import auth_header, pinned, tagged
 from swarmd.cli.service import post_update, show_warnings
 from swarmd.cli.stack import remove_services, valid_name
-from swarmd.cli.stack_files import load
-from swarmd.cli.wait import wait_on_service
-from swarmd.errors import PreconditionError, SwarmError
+from swarmd.cli.stack_files import load_with_files
+from swarmd.cli.stack_revision import DeploymentClient, apply_plan, wait_for
+from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.names import NAMESPACE_LABEL
 
@@ -52,11 +59,23 @@ def _add_flags(function: Function) -> Function:
     text="Exit immediately instead of waiting for the stack services to converge (default true)",
 )
 @switch("-q", "--quiet", text="Suppress progress output")
-def deploy(session: Session, args: list[str], **flags: Any) -> None:
+@click.option("--plan", help="Apply a plan that `stack plan` has saved, instead of files")
+@click.pass_context
+def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: Any) -> None:
     """Deploy a new stack or update an existing stack."""
-    service_ids = _deploy(session.client, valid_name(args[0]), flags)
+    stack = valid_name(args[0])
+    if flags["plan"] is None:
+        loaded, files = load_with_files(flags["compose_file"], flags["profile"])
+        client = DeploymentClient(session.client.host)
+        with client.reporting(stack, files):
+            service_ids = _deploy(client, stack, loaded, flags)
+    elif others := sorted((flags.keys() & given_names(ctx)) - {"plan", "detach", "quiet"}):
+        flag = others[0].replace("_", "-")
+        raise InvalidArgumentError(f"--{flag} conflicts with --plan: give it to `stack plan`")
+    else:
+        service_ids = apply_plan(session.client, stack, flags["plan"])
     if flags["detach"] is False:
-        _wait(session.client, service_ids, is_quiet=flags["quiet"])
+        wait_for(session.client, service_ids, is_quiet=flags["quiet"])
 
 
 @command("plan", "STACK", count=(1, 1))
@@ -65,19 +84,28 @@ def deploy(session: Session, args: list[str], **flags: Any) -> None:
 def plan(session: Session, args: list[str], **flags: Any) -> int:
     """Show what `stack deploy` would change, without changing it.
 
+    The cluster keeps the plan for an hour, for `stack deploy --plan`.
     The exit status is 0 if nothing would change, 2 if something would, 1 for an error.
     """
-    from swarmd.cli.planned import plan as planned  # noqa: PLC0415 - deploying needs none of it
+    from swarmd.cli.planned import record, show  # noqa: PLC0415 - deploying needs none of it
 
     stack, asked = valid_name(args[0]), {**flags, "detach": True}
-    return planned(
-        session, lambda planning: _deploy(planning.client, stack, asked), is_json=flags["json"]
+    loaded, files = load_with_files(flags["compose_file"], flags["profile"])
+    client = record(
+        session, lambda dry: _deploy(dry.client, stack, loaded, asked), is_json=flags["json"]
     )
+    found = client.save(stack, files)
+    status = show(found, is_json=flags["json"])
+    if found.get("ID"):
+        command_line = f"swarmd stack deploy --plan {found['ID']} {stack}"
+        click.echo(f"To apply this plan within an hour: {command_line}", err=flags["json"])
+    return status
 
 
-def _deploy(client: Client, stack: str, flags: Mapping[str, Any]) -> list[str]:
+def _deploy(
+    client: Client, stack: str, loaded: compose.Loaded, flags: Mapping[str, Any]
+) -> list[str]:
     """The ids of the services that were made or changed."""
-    loaded = load(flags["compose_file"], flags["profile"])
     loaded = compose.within_grants(loaded, lambda: _grants(client))
     for note in loaded.notes:
         click.echo(in_lines(str(note)), err=True)
@@ -227,14 +255,3 @@ class _Deployer:
             f"{wanted.kind.capitalize()}s": (wanted.kind, _payloads(self._client, wanted))
             for wanted in (self._specs.secrets, self._specs.configs)
         }
-
-
-def _wait(client: Client, service_ids: Sequence[str], *, is_quiet: bool) -> None:
-    problems: list[str] = []
-    for service_id in service_ids:
-        try:
-            wait_on_service(client, service_id, is_quiet=is_quiet)
-        except SwarmError as error:
-            problems.append(f"{service_id}: {error}")
-    if problems:
-        raise SeveralError(problems)

@@ -161,11 +161,20 @@ def join_token(session: Session, args: list[str], *, rotate: bool, quiet: bool) 
 
 @command("leave")
 @switch("-f", "--force", text="Force this node to leave the swarm, ignoring warnings")
-def leave(session: Session, args: list[str], *, force: bool) -> None:
+@switch("--dry-run", text="Show what would change, without changing it")
+@switch("--json", text="With --dry-run: print it as JSON")
+def leave(session: Session, args: list[str], *, force: bool, dry_run: bool, json: bool) -> int:
     """Leave the swarm."""
     del args
+    if dry_run:
+        from swarmd.cli.leave_plan import plan_leave  # noqa: PLC0415 - only for a dry run
+
+        return plan_leave(session.client, force=force, is_json=json)
+    if json:
+        raise InvalidArgumentError("--json requires --dry-run")
     session.client.post("/swarm/leave", query={"force": "1"} if force else None)
     click.echo("Node left the swarm.")
+    return 0
 
 
 @command("update")

@@ -53,6 +53,7 @@ Managers:
     locking       applies autolock changes to the disk
     gossip_keys   rotates the gossip key twice a day
     secret_keys   destroys the keys of removed secrets
+    stack_cleanup deletes expired plans and the revisions of removed stacks
 
 Networking:
 

@@ -22,6 +22,7 @@ from swarmd.daemon.membership import Membership, remembering
 from swarmd.daemon.ports import Ports
 from swarmd.daemon.rotating import Rotating
 from swarmd.daemon.secret_keys import SecretKeys
+from swarmd.daemon.stack_cleanup import clean_up
 from swarmd.daemon.summoning import Summon, Summoning
 from swarmd.dispatcher.control.loop import ControlLoop
 from swarmd.dispatcher.nodes import left
@@ -103,6 +104,7 @@ class Leading:
         effects = DispatcherPorts(clock=ports.clock, random=ports.random, crypto=ports.crypto)
         self.dispatcher = Dispatcher(store, effects, term, witness)
         self._control = ControlLoop(store)
+        self._store = store
         self._membership = Membership(store, raft)
         self._gossip_keys = GossipKeys(store, ports.random)
         self._rotating = Rotating(store, ports.random, ports.crypto)
@@ -118,6 +120,7 @@ class Leading:
                 ("membership", self._membership.run),
                 ("gossip keys", self._gossip_keys.run),
                 ("root rotation", self._rotating.run),
+                ("stack cleanup", lambda: clean_up(self._store)),
                 ("summons", self.summoning.run),
             ):
                 group.create_task(supervise(name, run, self._uniform))

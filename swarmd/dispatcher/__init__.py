@@ -17,6 +17,7 @@ logs          passes log lines from agents to readers
 forecast      predicts the effect of changes (pure)
 hasten        shortens long updates in a forecast (pure)
 differences   compares the states before and after, object by object (pure)
+stacks        revisions of stacks (pure)
 fields        shows specs as Compose keys (pure)
 history       searches the history, and rebuilds past states (pure)
 event_text    describes its events and reasons (pure)

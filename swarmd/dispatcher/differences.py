@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import Any
 
 import msgspec
@@ -13,10 +14,12 @@ from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.explain import explain
 from swarmd.dispatcher.fields import Fields
 from swarmd.model.ids import ServiceID
+from swarmd.model.node import Node
 from swarmd.model.payload import Payload
 from swarmd.model.service import Service
 from swarmd.model.spec import Mount
 from swarmd.model.task import Task, TaskState
+from swarmd.store.usage import reservations
 from swarmd.store.view import View
 
 
@@ -36,6 +39,14 @@ class TaskChange(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: hostnames; None where no task runs
     before: str | None = None
     after: str | None = None
+
+
+class Capacity(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """The resources of a node that would remain unreserved."""
+
+    hostname: str
+    nano_cpus: int = msgspec.field(name="NanoCPUs")
+    memory_bytes: int
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -58,6 +69,8 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     has_gap: bool = False
     #: volumes of single nodes that a task leaves behind as it moves
     left_volumes: tuple[str, ...] = ()
+    #: of the nodes where its tasks start, fullest first; empty if it reserves nothing
+    capacity: tuple[Capacity, ...] = ()
 
 
 def beyond(found: Sequence[Difference], usual: Sequence[Difference]) -> list[Difference]:
@@ -87,6 +100,11 @@ def _by_name(payloads: Mapping[Any, Payload], view: View) -> Mapping[str, Payloa
     return {one.spec.name: view.newest(one) for one in payloads.values()}
 
 
+def _node_fields(node: Node) -> Fields:
+    membership = "left" if node.status.has_left else "member"
+    return {**fields.of_node(node), ("membership", ""): membership}
+
+
 #: In the order in which services need them.
 _KINDS = (
     _Kind(
@@ -111,7 +129,7 @@ _KINDS = (
         name="node",
         records=lambda view: view.nodes(),
         title=lambda node: str(node.hostname or node.id),
-        fields=fields.of_node,
+        fields=_node_fields,
     ),
 )
 
@@ -214,7 +232,22 @@ class _Service:
             outdated=self._outdated(found) if found and changes else 0,
             has_gap=has_run and runs and not least,
             left_volumes=self._left_volumes(tasks),
+            capacity=self._capacity(found, tasks) if found else (),
         )
+
+    def _capacity(self, service: Service, tasks: Sequence[TaskChange]) -> tuple[Capacity, ...]:
+        reserved = reservations(self._after.spec(service))
+        if not (reserved.nano_cpus or reserved.memory_bytes):
+            return ()
+        chosen, found = {task.after for task in tasks}, []
+        for node_id in {task.node_id for task in self._is.values()}:
+            node, used = self._after.node(node_id), self._after.usage(node_id)
+            if node is not None and node.description is not None and node.hostname in chosen:
+                has = node.description.resources
+                cpus, memory = has.nano_cpus - used.nano_cpus, has.memory_bytes - used.memory_bytes
+                found.append(Capacity(hostname=node.hostname, nano_cpus=cpus, memory_bytes=memory))
+        scarce = "memory_bytes" if reserved.memory_bytes else "nano_cpus"
+        return tuple(sorted(found, key=attrgetter(scarce, "hostname")))
 
     def _left_volumes(self, tasks: Sequence[TaskChange]) -> tuple[str, ...]:
         service = self._before.service(self._id)

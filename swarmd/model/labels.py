@@ -5,6 +5,8 @@ from collections.abc import Iterable, Mapping
 NODE_ID_LABEL = "com.docker.swarm.node.id"
 SERVICE_ID_LABEL = "com.docker.swarm.service.id"
 TASK_ID_LABEL = "com.docker.swarm.task.id"
+SERVICE_NAME_LABEL = "com.docker.swarm.service.name"
+TASK_NAME_LABEL = "com.docker.swarm.task.name"
 
 
 def has_labels(labels: Mapping[str, str], wanted: Iterable[str]) -> bool:

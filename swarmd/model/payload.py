@@ -19,7 +19,7 @@ from swarmd.ports import Crypto, Timestamp
 #: Of a secret's key.
 KEY_BYTES = 32
 #: Every key seals once, so the nonce need not differ.
-_NONCE = bytes(12)
+NONCE = bytes(12)
 
 
 class PayloadSpec(Record, frozen=True, kw_only=True):
@@ -92,14 +92,14 @@ def payload_ids(spec: ServiceSpec) -> tuple[str, ...]:
 
 def seal(crypto: Crypto, key: bytes, data: bytes) -> bytes:
     """A secret's data as it is stored; `key` has KEY_BYTES and is used for nothing else."""
-    return crypto.seal(key, _NONCE, data)
+    return crypto.seal(key, NONCE, data)
 
 
 def unseal(crypto: Crypto, secret: Secret) -> bytes:
     """A secret's data.  Raises WireError if its key was destroyed."""
     if not secret.key:
         raise WireError(f"the key of secret {secret.spec.name} was destroyed")
-    return crypto.unseal(secret.key, _NONCE, secret.sealed)
+    return crypto.unseal(secret.key, NONCE, secret.sealed)
 
 
 def has_data(payload: Payload) -> bool:

@@ -11,6 +11,7 @@ from swarmd.dispatcher.control.loop import PRINCIPAL as CONTROL
 from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.ids import RequestID, Version
 from swarmd.model.payload import Secret
+from swarmd.model.stack import SavedPlan
 from swarmd.raft.member import RaftDriver
 from swarmd.sim.trace import Trace
 from swarmd.store.apply import Touched
@@ -157,7 +158,11 @@ def _written(view: View, touched: Sequence[Touched]) -> Iterator[msgspec.Struct]
 
 def _without_key(record: msgspec.Struct) -> msgspec.Struct:
     """A manager that starts again reads a secret that is gone by now without its key."""
-    return msgspec.structs.replace(record, key=b"") if isinstance(record, Secret) else record
+    return (
+        msgspec.structs.replace(record, key=b"")
+        if isinstance(record, Secret | SavedPlan)
+        else record
+    )
 
 
 def _whole(view: View) -> Iterator[msgspec.Struct]:

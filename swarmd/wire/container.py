@@ -22,7 +22,13 @@ from swarmd.model.base import Labels, Record
 from swarmd.model.container_options import options_of
 from swarmd.model.devices import engine_name
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, ServiceID, TaskID, Version
-from swarmd.model.labels import NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL
+from swarmd.model.labels import (
+    NODE_ID_LABEL,
+    SERVICE_ID_LABEL,
+    SERVICE_NAME_LABEL,
+    TASK_ID_LABEL,
+    TASK_NAME_LABEL,
+)
 from swarmd.model.names import PREDEFINED_NETWORKS
 from swarmd.model.node import Node, NodeDescription
 from swarmd.model.spec import (
@@ -290,10 +296,10 @@ def _labels(task: Task, spec: ServiceSpec, place: ContainerHost) -> Labels:
         **_container_spec(spec).labels,
         "com.docker.swarm.task": "",
         TASK_ID_LABEL: task.id,
-        "com.docker.swarm.task.name": task_name(task, spec.name),
+        TASK_NAME_LABEL: task_name(task, spec.name),
         NODE_ID_LABEL: place.node_id,
         SERVICE_ID_LABEL: task.service_id,
-        "com.docker.swarm.service.name": spec.name,
+        SERVICE_NAME_LABEL: spec.name,
         CLUSTER_LABEL: place.cluster_id,
     }
 

@@ -87,10 +87,10 @@ async def test_what_would_be_refused_is_refused_in_the_same_words(api: Api) -> N
     await api.cluster.settle()
     second = service("other", EndpointSpec=ports)
     refused = await api.refused("service_create", body=second)
-    found = await plan(api, asked("POST /services/create", second), asked("POST /swarm/leave"))
+    found = await plan(api, asked("POST /services/create", second), asked("POST /swarm/init"))
     taken, unknown = found["Answers"]
     assert (taken["Status"], taken["Body"]["message"]) == refused
-    assert unknown["Body"]["message"] == "POST /swarm/leave cannot be planned"
+    assert unknown["Body"]["message"] == "POST /swarm/init cannot be planned"
     assert found["Differences"] == []
 
 

@@ -13,6 +13,7 @@ from tests.unit.cli.objects import node, service
 
 INFO = {"Swarm": {"NodeID": node()["ID"], "ControlAvailable": True}}
 FILE = "services:\n  web:\n    image: nginx\n"
+SAVE = "POST /swarmd/stacks/shop/plan"
 ARGS = ("--resolve-image", "never", "shop")
 
 
@@ -108,15 +109,22 @@ def test_a_plan_asks_for_what_a_deployment_would_send_and_sends_none_of_it(
 ) -> None:
     created = {"Status": 201, "Body": {"ID": "x", "Id": "x"}}
     cli.answers(
-        {"POST /swarmd/plan": Answer(planned(difference(action="create"), answers=(created,)))}
+        {
+            "POST /swarmd/plan": planned(answers=(created,)),
+            SAVE: {**planned(difference(action="create")), "ID": "7k2m"},
+        }
     )
     ran = cli("stack", "plan", "-c", compose_file, *ARGS)
     assert (ran.code, ran.err) == (2, "")
-    assert ran.out == "+ service web\n\n1 to create. Nothing was done yet.\n"
+    assert ran.out == (
+        "+ service web\n\n1 to create. Nothing was done yet.\n"
+        "To apply this plan within an hour: swarmd stack deploy --plan 7k2m shop\n"
+    )
     assert {asked.line for asked in cli.canned.asked if asked.line.startswith("POST")} == {
-        "POST /swarmd/plan"
+        "POST /swarmd/plan",
+        SAVE,
     }
-    (*_, last) = cli.canned.bodies("POST /swarmd/plan")
+    (last,) = cli.canned.bodies(SAVE)
 
     made = {
         "POST /networks/create": Answer({"Id": "x"}, 201),
@@ -134,6 +142,7 @@ def test_nothing_to_change_and_json(cli: Cli, compose_file: str) -> None:
     cli.answers({"POST /swarmd/plan": planned(answers=answers)})
     ran = cli("stack", "plan", "-c", compose_file, *ARGS)
     assert (ran.code, ran.out) == (0, "Nothing would change.\n")
+    assert ran.err == "The plan was not saved: this swarmd is too old\n"
     assert json.loads(cli("stack", "plan", "--json", "-c", compose_file, *ARGS).out) == []
 
 

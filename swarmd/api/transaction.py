@@ -1,0 +1,44 @@
+"""Combines several writes into one log entry, so that all of them happen or none.  Pure."""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.control.allocate import allocate_ports
+from swarmd.model.ids import PROPOSED
+from swarmd.ports import Timestamp
+from swarmd.store.apply import change_one
+from swarmd.store.entry import Change, PutService, PutSpec
+from swarmd.store.tables import Tables
+from swarmd.store.view import View
+
+
+class Transaction:
+    """Collects changes.  `view` shows the state after those collected so far."""
+
+    def __init__(self, view: View, now: Timestamp) -> None:
+        self.view, self.now = Tables.of(view), now
+        self.changes: list[Change] = []
+
+    def add(self, changes: Iterable[Change]) -> None:
+        """Add the changes of one write."""
+        for change in releasing_ports(self.view, list(changes)):
+            change_one(self.view, PROPOSED, self.now, change)
+            self.changes.append(change)
+
+
+def releasing_ports(view: View, changes: Sequence[Change]) -> Iterator[Change]:
+    """The changes of a write, in which a service gives up the ports that its new spec lacks.
+
+    Otherwise the leader releases them in its next round, too late for the following write.
+    """
+    specs = {one.record.service_id: one.record.spec for one in changes if isinstance(one, PutSpec)}
+    for change in changes:
+        if isinstance(change, PutService) and change.record.id in specs:
+            service = change.record
+            wanted = allocate_ports(view, service, specs[service.id])
+            kept = {(port.protocol, port.published_port) for port in wanted}
+            ports = tuple(p for p in service.ports if (p.protocol, p.published_port) in kept)
+            yield PutService(record=replace(service, ports=ports))
+        else:
+            yield change

@@ -1,0 +1,8 @@
+"""Revisions and saved plans of stacks.  All modules are pure.
+
+content    what a stack consists of, now and at a revision
+recording  adds revisions to the writes that change a stack
+outcome    what came of a revision
+compare    the differences between two revisions
+basis      what a saved plan depends on, and what has changed since
+"""

@@ -1,0 +1,101 @@
+"""What a stack consists of, now and at one of its revisions."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from operator import attrgetter
+from typing import NamedTuple, TypeAlias
+
+from swarmd.errors import NotFoundError
+from swarmd.model.ids import PROPOSED
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.network import NetworkSpec
+from swarmd.model.payload import PayloadSpec
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.stack import StackObject, StackRevision
+from swarmd.ports import Timestamp
+from swarmd.store.apply import change_one
+from swarmd.store.entry import Change, Kind
+from swarmd.store.rows import ROW_OF
+from swarmd.store.tables import Tables
+from swarmd.store.view import View
+
+#: The kinds of objects that can belong to a stack.
+KINDS = (Kind.NETWORK, Kind.SECRET, Kind.CONFIG, Kind.SERVICE)
+
+#: The kind and name of an object.
+Key: TypeAlias = tuple[str, str]
+Content: TypeAlias = Mapping[Key, StackObject]
+
+
+class Live(NamedTuple):
+    """An object as it is now."""
+
+    id: str
+    spec: ServiceSpec | NetworkSpec | PayloadSpec
+
+    @property
+    def stack(self) -> str:
+        """The stack that it belongs to; empty if none."""
+        return self.spec.labels.get(NAMESPACE_LABEL, "")
+
+
+def by_id(view: View, kind: Kind, identity: str) -> Live | None:
+    """The object with this id, or None."""
+    record = ROW_OF[kind].find(view, identity)
+    if record is None:
+        return None
+    return Live(identity, view.spec(record) if kind is Kind.SERVICE else record.spec)
+
+
+def live(view: View, key: Key) -> Live | None:
+    """The object with this kind and name, or None."""
+    return by_id(view, Kind(key[0]), view.id_by_name(*key) or "")
+
+
+def members(view: View, stack: str) -> dict[Key, Live]:
+    """The objects that carry the stack's label now.  Scans all objects."""
+    return {key: one for key, one in everything(view) if one.stack == stack}
+
+
+def everything(view: View) -> Iterator[tuple[Key, Live]]:
+    """All services and networks, and the newest revisions of all secrets and configs."""
+    for kind in KINDS:
+        for record in ROW_OF[kind].each(view):
+            spec = view.spec(record) if kind is Kind.SERVICE else record.spec
+            if view.id_by_name(kind, spec.name) == record.id:
+                yield (kind.value, spec.name), Live(record.id, spec)
+
+
+def revisions(view: View, stack: str) -> list[StackRevision]:
+    """The kept revisions of a stack, oldest first."""
+    return list(view.stacks().get(stack, {}).values())
+
+
+def find_revision(view: View, stack: str, number: int) -> StackRevision:
+    """A revision by its number.  Raises NotFoundError, which names the kept ones."""
+    kept = revisions(view, stack)
+    for revision in kept:
+        if revision.number == number:
+            return revision
+    known = f"which has revisions {kept[0].number} to {kept[-1].number}"
+    raise NotFoundError("revision", f"{number} of stack {stack} ({known})")
+
+
+def content_at(view: View, stack: str, number: int) -> Content:
+    """The objects of a stack at a revision."""
+    versions = sorted(view.stack_objects(stack).values(), key=attrgetter("number"))
+    newest = {(one.kind, one.name): one for one in versions if one.number <= number}
+    return {key: newest[key] for key in sorted(newest) if newest[key].object_id}
+
+
+def changed_in(view: View, revision: StackRevision) -> list[StackObject]:
+    """The objects that a revision created, changed or removed."""
+    versions = view.stack_objects(revision.stack).values()
+    return [one for one in versions if one.number == revision.number]
+
+
+def forked(view: View, changes: Iterable[Change], now: Timestamp) -> Tables:
+    """A fork of `view` with the changes applied."""
+    fork = Tables.of(view)
+    for change in changes:
+        change_one(fork, PROPOSED, now, change)
+    return fork

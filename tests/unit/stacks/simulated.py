@@ -1,0 +1,162 @@
+"""The real command line against a simulated swarm of three managers, in virtual time."""
+
+import asyncio
+import contextlib
+import io
+import json
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from swarmd.api import message, respond, routes
+from swarmd.cli.client import ApiError, Client, Response
+from swarmd.cli.main import run
+from swarmd.cli.planned import _Told
+from swarmd.errors import SwarmError
+from swarmd.model.spec import ServiceSpec
+from swarmd.sim.client import answer
+from swarmd.sim.payloads import data_of
+from swarmd.store.view import View
+from tests.unit.cli.conftest import Ran
+from tests.unit.daemon.swarm import API, Swarm
+
+
+class Shop:
+    """A user who deploys the stack `shop` through a follower."""
+
+    def __init__(self, seed: int, folder: Path) -> None:
+        self.swarm, self.folder = Swarm(seed), folder
+        self.swarm.loop.run_until_complete(self.swarm.found())
+        self.swarm.loop.run_until_complete(self.swarm.of_managers())
+        #: images that neither a registry nor the engine has
+        self.missing: set[str] = set()
+        #: whether to send only what the docker CLI sends
+        self.is_docker = False
+        self.wait(2)
+
+    def __call__(self, line: str) -> Ran:
+        out, err = io.StringIO(), io.StringIO()
+        with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
+            code = run(["-H", f"unix://{self.folder}/unused", *line.split()])
+        return Ran(code, out.getvalue(), err.getvalue())
+
+    def ok(self, line: str) -> str:
+        ran = self(line)
+        assert ran.code == 0, ran
+        return ran.out
+
+    def write(self, services: Mapping[str, Mapping[str, Any]], **payloads: str) -> str:
+        """Write the stack's files, and return the arguments that name them."""
+        file: dict[str, Any] = {
+            "services": {name: {"image": "busybox", **keys} for name, keys in services.items()}
+        }
+        for keys in services.values():
+            for section in ("networks", "secrets", "configs"):
+                for name in keys.get(section, ()):
+                    source = {} if section == "networks" else {"file": name}
+                    file.setdefault(section, {})[name] = source
+        for name, text in {**payloads, "shop.yml": json.dumps(file, indent=1)}.items():
+            (self.folder / name).write_text(text)
+        return f"--prune --resolve-image never -c {self.folder}/shop.yml shop"
+
+    def deploy(self, services: Mapping[str, Mapping[str, Any]], **payloads: str) -> None:
+        self.ok(f"stack deploy -d {self.write(services, **payloads)}")
+
+    def plan(self, services: Mapping[str, Mapping[str, Any]], **payloads: str) -> str:
+        """The command that applies the plan."""
+        ran = self(f"stack plan {self.write(services, **payloads)}")
+        assert (ran.code, ran.err) == (2, "")
+        return ran.out.rpartition(": swarmd ")[2]
+
+    def history(self, column: str) -> list[Any]:
+        return [one[column] for one in json.loads(self.ok("stack history --json shop"))]
+
+    def wait(self, seconds: float) -> None:
+        self.swarm.loop.run_until_complete(asyncio.sleep(seconds))
+
+    @property
+    def view(self) -> View:
+        assert self.swarm.second.daemon is not None
+        return self.swarm.second.daemon.view()
+
+    def specs(self) -> dict[str, ServiceSpec]:
+        return {one.name: self.view.spec(one) for one in self.view.services().values()}
+
+    def state(self) -> dict[str, object]:
+        """The specs of services and networks, and the data of secrets and configs."""
+        view = self.view
+        return {
+            **self.specs(),
+            **{one.spec.name: one.spec for one in view.networks().values()},
+            **{one.spec.name: data_of(view.newest(one)) for one in view.secrets().values()},
+            **{one.spec.name: data_of(view.newest(one)) for one in view.configs().values()},
+        }
+
+    def call(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: object = None,
+    ) -> Response:
+        """In place of `Client.call`."""
+        match = routes.find(method, path)
+        given = {} if self.is_docker else {k.lower(): v for k, v in (headers or {}).items()}
+        request = message.Request(
+            method=method,
+            target=path,
+            params=match.params,
+            version=API,
+            query=query or {},
+            headers={"content-type": "application/json", **given},
+            body=b"" if body is None else json.dumps(body).encode(),
+            principal="ada",
+            origin="unix",
+        )
+        try:
+            work = answer(self.swarm.second, self._answer(match.name, request))
+            response = self.swarm.loop.run_until_complete(work)
+        except SwarmError as error:
+            response = respond.refusal(error)
+        assert isinstance(response.body, bytes)
+        found = json.loads(response.body or b"null")
+        if response.status >= 400:
+            raise ApiError(response.status, found["message"])
+        return _Told({"Status": response.status, "Body": found})
+
+    async def _answer(self, name: str, request: message.Request) -> message.Response:
+        machine = self.swarm.second
+        assert machine.daemon is not None
+        nouns = machine.daemon.nouns
+        match name:
+            case "":  # the lookup of an image
+                is_missing = any(image in request.target for image in self.missing)
+                return respond.error(404, "manifest unknown") if is_missing else respond.json({})
+            case "info":
+                swarm = {"ControlAvailable": True, "LocalNodeState": "active"}
+                return respond.json({"Swarm": {**swarm, "NodeID": machine.node_id}})
+            case "network_list":
+                found = map(json.loads, await nouns.networks.list(request))
+                return respond.json([one for one in found if not one["Ingress"]])
+            case "network_create":
+                return await nouns.networks.create(request)
+            case "network_remove":
+                return await nouns.networks.remove(request.params["id"], request)
+            case _:
+                return await nouns.handlers()[name](request)
+
+
+@contextlib.contextmanager
+def simulated(seed: int, folder: Path) -> Iterator[Shop]:
+    shop = Shop(seed, folder)
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Client, "call", shop.call)
+            patch.setenv("DOCKER_CONFIG", str(folder))
+            yield shop
+        assert (shop.swarm.world.violations, shop.swarm.loop.unhandled) == ([], [])
+    finally:
+        shop.swarm.end()
