@@ -35,6 +35,7 @@ Endpoints beyond Docker's:
     explaining            explains why a service does not run
     forecasting planning  predict the effect of changes and of requests
     usage metrics         what nodes and services use, as JSON and for Prometheus
+    offline               the same predictions from a backup
     history               past events and past states
     stacks                revisions of stacks, with `decide_rollback` and `decide_cleanup`
     saved_plans           saves plans, and applies each as one `transaction`

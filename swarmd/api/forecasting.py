@@ -1,6 +1,8 @@
-"""`GET /swarmd/whatif`: where tasks would run after hypothetical changes."""
+"""`/swarmd/whatif`: where tasks would run after hypothetical changes."""
 
 import asyncio
+import itertools
+import re
 from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
@@ -8,9 +10,12 @@ import msgspec
 from swarmd.api import decide_service, respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
-from swarmd.dispatcher.forecast import Forecast, compared
+from swarmd.api.planning import Planning
+from swarmd.dispatcher.forecast import HORIZON, Forecast, compared
+from swarmd.dispatcher.hasten import hastened
 from swarmd.errors import BadRequestError
-from swarmd.model.node import Availability, NodeState
+from swarmd.model.ids import NodeID, id_from
+from swarmd.model.node import Availability, Node, NodeState, NodeStatus
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.find import find_node, find_service
@@ -18,35 +23,79 @@ from swarmd.store.view import View
 
 #: The copy has a record for each task.
 _MOST_REPLICAS = 100_000
+_MOST_ADDED = 1_000
 
 
-async def whatif(call: Call) -> Response:
-    """Respond with a forecast of where tasks would run.
+class Forecasting:
+    """The whatif handler.  `planning` carries out the requests of a POST on the copy."""
 
-    The parameters are comma-separated lists: nodes in `down` and `drain`, and services with replica
-    counts in `scale`.
-    """
-    now = await call.time()
-    view = call.view
-    forecast = Forecast(view, now)
-    for changes in _changes(view, call.request.query, now):
-        forecast.change(*changes)
-    for _ in forecast.run():
-        await asyncio.sleep(0)  # the leader has a cluster to lead
-    return respond.json({"Services": compared(view, forecast.view())})
+    def __init__(self, planning: Planning) -> None:
+        self._planning = planning
+
+    def handlers(self) -> Mapping[str, CallHandler]:
+        """The handlers by route name."""
+        return {"whatif": self.whatif}
+
+    async def whatif(self, call: Call) -> Response:
+        """Respond with where tasks would run if all the changes happened at once (docs/api.md)."""
+        now = await call.time()
+        view = call.view
+        forecast = Forecast(view, now)
+        if call.request.method == "POST":
+            await self._planning.apply_requests(call, forecast)
+        for changes in _changes(forecast, call.request.query, now):
+            forecast.change(*changes)
+            await asyncio.sleep(0)  # the leader has a cluster to lead
+        shorter, is_exact = hastened(forecast.view(), HORIZON)
+        if shorter:
+            forecast.change(*shorter)
+        for _ in forecast.run():
+            await asyncio.sleep(0)
+        return respond.json({"Services": compared(view, forecast.view()), "IsExact": is_exact})
 
 
-def _changes(view: View, query: Mapping[str, str], now: Timestamp) -> Iterator[Sequence[Change]]:
+def _changes(
+    forecast: Forecast, query: Mapping[str, str], now: Timestamp
+) -> Iterator[Sequence[Change]]:
+    """Each builds on those before it, so apply one before reading the next."""
+    for text in _named(query, "add"):
+        yield _added(forecast.view(), text, now)
     for reference in _named(query, "down"):
-        node = find_node(view, reference)
+        node = find_node(forecast.view(), reference)
         status = msgspec.structs.replace(node.status, state=NodeState.DOWN, since=now)
         yield [PutNode(record=msgspec.structs.replace(node, status=status))]
     for reference in _named(query, "drain"):
-        node = find_node(view, reference)
+        node = find_node(forecast.view(), reference)
         spec = msgspec.structs.replace(node.spec, availability=Availability.DRAIN)
         yield [PutNode(record=msgspec.structs.replace(node, spec=spec))]
     for text in _named(query, "scale"):
-        yield _scaled(view, text, now)
+        yield _scaled(forecast.view(), text, now)
+
+
+def _added(view: View, text: str, now: Timestamp) -> Sequence[Change]:
+    """Empty, active nodes with the resources, labels and role of another.  Raises SwarmError."""
+    found = re.fullmatch(r"([^=]+)(?:=([0-9]{1,9}))?", text)
+    if found is None or not 0 < (count := int(found[2] or 1)) <= _MOST_ADDED:
+        raise BadRequestError(
+            f"add {text}: write NODE or NODE=COUNT, with 1 to {_MOST_ADDED} nodes"
+        )
+    like = find_node(view, found[1])
+    if like.description is None:
+        raise BadRequestError(f"node {found[1]} has not reported its resources: name another one")
+    taken = {node.hostname for node in view.nodes().values()}
+    names = (name for n in itertools.count(1) if (name := f"new-{n}") not in taken)
+    return [
+        PutNode(
+            record=Node(
+                id=NodeID(id_from("added", name)),
+                spec=msgspec.structs.replace(like.spec, name="", availability=Availability.ACTIVE),
+                description=msgspec.structs.replace(like.description, hostname=name),
+                status=NodeStatus(state=NodeState.READY, addr=like.status.addr, since=now),
+                role=like.role,
+            )
+        )
+        for name in itertools.islice(names, count)
+    ]
 
 
 def _scaled(view: View, text: str, now: Timestamp) -> Sequence[Change]:
@@ -68,6 +117,3 @@ def _scaled(view: View, text: str, now: Timestamp) -> Sequence[Change]:
 
 def _named(query: Mapping[str, str], key: str) -> list[str]:
     return list(filter(None, query.get(key, "").split(",")))
-
-
-HANDLERS: Mapping[str, CallHandler] = {"whatif": whatif}

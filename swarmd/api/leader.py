@@ -53,7 +53,7 @@ ALONE = frozenset({"swarm_unlock_key"})
 _READ = Write(request_id=RequestID(""), principal="", decide=nothing)
 
 #: POST requests that change nothing: they need more words than a query holds.
-READS = frozenset({"plan"})
+READS = frozenset({"plan", "whatif"})
 
 _NOT_ANSWERED = (
     "the swarm's leader did not answer in time. Make sure more than half of the managers are "

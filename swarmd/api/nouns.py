@@ -33,7 +33,6 @@ _ROUTED: Mapping[str, CallHandler] = {
     **tasks.HANDLERS,
     **logs.HANDLERS,
     **explaining.HANDLERS,
-    **forecasting.HANDLERS,
     **history.HANDLERS,
     **stacks.HANDLERS,
 }
@@ -61,6 +60,7 @@ class Nouns:
             **Settings(crypto).handlers(),
             **payloads,
             **planning.handlers(),
+            **forecasting.Forecasting(planning).handlers(),
             **SavedPlans(planning, crypto).handlers(),
         }
         parts = {**self._routed, **networks.HANDLERS, **leadership.HANDLERS}

@@ -109,6 +109,15 @@ class Planning:
         found, is_exact = await _outcome(before, now, forecast)
         return respond.json(Planned(answers=answers, differences=found, is_exact=is_exact))
 
+    async def apply_requests(self, call: Call, forecast: Forecast) -> None:
+        """Carry out the call's requests on the copy.  Raises the error of the first that fails."""
+        body = read_json(call.request, _decode, _Body())
+        for number, asked in enumerate(body.requests):
+            handler, request = self.route(call.request, asked)
+            request_id = planned_id(body.seed, number)
+            await handler(_PlannedCall(call.cluster, request, request_id, forecast))
+            await asyncio.sleep(0)
+
     async def _answer(
         self, call: Call, forecast: Forecast, request_id: RequestID, asked: Asked
     ) -> Answer:

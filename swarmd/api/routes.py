@@ -83,6 +83,7 @@ _OURS = """
     GET    /swarmd/history            history
     GET    /swarmd/history/state      history_state
     GET    /swarmd/whatif             whatif
+    POST   /swarmd/whatif             whatif
     POST   /swarmd/plan               plan
     GET    /swarmd/services/{id}/explain  service_explain
     GET    /swarmd/tasks/{id}/explain  task_explain

@@ -10,6 +10,7 @@
     doctor      diagnoses a host or the swarm
     front front_units    make the docker command see the swarm without -H
     history           who changed what, and what the leader decided
+    backup_client     answers `whatif` from a backup file
     explain whatif    why a service does not run · where tasks would be after changes
     planned dry_run differences    what a command would do, asked with writes that are only planned
     leadership  transfers leadership

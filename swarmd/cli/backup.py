@@ -67,17 +67,10 @@ def restore(session: Session, args: list[str], *, passphrase_file: str, **flags:
     their containers.  Former managers rejoin as workers.  The swarm uses the backup's root
     certificate; `swarmd swarm ca --rotate` replaces it.
     """
-    from swarmd.wire.backup import State, check  # noqa: PLC0415 - help is not to wait
+    from swarmd.wire.backup import State  # noqa: PLC0415 - help is not to wait
     from swarmd.wire.packed import unpack  # noqa: PLC0415
 
-    dump_no_core()
-    file = Path(args[0])
-    sealed = file.read_bytes()
-    try:
-        check(sealed)
-        data = _unsealed(sealed, _passphrase(passphrase_file, is_new=False))
-    except InvalidArgumentError as error:
-        raise InvalidArgumentError(f"{file}: {error}") from error
+    data = read_backup(Path(args[0]), passphrase_file)
     query = {name.replace("_", "-"): value for name, value in flags.items() if value}
     session.client.call("POST", "/swarmd/restore", query, body=data).read()
     click.echo(
@@ -86,6 +79,19 @@ def restore(session: Session, args: list[str], *, passphrase_file: str, **flags:
         "were changed are valid again: remove and rotate them again.\n\nTo add managers, run "
         "'swarmd node promote NODE' when 'swarmd node ls' shows them as ready."
     )
+
+
+def read_backup(file: Path, passphrase_file: str) -> bytes:
+    """The decrypted state in a backup file.  Raises InvalidArgumentError, or OSError."""
+    from swarmd.wire.backup import check  # noqa: PLC0415 - help is not to wait
+
+    dump_no_core()
+    sealed = file.read_bytes()
+    try:
+        check(sealed)
+        return _unsealed(sealed, _passphrase(passphrase_file, is_new=False))
+    except InvalidArgumentError as error:
+        raise InvalidArgumentError(f"{file}: {error}") from error
 
 
 def _unsealed(sealed: bytes, passphrase: str) -> bytes:

@@ -66,7 +66,7 @@ class PlannedClient(Client):
             raise ApiError(answer["Status"], answer["Body"]["message"])
         if is_write:
             self._written.append(asked)
-        return _Told(answer)
+        return JsonResponse(answer)
 
     def _check_engine(self, body: object) -> None:
         """The leader does not know the networks of this host's engine, whose names are taken too."""
@@ -77,6 +77,13 @@ class PlannedClient(Client):
     def outcome(self) -> Json:
         """The daemon's forecast for all recorded writes."""
         return self._plan(self._written, {})
+
+    def whatif(self, query: Mapping[str, str]) -> Json:
+        """Where tasks would run after all recorded writes and the changes in `query`."""
+        body = {"Requests": self._written, "Seed": self._seed} if self._written else None
+        answer = super().call("POST" if body else "GET", "/swarmd/whatif", query, body=body)
+        found: Json = json.loads(answer.read())
+        return found
 
     def save(self, stack: str, files: Sequence[Json]) -> Json:
         """As `outcome`, and the cluster keeps the plan.  If it cannot, a warning says why."""
@@ -98,7 +105,7 @@ class PlannedClient(Client):
         return found
 
 
-class _Told(Response):
+class JsonResponse(Response):
     """An answer that came as a part of another."""
 
     def __init__(self, answer: Json) -> None:

@@ -3,7 +3,7 @@
 `compose` is pure; the calls and the messages are here, reading files is in `stack_files`.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
@@ -100,6 +100,13 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
         command_line = f"swarmd stack deploy --plan {found['ID']} {stack}"
         click.echo(f"To apply this plan within an hour: {command_line}", err=flags["json"])
     return status
+
+
+def deploy_files(client: Client, stack: str, files: Sequence[str], resolve_image: str) -> None:
+    """Send what `stack deploy` sends with its default flags."""
+    loaded, _ = load_with_files(files, ())
+    flags = {"detach": True, "prune": False, "with_registry_auth": False}
+    _deploy(client, valid_name(stack), loaded, {**flags, "resolve_image": resolve_image})
 
 
 def _deploy(

@@ -163,24 +163,33 @@ class Move(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: tasks for which there is no node, and why
     waiting: int = 0
     reason: str = ""
+    #: slots that run before and after, on different nodes
+    moves: int = 0
 
 
 def compared(before: View, after: View) -> list[Move]:
     """Services whose tasks would be elsewhere, or have no place, by name."""
     found = []
-    for service in after.services().values():
+    for service in {**before.services(), **after.services()}.values():
         tasks = [task for task in after.tasks_of(service.id).values() if task.is_wanted]
         waiting = [task for task in tasks if task.status.state is TaskState.PENDING]
+        was, will_be = _slots(before, service), _slots(after, service)
         move = Move(
             service=service.name,
             before=_places(before, service),
             after=_places(after, service),
             waiting=len(waiting),
             reason=waiting[0].status.err if waiting else "",
+            moves=sum(was.get(slot, node) != node for slot, node in will_be.items()),
         )
-        if waiting or move.before != move.after:
+        if waiting or move.moves or move.before != move.after:
             found.append(move)
     return sorted(found, key=lambda move: move.service)
+
+
+def _slots(view: View, service: Service) -> dict[str, str]:
+    tasks = view.tasks_of(service.id).values()
+    return {task.slot_key: task.node_id for task in tasks if task.is_wanted and task.is_running}
 
 
 def _places(view: View, service: Service) -> dict[str, int]:
