@@ -1,6 +1,7 @@
 """`swarmd history`: who changed what, what the leader decided and why, and the cluster as it was."""
 
 import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
@@ -16,7 +17,7 @@ from swarmd.lib.printable import one_line
 
 #: Events in one request.
 _PAGE = 1_000
-_TIME = 'such as "3h" or "2026-01-02T13:23"'
+_TIME = 'such as "3h", "2d" or "2026-01-02T13:23"'
 #: The leader's own principals, as users know them.
 _PRINCIPALS = {"control": "leader", "membership": "leader", "dispatcher": "-"}
 #: For `--at`: list of the response → heading → field
@@ -72,8 +73,9 @@ def history(session: Session, args: list[str], /, **flags: Any) -> None:
 
 
 def _unix_time(flag: str, text: str) -> str:
+    days = re.fullmatch(r"([0-9]{1,4})d", text)
     try:
-        return parse.since(text)
+        return parse.since(f"{int(days[1]) * 24}h" if days else text)
     except InvalidArgumentError as error:
         raise InvalidArgumentError(f"invalid --{flag} {text}: use a time {_TIME}") from error
 

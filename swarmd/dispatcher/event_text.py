@@ -94,8 +94,11 @@ def reason_text(reason: Reason) -> str:
 
 
 def shown(view: View, event: Event) -> ShownEvent:
-    """Describe an event.  The view supplies the names of networks."""
+    """Describe an event.  The view supplies the names of networks and new nodes."""
     subject, before, after, reason = event.subject, event.before, event.after, event.reason
+    if subject.name == subject.node_id and (node := view.node(subject.id)) and node.hostname:
+        # A node reports its hostname only after it has joined.
+        subject = msgspec.structs.replace(subject, name=node.hostname, hostname=node.hostname)
     changes: tuple[FieldChange, ...] = ()
     if after and getattr(before, "spec", None) != getattr(after, "spec", None):
         was = fields_of(view, before) if before else None
