@@ -17,6 +17,7 @@ from swarmd.ingress.lingering import (
     has_lost,
     lead_silent,
     leading_rules,
+    listed_backends,
     moved_rules,
     next_zone,
     no_leading,
@@ -166,17 +167,18 @@ class HostMesh:
     async def _write_rules(self, rules: _Rules) -> None:
         before = self._rules
 
-        def leading() -> str:
+        async def leading() -> str:
             if not rules.ways:
                 return no_leading()
-            return leading_rules(before.ways, rules.ways, rules.zone, are_ports=True)
+            listed = await listed_backends(self._kernel)
+            return leading_rules(listed, rules.ways, rules.zone, are_ports=True)
 
         if (rules.ways, rules.zone) == (before.ways, before.zone):
             moved = ""
         elif before.ways and rules.ways:
             moved = moved_rules(before.ways, rules.ways, rules.zone, are_ports=True)
         else:
-            moved = leading()
+            moved = await leading()
         await self._writer.write(rules.tables, moved, leading)
         self._rules = rules
 

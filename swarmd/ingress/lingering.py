@@ -17,6 +17,7 @@ from swarmd.ingress.balance import ipv4
 from swarmd.ingress.marks import LED_ON, MARK_MASK, TABLE
 from swarmd.lib.ruleset import element_lines, hook, removal
 from swarmd.model.dataplane import DataPlane, published
+from swarmd.net.table_writer import list_set
 from swarmd.ports import Kernel, Seconds
 
 #: What datagrams are sent to → the addresses of the backends that get them.  In the host that is a
@@ -73,25 +74,32 @@ def next_zone(zone: int, now: Seconds) -> int:
     return (of_now if is_later else (zone + 1) % _LAST_ZONE) or 1
 
 
-def leading_rules(before: Ways | None, ways: Ways, zone: int, *, are_ports: bool) -> str:
+async def listed_backends(kernel: Kernel, *, pid: int = 0) -> frozenset[str] | None:
+    """The kernel's set of backends that keep their UDP flows; None if it cannot be read."""
+    return await list_set(kernel, f"ip {FLOWS}", "served", pid=pid)
+
+
+def leading_rules(listed: frozenset[str] | None, ways: Ways, zone: int, *, are_ports: bool) -> str:
     """The nft lines that move UDP flows into `zone` unless their backend is in `ways`.
 
-    `before` is what was written last, None if that is not known.
+    `listed` is the result of `listed_backends`.
     """
     goal = "udp dport" if are_ports else "ip daddr"
     kind = "inet_service" if are_ports else "ipv4_addr"
-    served, known = _pairs(ways), _pairs(before or {})
+    served, known = _pairs(ways), listed or frozenset()
     lines = [
         f"add table ip {FLOWS}",
         f"add map ip {FLOWS} zones {{ {_ZONES} }}",
         f"add set ip {FLOWS} served {{ type {kind} . ipv4_addr; }}",
         f"add chain ip {FLOWS} judge",
+        f"add chain ip {FLOWS} move",
     ]
-    if before is None:
+    if listed is None:
         lines.append(f"flush set ip {FLOWS} served")
-    lines += _served(known | served, known - served)
+    lines += _served(served - known, known - served)
     lines += _hooked(goal, ways)
-    lines += _judging(goal, zone)
+    lines += _judging(goal)
+    lines += _moving(zone)
     return "\n".join(lines) + "\n"
 
 
@@ -104,7 +112,7 @@ def moved_rules(before: Ways, ways: Ways, zone: int, *, are_ports: bool) -> str:
     ]
     known, served = (_pairs({g: one[g] for g in moved if g in one}) for one in (before, ways))
     goal = "udp dport" if are_ports else "ip daddr"
-    lines = [*_served(known ^ served, known - served), *_judging(goal, zone)]
+    lines = [*_served(served - known, known - served), *_moving(zone)]
     if before.keys() != ways.keys():
         lines += _hooked(goal, ways)
     return "\n".join(lines) + "\n"
@@ -129,7 +137,7 @@ def _served(there: Collection[str], gone: Collection[str]) -> Iterator[str]:
         yield from element_lines(verb, f"ip {FLOWS} served", sorted(pairs))
 
 
-def _judging(goal: str, zone: int) -> list[str]:
+def _judging(goal: str) -> list[str]:
     is_served = f"{goal} . ct reply ip saddr @served"
     here = f"@zones {{ {_SOCKET} : ct original zone }}"
     return [
@@ -138,7 +146,15 @@ def _judging(goal: str, zone: int) -> list[str]:
         f"add rule ip {FLOWS} judge {is_served} return",
         f"add rule ip {FLOWS} judge ct mark set ct mark and {MARK_MASK ^ 0xFFFFFFFF:#x} or {LED_ON:#x}",
         f"add rule ip {FLOWS} judge delete {here}",
-        f"add rule ip {FLOWS} judge add @zones {{ {_SOCKET} : {zone} }}",
+        f"add rule ip {FLOWS} judge goto move",
+    ]
+
+
+def _moving(zone: int) -> list[str]:
+    """The only rule that changes with the zone has its own chain, which is cheap to refill."""
+    return [
+        f"flush chain ip {FLOWS} move",
+        f"add rule ip {FLOWS} move add @zones {{ {_SOCKET} : {zone} }}",
     ]
 
 

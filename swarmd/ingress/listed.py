@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from swarmd.ingress.lingering import FLOWS
+from swarmd.ingress.lingering import FLOWS, listed_backends
 from swarmd.ingress.marks import TABLE
 from swarmd.net.table_writer import list_table
 from swarmd.ports import Kernel
@@ -16,7 +16,8 @@ async def listed_tables(kernel: Kernel, families: Iterable[str], *, pid: int = 0
     try:
         texts = [await list_table(kernel, f"{family} {TABLE}", pid=pid) for family in families]
         # Without the elements: sockets come and go there all the time.
-        texts.append(await list_table(kernel, f"ip {FLOWS}", "--terse", pid=pid))
+        if flows := await list_table(kernel, f"ip {FLOWS}", "--terse", pid=pid):
+            texts += flows, *sorted(await listed_backends(kernel, pid=pid) or ())
     except TimeoutError:
         return ""  # The text only decides whether a repair is reported.
     return "\n".join(texts)

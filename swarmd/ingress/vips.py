@@ -18,6 +18,7 @@ from swarmd.ingress.lingering import (
     has_lost,
     lead_silent,
     leading_rules,
+    listed_backends,
     moved_rules,
     next_zone,
     no_leading,
@@ -54,8 +55,10 @@ class _Written(msgspec.Struct, frozen=True):
     table: ContainerTable
     #: of sockets whose backend has left; 0 = none has, since there is a table
     zone: int = 0
+    #: the kernel may differ: another program wrote there, or a write failed
+    is_stale: bool = False
 
-    def leading(self, before: "_Written | None" = None) -> str:
+    def leading(self, before: "_Written | None") -> str:
         """The change of the table of `lingering`, where `before` is there."""
         ways = self.table.ways
         if not (self.zone and ways):
@@ -70,7 +73,7 @@ class _Written(msgspec.Struct, frozen=True):
 
     def can_wait_for(self, wanted: "_Written") -> bool:
         """Whether nobody suffers while this is still there."""
-        return self.is_where(wanted) and wanted.table.only_adds_to(self.table)
+        return not self.is_stale and self.is_where(wanted) and wanted.table.only_adds_to(self.table)
 
 
 class VipLoop:
@@ -177,7 +180,10 @@ class VipLoop:
         known = {written.pid: task_id for task_id, written in self._written.items()}
         for pid in await self._kernel.touched(tuple(known)) if known else ():
             task_id = known[pid]
-            written = self._written.pop(task_id)
+            written = self._written[task_id]
+            if written.is_stale:
+                continue  # The next round repairs it.
+            self._mark_stale(task_id)
             before = await listed_tables(self._kernel, ("ip",), pid=pid)
             if not await self._write(task_id, written):
                 self._bell.ring()
@@ -185,6 +191,10 @@ class VipLoop:
                 container = written.container_id[:12]
                 what = f"the virtual addresses in container {container}"
                 self._upkeep.repaired([what], asyncio.get_running_loop().time())
+
+    def _mark_stale(self, task_id: TaskID) -> None:
+        if written := self._written.get(task_id):
+            self._written[task_id] = msgspec.structs.replace(written, is_stale=True)
 
     def _is_written(self, task_id: TaskID) -> bool:
         task, written = self._tasks.get(task_id), self._written.get(task_id)
@@ -262,6 +272,7 @@ class VipLoop:
                 "could not write a container's rules for virtual addresses",
                 extra={"task": task_id, "reason": str(error)},
             )
+            self._mark_stale(task_id)
             return False
         self._written[task_id] = wanted
         return True
@@ -270,7 +281,16 @@ class VipLoop:
         known = before if before and before.is_where(wanted) else None
         written = [known.table.rules] if known else []
         writer = TableWriter(self._kernel, pid=wanted.pid, written=written)
-        await writer.write([wanted.table.rules], wanted.leading(known), wanted.leading)
+        if known and known.is_stale:
+            writer.forget()
+
+        async def repair_flows() -> str:
+            if not (wanted.zone and wanted.table.ways):
+                return ""
+            listed = await listed_backends(self._kernel, pid=wanted.pid)
+            return leading_rules(listed, wanted.table.ways, wanted.zone, are_ports=False)
+
+        await writer.write([wanted.table.rules], wanted.leading(known), repair_flows)
 
 
 def _let_out(pid: int) -> tuple[str, ...]:

@@ -1,7 +1,7 @@
 """Writes tables of nftables by their differences, so that no packet is lost (`lib.ruleset`)."""
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from swarmd.lib.ruleset import Table, changes, read_table, replacement
 from swarmd.ports import Kernel
@@ -22,7 +22,10 @@ class TableWriter:
         self._written = None
 
     async def write(
-        self, wanted: Sequence[Table], also: str = "", also_anew: Callable[[], str] = str
+        self,
+        wanted: Sequence[Table],
+        also: str = "",
+        also_anew: Callable[[], Awaitable[str]] | None = None,
     ) -> None:
         """Write the differences to `wanted`, if any, in one transaction.  Raises OSError.
 
@@ -33,7 +36,7 @@ class TableWriter:
         if known is None or await self._refusal(
             "".join(changes(known.get(table.name), table) for table in wanted) + also
         ):
-            await self._repair(wanted, also_anew())
+            await self._repair(wanted, await also_anew() if also_anew else "")
         self._written = {table.name: table for table in wanted}
 
     async def _repair(self, wanted: Sequence[Table], also: str) -> None:
@@ -58,11 +61,21 @@ class TableWriter:
         return ""
 
 
+async def list_set(kernel: Kernel, table: str, name: str, *, pid: int = 0) -> frozenset[str] | None:
+    """The elements of a set; None if there is no such set."""
+    found = read_table(table, await _listed(kernel, pid, "list", "set", *table.split(), name))
+    return found.sets[name].elements if found else None
+
+
 async def list_table(kernel: Kernel, name: str, *options: str, pid: int = 0) -> str:
     """A table as nft prints it, without the values of counters; empty if there is none."""
+    return await _listed(kernel, pid, *options, "list", "table", *name.split())
+
+
+async def _listed(kernel: Kernel, pid: int, *words: str) -> str:
     enter = ("nsenter", "-t", str(pid), "-n", "--") if pid else ()
     try:
-        return await kernel.output(*enter, "nft", "-ys", *options, "list", "table", *name.split())
+        return await kernel.output(*enter, "nft", "-ys", *words)
     except TimeoutError:
         raise  # the table may well exist
     except OSError:

@@ -7,6 +7,7 @@ import sys
 import msgspec
 import pytest
 
+from swarmd.ingress.lingering import leading_rules, listed_backends
 from swarmd.ingress.listed import listed_tables
 from swarmd.ingress.rules import NONE_TAKEN, HostRules
 from swarmd.ingress.six import six_table
@@ -171,3 +172,18 @@ async def test_connection_counts_survive_changes_and_restarts_and_are_no_differe
     await writer.write(of_host(OTHERS["all backends"]))
     await inside.writer().write(of_host(plane()))
     assert json.loads(await inside.python(CONNECT)) == {service.id: 6}
+
+
+async def test_a_stray_udp_backend_is_noticed_and_removed_without_a_flush(inside):
+    async def write():
+        ways = {"53": frozenset(["10.0.0.101", "10.0.0.102"])}
+        listed = await listed_backends(inside, pid=inside.pid)
+        await inside.nft(leading_rules(listed, ways, 7, are_ports=True), pid=inside.pid)
+        return await listed_tables(inside, [], pid=inside.pid)
+
+    right, inside.accepted = await write(), ""
+    await inside.by_hand("add element ip swarmd_flows served { 53 . 192.0.2.1 }")
+    assert await listed_tables(inside, [], pid=inside.pid) != right
+    assert await write() == right
+    assert "flush set" not in inside.accepted
+    assert "10.0.0.101" not in inside.accepted

@@ -4,12 +4,13 @@ import asyncio
 
 import msgspec
 
-from swarmd.ingress.vips import VipLoop
+from swarmd.ingress.vips import AGAIN_S, PERIOD_S, VipLoop
 from swarmd.model.dataplane import DataPlane
 from swarmd.sim.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, WEB_2, plane, without_tasks
 from tests.unit.ingress.test_loops import Recorder, kernel, task
+from tests.virtual import in_virtual_time
 
 BOTH, ONE = plane(3), without_tasks(plane(3), {WEB_2})
 
@@ -69,3 +70,21 @@ async def test_where_a_chain_is_not_there_any_more_everything_is_written() -> No
     first, second = await written(recorder, BOTH, ONE)
     assert "delete table ip swarmd" in first
     assert "delete table ip swarmd" in second
+
+
+@in_virtual_time
+async def test_a_repair_that_fails_at_first_restores_the_zone_of_udp_flows_too() -> None:
+    recorder = Recorder()
+    vips = VipLoop(kernel(recorder))
+    async with beside(vips.run()):
+        vips.follow_tasks([task(CLIENT_3, 8)])
+        for wanted in (BOTH, ONE):
+            vips.follow(wanted)
+            await vips.settled()
+        before = recorder.tables.pop(8)
+        recorder.foreign, recorder.refusing = {8}, {8}
+        await asyncio.sleep(2 * PERIOD_S)
+        recorder.refusing = set()
+        await asyncio.sleep(2 * AGAIN_S)
+    assert "swarmd_flows" in before
+    assert sorted(recorder.tables[8].splitlines()) == sorted(before.splitlines())
