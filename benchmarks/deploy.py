@@ -10,13 +10,14 @@ tasks, asked for 25 times a second, would cost a tenth of what is measured.  Of 
 that every start was answered.  A first, smaller deployment of each kind is not counted.
 
 With `--connected 1` the service is in an overlay network and publishes a port; the bare engine's
-containers are in a bridge network and publish nothing.
+containers are in a bridge network and publish nothing.  A task then has a second interface, in the
+ingress network.  So one more row shows the bare engine with two networks (needs engine 25 or later).
 """
 
 import concurrent.futures
 import statistics
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from benchmarks.peers import (
@@ -37,7 +38,7 @@ from benchmarks.peers import (
 
 CONCURRENCIES = (4, 8, 16)
 #: What services and bare containers are connected to, if they are.
-NETWORK = "between"
+NETWORK, SECOND = "between", "second"
 
 
 def deployed(member: Member, replicas: int, *, is_connected: bool = False) -> float:
@@ -57,17 +58,16 @@ def deployed(member: Member, replicas: int, *, is_connected: bool = False) -> fl
     return took
 
 
-def started(member: Member, at_once: int, count: int, *, is_connected: bool = False) -> float:
+def started(member: Member, at_once: int, count: int, *, networks: Sequence[str] = ()) -> float:
     """Seconds until so many containers were created and started; they are removed again."""
-    place = {"NetworkMode": NETWORK} if is_connected else {}
+    body: dict[str, object] = {"Image": IMAGE, "Cmd": ["sleep", "1000000"]}
+    if networks:
+        body["HostConfig"] = {"NetworkMode": networks[0]}
+        body["NetworkingConfig"] = {"EndpointsConfig": {name: {} for name in networks}}
 
     def start(number: int) -> None:
         api = member.api()
-        created = api.record(
-            "POST",
-            f"/containers/create?name=raw{number}",
-            {"Image": IMAGE, "Cmd": ["sleep", "1000000"], "HostConfig": place},
-        )
+        created = api.record("POST", f"/containers/create?name=raw{number}", body)
         api.ask("POST", f"/containers/{created['Id']}/start")
         api.close()
 
@@ -101,10 +101,13 @@ def main() -> None:
                 member.api().ask("POST", "/networks/create", network)
         runs: dict[str, Callable[[int], float]] = {
             f"bare engine, {at_once} at once": partial(
-                started, bare, at_once, is_connected=is_connected
+                started, bare, at_once, networks=[NETWORK] if is_connected else []
             )
             for at_once in CONCURRENCIES
         }
+        if is_connected:
+            bare.api().ask("POST", "/networks/create", {"Name": SECOND})
+            runs["two networks, 8 at once"] = partial(started, bare, 8, networks=[NETWORK, SECOND])
         runs["swarmd"] = partial(deployed, ours, is_connected=is_connected)
         runs["the engine's swarm mode"] = partial(deployed, theirs, is_connected=is_connected)
         engines = (bare.api(), theirs.api())

@@ -1,9 +1,11 @@
 """What a change costs a node where 10,000 tasks serve: one task of them goes.
 
-    python -m benchmarks.node_speed [--services 100] [--tasks 100] [--nodes 100]
+    python -m benchmarks.node_speed [--services 100] [--tasks 100] [--nodes 100] [--pause 300]
 
 CPU milliseconds (medians) of the parts of the daemon, one by one, and how much nftables is told.  The
 tables are written into network namespaces that end with the benchmark, so it needs root.
+
+`--pause` is the milliseconds between changes.  After a pause the CPU's caches are cold; 0 measures a burst.
 """
 
 import asyncio
@@ -125,7 +127,7 @@ class Row:
         print(f"{self._what:48} {statistics.median(self._taken):8.2f} {note}", flush=True)
 
 
-async def measure(services: int, tasks: int, nodes: int, pid: int) -> None:
+async def measure(services: int, tasks: int, nodes: int, pid: int, pause_s: float) -> None:
     """Run and print."""
     mirror, serving, kernel = PlaneMirror(), Serving(HERE), CountingKernel()
     vips = VipLoop(kernel)
@@ -155,6 +157,7 @@ async def measure(services: int, tasks: int, nodes: int, pid: int) -> None:
         vips.follow(plane)
         await vips.settled()
         for change in range(CHANGES):
+            await asyncio.sleep(pause_s)
             number = tasks * change + 7
             gone = PlaneChange(parts=tuple(task_parts(number, change, nodes, is_there=False)))
             told = rows[0].of(mirror.take, gone)
@@ -173,13 +176,14 @@ async def measure(services: int, tasks: int, nodes: int, pid: int) -> None:
             await vips.settled()
             table.took(began)
             sizes.append(kernel.told_bytes)
-            await asyncio.sleep(0.3)
     for row in rows:
         row.print()
     table.print(f"{statistics.median(sizes) / 1024:.1f} KiB for nftables")
 
 
-async def measure_published(services: int, tasks: int, nodes: int, pid: int) -> None:
+async def measure_published(
+    services: int, tasks: int, nodes: int, pid: int, pause_s: float
+) -> None:
     """The same network as the ingress network, with a published port for each service."""
     mirror, rules, kernel = PlaneMirror(), HostRules(), CountingKernel()
     writer = TableWriter(kernel, pid=pid)
@@ -189,6 +193,7 @@ async def measure_published(services: int, tasks: int, nodes: int, pid: int) -> 
     await writer.write(rules.of(plane))
     row = Row("published: the host's tables, lines of routes")
     for change in range(CHANGES):
+        await asyncio.sleep(pause_s)
         gone = task_parts(tasks * change + 7, change, nodes, is_there=False)
         newest = mirror.take(PlaneChange(parts=tuple(gone)))
         assert newest is not None
@@ -197,7 +202,6 @@ async def measure_published(services: int, tasks: int, nodes: int, pid: int) -> 
         await writer.write(rules.of(newest))
         row.took(began)
         plane = newest
-        await asyncio.sleep(0.3)
     row.print(f"{kernel.told_bytes / 1024:.1f} KiB for nftables")
 
 
@@ -213,15 +217,16 @@ def published(part: Part) -> Part:
 
 def main() -> None:
     """In a namespace of its own."""
-    options = arguments(__doc__, services=100, tasks=100, nodes=100)
+    options = arguments(__doc__, services=100, tasks=100, nodes=100, pause=300)
     calm_collector()
     for run in (measure, measure_published):
-        with subprocess.Popen(["unshare", "--net", "sleep", "3600"]) as inside:
-            time.sleep(0.5)
-            try:
-                asyncio.run(run(options.services, options.tasks, options.nodes, inside.pid))
-            finally:
-                inside.kill()
+        argv = ["unshare", "--net", "sh", "-c", "echo ready; read end"]
+        with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as inside:
+            if not (inside.stdout and inside.stdout.readline()):
+                raise SystemExit("could not create a network namespace: run this as root")
+            asyncio.run(
+                run(options.services, options.tasks, options.nodes, inside.pid, options.pause / 1e3)
+            )
 
 
 if __name__ == "__main__":

@@ -1,38 +1,52 @@
 """Requests per second and throughput on each path to a task, as ratios to a path with less of swarmd.
 
-    python -m benchmarks.traffic [--rounds 7] [--seconds 1]
+    python -m benchmarks.traffic [--rounds 15]
 
-Needs Debian's `wrk` and `nginx-light`.  Two hosts: nginx runs in the network namespace of a task on the
-second, wrk on the first.  All paths take turns in each round; a ratio is the median of the rounds' ratios.
+Needs Debian's `wrk` and `nginx-light`.  Each path has an nginx in the network namespace of the same task
+on the second host, and a wrk on the first.  All paths run at the same time on one core, so other load on
+the machine slows them equally.  Rates are per second of their CPU time, which includes the kernel's work
+on their packets (unless it has CONFIG_IRQ_TIME_ACCOUNTING).  Encryption runs in other threads, so that
+path and the overlay take turns and are compared by the clock.
 
-The plain VXLAN is built by hand between the same hosts: a namespace, a bridge and a VXLAN port on each.
+A ratio is the median of the rounds' ratios, with its 95% confidence interval.  The control row compares
+a path with itself.
+
+The plain VXLAN connects two more hosts, which have an engine but no swarmd.  Its ends have a NAT rule
+like the one that the engine writes into containers for DNS, so they track connections too.
 """
 
+import contextlib
+import math
+import os
 import re
+import resource
 import shutil
 import statistics
+import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.peers import arguments, dockerd, hosts
+from benchmarks.peers import arguments, dockerd, hosts, until
 from tests.real.swarm import SLEEP, RealSwarm
 
 _LARGE_BITS = 8 << 20
+#: The fewest that give a confidence interval.
+_CLOCK_ROUNDS = 6
 #: What is measured → the page, more options of wrk, and what one request counts.
 _LOADS = {
-    "kept, requests/s": ("small", (), 1.0),
-    "new, requests/s": ("small", ("-H", "Connection: close"), 1.0),
-    "Mbit/s": ("large", (), _LARGE_BITS / 1e6),
+    "kept, requests/s": ("small", ("-c8",), 1.0),
+    "new, requests/s": ("small", ("-c8", "-H", "Connection: close"), 1.0),
+    "Mbit/s": ("large", ("-c1",), _LARGE_BITS / 1e6),
 }
 _NGINX = """
-mkdir -p /run/pages && cd /run/pages && echo hello >small && head -c {size} /dev/zero >large
-echo 'user root; pid /run/pages/pid; error_log /dev/null; events {{}}
-  http {{ access_log off; keepalive_requests 1000000; server {{ listen 80; root /run/pages; }} }}' >conf
-nginx -e /dev/null -c /run/pages/conf
+daemon off; master_process off; user root; pid pid; error_log /dev/null; events {}
+http { access_log off; keepalive_requests 1000000; server { listen %d; root .; } }
 """
+#: Closed connections of one run would slow down the next.
+_FORGET = ("net.ipv4.tcp_max_tw_buckets=0", "net.netfilter.nf_conntrack_tcp_timeout_time_wait=0")
 _BY_HAND = """
 ip link add hand type bridge
 ip link add handx mtu 1450 type vxlan id 7 remote {other} dstport 4790
@@ -41,35 +55,65 @@ ip link add handv mtu 1450 type veth peer name eth0 mtu 1450 netns hand
 ip link set handx master hand up; ip link set handv master hand up; ip link set hand up
 ip -n hand addr add 192.0.2.{number}/24 dev eth0; ip -n hand link set eth0 up
 iptables -A FORWARD -i hand -o hand -j ACCEPT
+nsenter --net=/run/netns/hand iptables -t nat -A OUTPUT -d 127.0.0.11 -j DNAT --to 127.0.0.12
 """
-_IN_HAND = ("nsenter", "--net=/run/netns/hand")
 
 
 class Route(NamedTuple):
     """From where the client connects to what."""
 
-    enter: Sequence[str]
+    #: files of network namespaces
+    client: str
+    server: str
+    #: with the port that the client connects to
     address: str
+    server_port: int
     #: the route that it is compared with
     base: str = ""
 
 
+class Rate(NamedTuple):
+    """The result of one run, per second."""
+
+    by_cpu: float
+    by_clock: float
+
+
+def namespace(swarm: RealSwarm, number: int, path: str) -> str:
+    """Prepare a network namespace of a host for the runs, and return its file on this machine."""
+    found = f"/proc/{swarm.lab.init_pid(swarm.host(number))}/root{path}"
+    subprocess.run(inside(found, "sysctl", "-qw", *_FORGET), check=True)
+    return found
+
+
+def inside(network: str, *argv: str) -> list[str]:
+    """The command that runs `argv` in a network namespace, on the benchmark's core."""
+    return [
+        "taskset",
+        "-c",
+        str(max(os.sched_getaffinity(0))),
+        "nsenter",
+        f"--net={network}",
+        *argv,
+    ]
+
+
 def routes(swarm: RealSwarm) -> dict[str, Route]:
-    """Builds the networks and starts the servers."""
+    """Builds the networks."""
     swarm.docker(1, "network", "create", "-d", "overlay", "plain")
     swarm.docker(1, "network", "create", "-d", "overlay", "--opt", "encrypted", "secret")
-    enter, containers = {}, {}
-    for number, name, options in ((1, "client", ()), (2, "web", ("-p", "8080:80"))):
+    tasks, plain, containers = [], [], {}
+    machines = [namespace(swarm, number, "/proc/1/ns/net") for number in (1, 2, 3, 4)]
+    for number, name, options in ((1, "client", ()), (2, "web", ("-p", "8080-8081:80-81"))):
         place = f"--constraint=node.hostname=={swarm.host(number)}"
         argv = ("--name", name, "--network=plain", "--network=secret", place, *options)
         swarm.docker(1, "service", "create", *argv, *SLEEP)
         containers[name] = swarm.settled(name, 1)[0].container_id
         pid = swarm.docker(number, "inspect", "-f", "{{.State.Pid}}", containers[name]).strip()
-        enter[name] = ("nsenter", "-t", pid, "-n")
-        by_hand = _BY_HAND.format(number=number, other=swarm.ip(3 - number))
-        swarm.lab.run(swarm.host(number), ["sh", "-ec", by_hand])
-    for inside in (enter["web"], _IN_HAND):
-        swarm.lab.run(swarm.host(2), [*inside, "sh", "-ec", _NGINX.format(size=_LARGE_BITS // 8)])
+        tasks.append(namespace(swarm, number, f"/proc/{pid}/ns/net"))
+        by_hand = _BY_HAND.format(number=number, other=swarm.ip(5 - number))
+        swarm.lab.run(swarm.host(number + 2), ["sh", "-ec", by_hand])
+        plain.append(namespace(swarm, number + 2, "/run/netns/hand"))
 
     def own(network: str) -> str:
         form = f"{{{{.NetworkSettings.Networks.{network}.IPAddress}}}}"
@@ -79,58 +123,103 @@ def routes(swarm: RealSwarm) -> dict[str, Route]:
     form = "{{range .Endpoint.VirtualIPs}}{{.NetworkID}} {{.Addr}}\n{{end}}"
     listed = swarm.docker(1, "service", "inspect", "-f", form, "web").strip()
     vip = dict(map(str.split, listed.splitlines()))[network_id].partition("/")[0]
+    client, web = tasks
     return {
-        "plain VXLAN": Route(_IN_HAND, "192.0.2.2"),
-        "overlay": Route(enter["client"], own("plain"), "plain VXLAN"),
-        "virtual address": Route(enter["client"], vip, "overlay"),
-        "encrypted": Route(enter["client"], own("secret"), "overlay"),
-        "host to task": Route((), own("ingress")),
-        "published port": Route((), f"{swarm.ip(1)}:8080", "host to task"),
+        "plain VXLAN": Route(plain[0], plain[1], "192.0.2.2:80", 80),
+        "overlay": Route(client, web, f"{own('plain')}:82", 82, "plain VXLAN"),
+        "control": Route(client, web, f"{own('plain')}:83", 83, "overlay"),
+        "virtual address": Route(client, web, f"{vip}:84", 84, "overlay"),
+        "encrypted": Route(client, web, f"{own('secret')}:85", 85, "overlay"),
+        "host to task": Route(machines[0], web, f"{own('ingress')}:81", 81),
+        "published port": Route(machines[0], web, f"{swarm.ip(1)}:8080", 80, "host to task"),
     }
 
 
-def rate(swarm: RealSwarm, route: Route, load: str, seconds: int) -> float:
-    """One run of wrk."""
+@contextlib.contextmanager
+def nginx(route: Route) -> Iterator[int]:
+    """Serve the pages of a route; yields the server's pid."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "conf").write_text(_NGINX % route.server_port)
+        for name, text in (("small", "hi"), ("large", "x" * (_LARGE_BITS // 8))):
+            Path(folder, name).write_text(text)
+        argv = inside(route.server, "nginx", "-e", "stderr", "-p", folder, "-c", "conf")
+        with subprocess.Popen(argv) as server:
+            try:
+                until(Path(folder, "pid").exists)
+                yield server.pid
+            finally:
+                server.kill()
+
+
+def server_cpu_s(pid: int) -> float:
+    """The CPU time of a process's main thread."""
+    return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e9
+
+
+def clients_cpu_s() -> float:
+    """The CPU time of all children that were waited for."""
+    ended = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return ended.ru_utime + ended.ru_stime
+
+
+def rates(ways: Mapping[str, Route], servers: Mapping[str, int], load: str) -> dict[str, Rate]:
+    """Run wrk on all these routes at once, for a second."""
     page, options, unit = _LOADS[load]
-    # What earlier runs left there would slow down whoever comes later, and fill the table.
-    for number in swarm.numbers:
-        forget = ["conntrack", "-D", "-p", "tcp", "--state", "TIME_WAIT"]
-        swarm.lab.run(swarm.host(number), forget, is_checked=False)
-    argv = ["wrk", "-t1", "-c8", f"-d{seconds}", *options, f"http://{route.address}/{page}"]
-    said = swarm.lab.run(swarm.host(1), [*route.enter, *argv])
-    found = re.search(r"Requests/sec: +([\d.]+)", said)
-    assert found, said
-    assert "Non-2xx" not in said, said
-    return float(found[1]) * unit
-
-
-def report(load: str, ways: Mapping[str, Route], rounds: Sequence[Mapping[str, float]]) -> None:
-    """A table for one kind of load."""
-    print(load)
+    began = {name: server_cpu_s(servers[name]) for name in ways}
+    clients, found = {}, {}
     for name, route in ways.items():
-        line = f"  {name:16} {statistics.median(one[name] for one in rounds):8.0f}"
-        if route.base:
-            ratios = [one[name] / one[route.base] for one in rounds]
-            line += f" {statistics.median(ratios):5.2f} x {route.base}"
-            line += f" ({min(ratios):.2f} to {max(ratios):.2f})"
-        print(line, flush=True)
+        argv = inside(route.client, "wrk", "-t1", "-d1", *options, f"http://{route.address}/{page}")
+        clients[name] = subprocess.Popen(argv, stdout=subprocess.PIPE, text=True)
+    for name, client in clients.items():
+        before_s = began[name] + clients_cpu_s()
+        said, _ = client.communicate()
+        cpu_s = server_cpu_s(servers[name]) + clients_cpu_s() - before_s
+        counts = re.search(r"(\d+) requests in.*Requests/sec: +([\d.]+)", said, re.DOTALL)
+        assert counts, said
+        assert "Non-2xx" not in said, said
+        found[name] = Rate(int(counts[1]) * unit / cpu_s, float(counts[2]) * unit)
+    return found
+
+
+def report(name: str, base: str, rounds: Sequence[Mapping[str, float]]) -> None:
+    """Print a route's row."""
+    line = f"  {name:16} {statistics.median(one[name] for one in rounds):8.0f}"
+    if base:
+        ratios = sorted(one[name] / one[base] for one in rounds)
+        # The rank of the median's lower bound, by the sign test.
+        rank = max(0, round(len(rounds) / 2 - 0.98 * math.sqrt(len(rounds))) - 1)
+        line += f" {statistics.median(ratios):5.2f} x {base}"
+        line += f" ({ratios[rank]:.2f} to {ratios[-1 - rank]:.2f})"
+    print(line, flush=True)
+
+
+def compare(ways: Mapping[str, Route], servers: Mapping[str, int], load: str, rounds: int) -> None:
+    """Print the table for one kind of load."""
+    print(load)
+    clear = {name: route for name, route in ways.items() if name != "encrypted"}
+    by_cpu = [{name: rate.by_cpu for name, rate in rates(clear, servers, load).items()} for _ in range(rounds)]
+    for name, route in clear.items():
+        report(name, route.base, by_cpu)
+    pair = "encrypted", ways["encrypted"].base
+    by_clock = [
+        {name: rates({name: ways[name]}, servers, load)[name].by_clock for name in pair}
+        for _ in range(min(rounds, _CLOCK_ROUNDS))
+    ]
+    report(*pair, by_clock)
 
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, rounds=7, seconds=1)
+    options = arguments(__doc__, rounds=15)
     if not (shutil.which("wrk") and shutil.which("nginx")):
         sys.exit("wrk or nginx is missing: apt install wrk nginx-light")
-    with hosts(2) as lab, tempfile.TemporaryDirectory() as folder:
+    with hosts(4) as lab, tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
         swarm = RealSwarm(lab, Path(dockerd()).with_name("docker"), Path(folder), nodes=2)
         swarm.form(managers=1)
         ways = routes(swarm)
+        servers = {name: stack.enter_context(nginx(route)) for name, route in ways.items()}
         for load in _LOADS:
-            rounds = [
-                {name: rate(swarm, route, load, options.seconds) for name, route in ways.items()}
-                for _ in range(options.rounds)
-            ]
-            report(load, ways, rounds)
+            compare(ways, servers, load, options.rounds)
 
 
 if __name__ == "__main__":
