@@ -15,7 +15,7 @@ import msgspec
 
 from swarmd.model.dataplane import Backend, DataPlane, Endpoint, PlaneService, preferring, without
 from swarmd.model.ids import ID_LENGTH, NodeID, ServiceID, TaskID
-from swarmd.model.planechanges import differing
+from swarmd.model.planechanges import differing_endpoints
 
 #: A node may withdraw a task before a plane names it.  So many of those are kept for each node.
 _MOST_UNKNOWN = 4096
@@ -128,6 +128,6 @@ def _moved(before: DataPlane, plane: DataPlane) -> Iterator[tuple[Endpoint, int]
     """Endpoints that came, with 1, and that went, with -1."""
     old, new = ({n.id: n.endpoints for n in one.networks} for one in (before, plane))
     for network_id in old | new:
-        gone, come = differing(old.get(network_id, ()), new.get(network_id, ()))
+        gone, come = differing_endpoints(old.get(network_id, ()), new.get(network_id, ()))
         yield from ((endpoint, 1) for endpoint in come)
         yield from ((endpoint, -1) for endpoint in gone)

@@ -89,7 +89,11 @@ class _Names(msgspec.Struct, frozen=True):
 
     def has_any(self, keys: Collection[str]) -> bool:
         """Whether one of these names or addresses is the service's."""
-        return any(key in self.own or key in self.tasks or key in self.pointers for key in keys)
+        return not (
+            self.own.keys().isdisjoint(keys)
+            and self.tasks.keys().isdisjoint(keys)
+            and self.pointers.keys().isdisjoint(keys)
+        )
 
     def only(self, keys: Collection[str]) -> "_Names":
         """With no other names and addresses than these."""
@@ -113,7 +117,7 @@ class _Merged(msgspec.Struct, frozen=True):
         gone, come = differing(self.parts, parts)
         if not (gone or come):
             return self
-        keys = sorted({key for _, _, (key, _) in _entries(gone) ^ _entries(come)})
+        keys = sorted(set(_changed_keys(gone, come)))
         if len(keys) > _FEW:
             return _merged(parts)
         patch = _merged([part.only(keys) for part in parts if part.has_any(keys)])
@@ -126,13 +130,13 @@ class _Merged(msgspec.Struct, frozen=True):
         return _Merged(parts, names, pointers)
 
 
-def _entries(parts: Iterable[_Names]) -> set[tuple[str, int, tuple[str, object]]]:
-    return {
-        (part.service_id, kind, entry)
-        for part in parts
-        for kind, entries in enumerate((part.own, part.tasks, part.pointers))
-        for entry in entries.items()
-    }
+def _changed_keys(gone: Iterable[_Names], come: Iterable[_Names]) -> Iterator[str]:
+    """The names and addresses whose records differ."""
+    old, new = ({p.service_id: (p.own, p.tasks, p.pointers) for p in one} for one in (gone, come))
+    none: tuple[Mapping[str, object], ...] = ({}, {}, {})
+    for service_id in old | new:
+        for then, now in zip(old.get(service_id, none), new.get(service_id, none), strict=True):
+            yield from (key for key, _ in then.items() ^ now.items())
 
 
 def _merged(parts: Sequence[_Names]) -> _Merged:
@@ -299,7 +303,9 @@ def _names_of(service: PlaneService, part: ServiceNetwork, title: str) -> _Names
         _add(own, {name.lower(): tuple(dict.fromkeys(addresses))})
     tasks: dict[str, tuple[str, ...]] = {}
     for backend in part.backends:
-        _add(tasks, dict.fromkeys(map(str.lower, backend.names), backend.addresses))
+        for name in map(str.lower, backend.names):
+            if tasks.setdefault(name, backend.addresses) is not backend.addresses:
+                _add(tasks, {name: backend.addresses})
     # A VIP's name is its service, a task's the first that its backend has.
     pointers = dict.fromkeys(part.virtual_ips, f"{service.name}.{title}")
     for backend in part.backends:

@@ -110,9 +110,12 @@ def moved_rules(before: Ways, ways: Ways, zone: int, *, are_ports: bool) -> str:
         for goal in {**before, **ways}
         if before.get(goal) is not ways.get(goal) and before.get(goal) != ways.get(goal)
     ]
-    known, served = (_pairs({g: one[g] for g in moved if g in one}) for one in (before, ways))
+    come, gone = (
+        _pairs({g: one[g].difference(other.get(g, ())) for g in moved if g in one})
+        for one, other in ((ways, before), (before, ways))
+    )
     goal = "udp dport" if are_ports else "ip daddr"
-    lines = [*_served(served - known, known - served), *_moving(zone)]
+    lines = [*_served(come, gone), *_moving(zone)]
     if before.keys() != ways.keys():
         lines += _hooked(goal, ways)
     return "\n".join(lines) + "\n"

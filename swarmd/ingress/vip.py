@@ -10,6 +10,7 @@ The same table closes a published task's ingress interface to everything but its
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import lru_cache
 from itertools import islice
 
 import msgspec
@@ -115,8 +116,19 @@ class _Shared(msgspec.Struct, frozen=True):
     ways: Mapping[str, frozenset[str]]
 
 
+def _chain_name(vip: str) -> str:
+    return "vip_" + vip.replace(".", "_")
+
+
+# It stays the same while only backends change.
+@lru_cache(maxsize=32)
+def _vip_map(vips: tuple[str, ...]) -> Set:
+    jumps = (f"{vip} : goto {_chain_name(vip)}" for vip in vips)
+    return Set("vips", "type ipv4_addr : verdict", frozenset(jumps))
+
+
 def _chain_of(vip: str, addresses: Sequence[str]) -> Chain:
-    name = "vip_" + vip.replace(".", "_")
+    name = _chain_name(vip)
     if addresses:
         return to_addresses(name, addresses)
     return Chain(name, (f"meta mark set {REFUSED:#x}",))
@@ -124,8 +136,7 @@ def _chain_of(vip: str, addresses: Sequence[str]) -> Chain:
 
 def _virtual_ips(chains: Mapping[str, Chain]) -> Iterator[Chain | Set]:
     yield from chains.values()
-    found = (f"{vip} : goto {chain.name}" for vip, chain in chains.items())
-    yield Set("vips", "type ipv4_addr : verdict", frozenset(found))
+    yield _vip_map(tuple(chains))
     marked = f"meta mark {REFUSED:#x}"
     refusals = f"{marked} meta l4proto tcp reject with tcp reset", f"{marked} reject"
     yield Chain("refuse", refusals, hook("filter", "output", 0))

@@ -104,14 +104,19 @@ def removal(name: str) -> str:
 def _lines(before: Table, wanted: Table) -> Iterator[str]:
     """An object is added before something refers to it, and deleted when nothing does."""
     table = wanted.name
-    filled = [chain for name, chain in wanted.chains.items() if before.chains.get(name) != chain]
+    filled = [
+        chain
+        for name, chain in wanted.chains.items()
+        if (old := before.chains.get(name)) is not chain and old != chain
+    ]
     unwanted = [name for name in before.chains if name not in wanted.chains]
     yield from _counter_lines("add", table, wanted.counters - before.counters)
     for chain in filled:
         yield from _empty_chain(table, before.chains.get(chain.name), chain)
     yield from (f"flush chain {table} {name}" for name in unwanted)
     for name, one in wanted.sets.items():
-        yield from _set_lines(table, before.sets.get(name), one)
+        if before.sets.get(name) is not one:
+            yield from _set_lines(table, before.sets.get(name), one)
     for chain in filled:
         yield from (f"add rule {table} {chain.name} {rule}" for rule in chain.rules)
     for name, one in before.sets.items():

@@ -4,11 +4,12 @@ A plane shares what did not change with the plane before it, so records are comp
 """
 
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from typing import TypeVar
 
 from msgspec.structs import replace
 
-from swarmd.model.dataplane import DataPlane, PlaneNetwork
+from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork
 
 T = TypeVar("T")
 
@@ -47,12 +48,38 @@ def _but(records: Iterable[T], others: Iterable[T]) -> tuple[T, ...]:
     return tuple(record for record in records if id(record) not in known)
 
 
+_Endpoints = tuple[Endpoint, ...]
+
+
+class _ByIdentity:
+    """Endpoints as a cache key that is compared without reading them."""
+
+    def __init__(self, endpoints: _Endpoints) -> None:
+        self.endpoints = endpoints
+
+    def __hash__(self) -> int:
+        return id(self.endpoints)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _ByIdentity) and self.endpoints is other.endpoints
+
+
+def differing_endpoints(old: _Endpoints, new: _Endpoints) -> tuple[_Endpoints, _Endpoints]:
+    """Like `differing`, but cached: each of a node's loops asks about the same change."""
+    return ((), ()) if old is new else _cached_difference(_ByIdentity(old), _ByIdentity(new))
+
+
+@lru_cache(maxsize=4)
+def _cached_difference(old: _ByIdentity, new: _ByIdentity) -> tuple[_Endpoints, _Endpoints]:
+    return differing(old.endpoints, new.endpoints)
+
+
 def moved_tasks(old: PlaneNetwork, new: PlaneNetwork) -> tuple[PlaneNetwork, PlaneNetwork] | None:
     """The network with only the removed, and only the added task endpoints.
 
     None if anything else differs.
     """
-    gone, come = differing(old.endpoints, new.endpoints)
+    gone, come = differing_endpoints(old.endpoints, new.endpoints)
     is_alike = replace(old, endpoints=()) == replace(new, endpoints=())
     if not is_alike or not all(endpoint.task_id for endpoint in (*gone, *come)):
         return None

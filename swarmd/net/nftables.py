@@ -109,8 +109,11 @@ class Nftables:
 def _demand_room() -> None:
     """Where the library gets no socket, or one that it cannot watch, it ends the whole process."""
     with contextlib.ExitStack() as held:
-        for _ in range(_SPARE):
-            probe = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER)
-            held.callback(probe.close)
-            if probe.fileno() >= _MOST_WATCHED:
+        probe = held.enter_context(
+            socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER)
+        )
+        for _ in range(_SPARE - 1):
+            spare = os.dup(probe.fileno())
+            held.callback(os.close, spare)
+            if spare >= _MOST_WATCHED:
                 raise CrowdedError

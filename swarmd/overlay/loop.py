@@ -110,7 +110,7 @@ class OverlayLoop:
         Waits as long as it takes for a plane that knows the task.  Raises EngineError when the
         engine refuses one of the networks.
         """
-        if not self._is_attachable(task_id, network_ids):
+        if not self._standing.issuperset(network_ids):
             self._ring()
         while not self._is_attachable(task_id, network_ids):
             await self._news.wait()
@@ -194,12 +194,15 @@ class OverlayLoop:
             quirks = self._quirks
             if quirks is None:
                 self._quirks = quirks = quirks_of(await self._engine.info())
+            started = {task.pid for task in self._tasks}
             observed = await observe(self._engine, self._kernel)
             if await self.tunnel.follow(plane, observed.links):
                 observed = await observe(self._engine, self._kernel)
             observed = msgspec.structs.replace(observed, tunnel_problem=self.tunnel.problem)
             await self._see()
-            work = plan(plane, observed, self._tasks, engine=quirks)
+            # A container that started since has no port in the listing, and would seem cut off.
+            tasks = [task for task in self._tasks if task.pid in started]
+            work = plan(plane, observed, tasks, engine=quirks)
             outcome = await carry_out(self._engine, self._kernel, work)
         except (EngineError, OSError) as error:
             self._kept = None
