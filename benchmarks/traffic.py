@@ -1,6 +1,6 @@
 """Requests per second and throughput on each path to a task, as ratios to a path with less of swarmd.
 
-    python -m benchmarks.traffic [--rounds 15]
+    python -m benchmarks.traffic [--rounds 15] [--brnf 1]
 
 Needs Debian's `wrk` and `nginx-light`.  Each path has an nginx in the network namespace of the same task
 on the second host, and a wrk on the first.  All paths run at the same time on one core, so other load on
@@ -13,6 +13,8 @@ a path with itself.
 
 The plain VXLAN connects two more hosts, which have an engine but no swarmd.  Its ends have a NAT rule
 like the one that the engine writes into containers for DNS, so they track connections too.
+
+`--brnf 0` keeps bridged frames out of the hosts' firewalls, as on hosts without `br_netfilter`.
 """
 
 import contextlib
@@ -197,7 +199,10 @@ def compare(ways: Mapping[str, Route], servers: Mapping[str, int], load: str, ro
     """Print the table for one kind of load."""
     print(load)
     clear = {name: route for name, route in ways.items() if name != "encrypted"}
-    by_cpu = [{name: rate.by_cpu for name, rate in rates(clear, servers, load).items()} for _ in range(rounds)]
+    by_cpu = [
+        {name: rate.by_cpu for name, rate in rates(clear, servers, load).items()}
+        for _ in range(rounds)
+    ]
     for name, route in clear.items():
         report(name, route.base, by_cpu)
     pair = "encrypted", ways["encrypted"].base
@@ -210,13 +215,15 @@ def compare(ways: Mapping[str, Route], servers: Mapping[str, int], load: str, ro
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, rounds=15)
+    options = arguments(__doc__, rounds=15, brnf=1)
     if not (shutil.which("wrk") and shutil.which("nginx")):
         sys.exit("wrk or nginx is missing: apt install wrk nginx-light")
     with hosts(4) as lab, tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
         swarm = RealSwarm(lab, Path(dockerd()).with_name("docker"), Path(folder), nodes=2)
         swarm.form(managers=1)
         ways = routes(swarm)
+        for host in lab.names():
+            lab.run(host, ["sysctl", "-ew", f"net.bridge.bridge-nf-call-iptables={options.brnf}"])
         servers = {name: stack.enter_context(nginx(route)) for name, route in ways.items()}
         for load in _LOADS:
             compare(ways, servers, load, options.rounds)

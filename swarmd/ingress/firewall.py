@@ -120,6 +120,8 @@ def _accepts(plane: DataPlane) -> tuple[str, ...]:
         return ()
     bridge = bridge_name(plane.ingress.vni)
     return (
+        # The engine accepts these too, but only after a rule for each of its networks.
+        f"-i {BRIDGE_PREFIX}+ -o {BRIDGE_PREFIX}+ -m conntrack --ctstate ESTABLISHED -j ACCEPT",
         f"-o {bridge} -m conntrack --ctstate DNAT -j ACCEPT",
         f"-i {bridge} -m conntrack --ctstate DNAT -j ACCEPT",
         _MARKED,

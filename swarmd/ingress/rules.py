@@ -117,12 +117,15 @@ def _frame(plane: DataPlane, taken: Taken) -> tuple[Table, Table]:
 
 
 def _guards(plane: DataPlane) -> Iterator[Chain]:
-    """What a network between nodes must not open."""
+    """What a network between nodes must not open.
+
+    Every packet passes these chains, so cheap matches come first; interface names are costly.
+    """
     overlay = f'"{BRIDGE_PREFIX}*"'
     # route_localnet would let containers reach services that listen on the host's loopback.
-    arriving = [f"iifname {overlay} ip daddr 127.0.0.0/8 drop"]
+    arriving = [f"ip daddr 127.0.0.0/8 iifname {overlay} drop"]
     # From elsewhere only what somebody published; the engine may leave the ingress network open.
-    forwarded: list[str] = []
+    forwarded = ["ct state established accept"]
     ingress = plane.ingress and f'"{bridge_name(plane.ingress.vni)}"'
     for bridge in filter(None, (overlay, ingress)):
         inward = f"iifname != {bridge} oifname {bridge}"
@@ -137,7 +140,7 @@ def _guards(plane: DataPlane) -> Iterator[Chain]:
     yield Chain("guard_forward", tuple(forwarded), hook("filter", "forward", -10))
     # Answers leave by the interface that they came in on, so the host would send redirects, and
     # containers believe them.
-    redirects = f"oifname {overlay} icmp type redirect drop"
+    redirects = f"icmp type redirect oifname {overlay} drop"
     yield Chain("guard_redirect", (redirects,), hook("filter", "output", 0))
 
 

@@ -13,6 +13,7 @@ from tests.planes import plane
 
 JUMP = "-j SWARMD-FORWARD"
 OURS = """-N SWARMD-FORWARD
+-A SWARMD-FORWARD -i swb+ -o swb+ -m conntrack --ctstate ESTABLISHED -j ACCEPT
 -A SWARMD-FORWARD -o swb4096 -m conntrack --ctstate DNAT -j ACCEPT
 -A SWARMD-FORWARD -i swb4096 -m conntrack --ctstate DNAT -j ACCEPT
 -A SWARMD-FORWARD -m connmark --mark 0x5d000000/0xff000000 -j ACCEPT
@@ -139,7 +140,7 @@ def test_another_ingress_network_has_its_own_rules() -> None:
     listed = f"{ENGINE}\n{OURS}".replace("swb4096", "swb4099")
     table = after(plane(), listed)
     assert "4099" not in table.listed()
-    assert len(table.chains["SWARMD-FORWARD"]) == 4
+    assert len(table.chains["SWARMD-FORWARD"]) == 5
 
 
 @pytest.mark.parametrize("rules", [OURS, OLD, ""])

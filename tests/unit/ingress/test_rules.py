@@ -193,12 +193,14 @@ def test_networks_open_neither_the_hosts_loopback_nor_themselves_to_who_was_not_
     """Nor do hosts tell containers of shorter ways: they would believe it, and miss translations."""
     text = host_rules(plane())
     assert lines(text, "add rule", "guard_loopback") == [
-        'add rule ip swarmd guard_loopback iifname "swb*" ip daddr 127.0.0.0/8 drop'
+        'add rule ip swarmd guard_loopback ip daddr 127.0.0.0/8 iifname "swb*" drop'
     ]
     assert lines(text, "add rule", "guard_redirect") == [
-        'add rule ip swarmd guard_redirect oifname "swb*" icmp type redirect drop'
+        'add rule ip swarmd guard_redirect icmp type redirect oifname "swb*" drop'
     ]
-    assert lines(text, "add rule", "guard_forward") == [
+    shortcut, *guards = lines(text, "add rule", "guard_forward")
+    assert shortcut.endswith("guard_forward ct state established accept")
+    assert guards == [
         f'add rule ip swarmd guard_forward iifname != "{bridge}" oifname "{bridge}" {verdict}'
         for bridge in ("swb*", "swb4096")
         for verdict in ("ct status dnat accept", "ct state new drop")
