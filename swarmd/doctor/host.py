@@ -194,7 +194,9 @@ def _tunnel(facts: HostFacts) -> Iterator[Finding]:
 
 def _kept(facts: HostFacts) -> Iterator[Finding]:
     """Tables, names and ways of the swarm's networks, which swarmd keeps right."""
-    yield from map(_of_info, facts.warnings)
+    # `info` also warns of refused networks, which are among the failures.
+    failures = "\n".join(facts.kept.failures if facts.kept else ())
+    yield from (_of_info(w) for w in facts.warnings if w.removeprefix("WARNING: ") not in failures)
     if facts.kept is None:
         return
     for failure in facts.kept.failures:

@@ -39,6 +39,18 @@ _FORBIDDEN = 403
 #: What iptables tells an engine whose chains a firewall has removed.
 _NO_CHAIN = re.compile(r"DOCKER.*(No chain/target/match by that name|does not exist)")
 _FLUSHED = "the engine's iptables chains are missing: run `systemctl restart docker` on this node"
+#: An error of `ip` → what the user is told.
+_LINK_REFUSALS = {
+    "Unknown device type": "this node's kernel has no VXLAN: install and load its module `vxlan`",
+    "specified VNI already exists": (
+        "another interface on this node has the network's VXLAN id: find it with "
+        "`ip -d link show type vxlan`, or create the network with another id"
+    ),
+    "Address already in use": (
+        "another program on this node has the swarm's VXLAN port: stop it, or init the swarm with "
+        "another --data-path-port"
+    ),
+}
 
 
 class Outcome(msgspec.Struct, frozen=True):
@@ -99,11 +111,13 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
             is_tidy = is_tidy and not removal.leaves_bridge
         else:
             is_tidy = False
+    await kernel.ip(lines)
     refused: dict[NetworkID, EngineError] = {}
     standing = []
     for network in work.networks:
         try:
             await _make(engine, network)
+            await _link(kernel, network)
         except EngineError as error:
             if error.is_unreachable:
                 raise
@@ -118,8 +132,6 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
                 )
         else:
             standing.append(network)
-    lines.extend(_joined(network.links for network in standing))
-    await kernel.ip(lines)
     # Where IPv6 is off by default, a port takes no neighbour of it before this.
     for name, value in chain.from_iterable(network.sysctls for network in standing):
         await kernel.sysctl(name, value)
@@ -168,6 +180,17 @@ async def _make(engine: Engine, network: NetworkWork) -> None:
     if network.body:
         await _create(engine, network.body)
         log.info("network created", extra={"network": network.id})
+
+
+async def _link(kernel: Kernel, network: NetworkWork) -> None:
+    """A lasting failure refuses this network alone; others raise OSError and are retried."""
+    try:
+        await kernel.ip(network.links)
+    except OSError as error:
+        for words, refusal in _LINK_REFUSALS.items():
+            if words in str(error):
+                raise EngineError(_FORBIDDEN, refusal) from error
+        raise
 
 
 async def _create(engine: Engine, body: bytes) -> None:

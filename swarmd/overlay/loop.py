@@ -15,7 +15,7 @@ import msgspec
 from swarmd.errors import EngineError
 from swarmd.lib.bell import Bell
 from swarmd.lib.upkeep import Upkeep, pause_after
-from swarmd.model.dataplane import DataPlane, LocalTask
+from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.overlay.attach import task_endpoint, task_networks
 from swarmd.overlay.carry import Outcome, carry_out, look_at_host, observe
@@ -146,10 +146,11 @@ class OverlayLoop:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """Warnings about networks that hide the host's routes, and about the tunnel."""
+        """Warnings about refused networks, those that hide the host's routes, and the tunnel."""
         networks = self._plane.networks if self._plane else ()
         found = (hidden(n.name, n.subnets, self._host) for n in networks if n.id in self._standing)
-        return tuple(filter(None, (*found, self.tunnel.warning, self.tunnel.problem)))
+        missing = (f"WARNING: {text}" for text in _missing(networks, self._refused))
+        return tuple(filter(None, (*missing, *found, self.tunnel.warning, self.tunnel.problem)))
 
     async def _see(self) -> None:
         self._host = await look_at_host(self._kernel, self._name_servers())
@@ -214,7 +215,7 @@ class OverlayLoop:
             self._say(outcome.refused)
             now = asyncio.get_running_loop().time()
             self._upkeep.repaired(self._repaired(plane, work, outcome), now)
-            self._upkeep.ended(_WHO, "; ".join(_missing(plane, outcome)))
+            self._upkeep.ended(_WHO, "; ".join(_missing(plane.networks, outcome.refused)))
             self._kept = plane
             self._refused, self._standing = outcome.refused, outcome.standing
             self._is_tidy = outcome.is_tidy
@@ -252,11 +253,13 @@ class OverlayLoop:
                 log.warning("could not create a network", extra=extra)
 
 
-def _missing(plane: DataPlane, outcome: Outcome) -> list[str]:
+def _missing(
+    networks: Sequence[PlaneNetwork], refused: Mapping[NetworkID, EngineError]
+) -> list[str]:
     return [
-        f"network {network.name} could not be created: {outcome.refused[network.id]}"
-        for network in plane.networks
-        if network.id in outcome.refused
+        f"network {network.name} could not be created: {refused[network.id]}"
+        for network in networks
+        if network.id in refused
     ]
 
 

@@ -1,6 +1,7 @@
 """The overlay's loop against a node; and what a task's container is created with."""
 
 import asyncio
+from collections.abc import Sequence
 
 import msgspec
 import pytest
@@ -79,6 +80,33 @@ async def test_a_task_whose_network_the_engine_refuses_is_told_why() -> None:
         loop.follow(plane())
         with pytest.raises(EngineError, match="Pool overlaps"):
             await loop.attach(WEB_1, [INGRESS, STACK])
+
+
+@pytest.mark.parametrize(
+    ("error", "words"),
+    [
+        ("Error: Unknown device type.", "kernel has no VXLAN"),
+        ("Error: A VXLAN device with the specified VNI already exists.", "VXLAN id"),
+        ("RTNETLINK answers: Address already in use", "VXLAN port"),
+    ],
+)
+async def test_a_link_that_the_kernel_refuses_stops_no_other_network(
+    error: str, words: str
+) -> None:
+    class Refusing(Node):
+        async def ip(self, lines: Sequence[str]) -> None:
+            if any(line.startswith("link add swx4096") for line in lines):
+                raise OSError(error)
+            await super().ip(lines)
+
+    loop = OverlayLoop(*ports(Refusing()), on_made=lambda: None)
+    async with asyncio.timeout(5), beside(loop.run()):
+        loop.follow(plane())
+        with pytest.raises(EngineError, match=words):
+            await loop.attach(WEB_1, [INGRESS])
+        await loop.attach(WEB_1, [STACK])
+    (warning,) = loop.warnings
+    assert words in warning
 
 
 def _renamed() -> DataPlane:
