@@ -290,12 +290,14 @@ class SimEngine:
             raise EngineError(404, f"network {network_id} not found")
 
     async def list_members(self, networks: Sequence[str], without_label: str) -> Mapping[str, str]:
-        """As `Engine.list_members`; the simulator has no plain containers."""
-        del networks, without_label
-        await self._call()
-        return {}
+        """As `Engine.list_members`."""
+        return {
+            c.id: f"{c.status} {c.pid}"
+            for c in (await self._call()).containers.values()
+            if without_label not in c.labels and not c.addresses.keys().isdisjoint(networks)
+        }
 
     async def disconnect_network(self, network_id: str, container_id: str) -> None:
-        """As `Engine.disconnect_network`; the simulator has no plain containers."""
+        """As `Engine.disconnect_network`; simulated containers keep the networks they start with."""
         del network_id, container_id
         await self._call()
