@@ -12,6 +12,7 @@ import msgspec
 from swarmd.api.cluster import Decide
 from swarmd.api.levels import check_level
 from swarmd.dispatcher.control.addresses import subnet_config
+from swarmd.dispatcher.control.pools import avoidable
 from swarmd.errors import (
     BadRequestError,
     ConflictError,
@@ -22,7 +23,13 @@ from swarmd.errors import (
     PreconditionError,
     UnsupportedError,
 )
-from swarmd.model.features import AUXILIARY_LEVEL, ENCRYPTION_LEVEL, IPV6_LEVEL, NODE_LOCAL_LEVEL
+from swarmd.model.features import (
+    AUXILIARY_LEVEL,
+    ENCRYPTION_LEVEL,
+    IPV6_LEVEL,
+    NODE_LOCAL_LEVEL,
+    SUPERNET_LEVEL,
+)
 from swarmd.model.ids import NetworkID, RequestID, ServiceID, id_from
 from swarmd.model.names import PREDEFINED_NETWORKS, dns_name_problem
 from swarmd.model.network import (
@@ -31,12 +38,15 @@ from swarmd.model.network import (
     VXLAN_IDS,
     Network,
     NetworkSpec,
+    supernet_of,
+    unused_subnets,
     vni_problem,
     wished_vni,
 )
+from swarmd.model.node import NodeState
 from swarmd.model.settings import encrypts_data
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork
+from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, level_of
 from swarmd.store.find import check_new, find_network
 from swarmd.store.view import View
 
@@ -140,7 +150,8 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
                 raise NotPermittedError("Pool overlaps with other one on this address space")
         check_new(view, Kind.NETWORK, network_id(request_id))
         _check_vni(view, spec)
-        network = Network(id=network_id(request_id), spec=_encrypted(view, spec))
+        _check_hosts(view, () if spec.is_node_local else wanted)
+        network = _record(view, request_id, spec)
         if spec.enable_ipv6:
             check_level(view, IPV6_LEVEL, "IPv6 in networks of the swarm")
         if any(config.auxiliary for config in spec.ipam_configs):
@@ -155,6 +166,36 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
         return [PutNetwork(record=network)]
 
     return decide
+
+
+def _record(view: View, request_id: RequestID, spec: NetworkSpec) -> Network:
+    can_join = not spec.is_node_local and level_of(view.cluster) >= SUPERNET_LEVEL
+    supernet = supernet_of(spec) if can_join else ""
+    return Network(id=network_id(request_id), spec=_encrypted(view, spec), supernet=supernet)
+
+
+def warning(view: View, request_id: RequestID, spec: NetworkSpec) -> str:
+    """The warning for the user who creates this network; empty if there is none."""
+    unused = ", ".join(unused_subnets(_record(view, request_id, spec)))
+    return unused and (
+        f"network {spec.name} assigns no addresses from {unused}: an overlay uses one CIDR block. "
+        "For more addresses, create it with one larger subnet"
+    )
+
+
+def _check_hosts(view: View, subnets: Sequence[_IPNetwork]) -> None:
+    """Raises NotPermittedError if a subnet would hide addresses that a live node uses."""
+    if not subnets or view.cluster is None:
+        return
+    live = (node for node in view.nodes().values() if node.status.state is not NodeState.DOWN)
+    users = {used: node.hostname or node.id for node in live for used in node.host_subnets()}
+    for used in avoidable(users, view.cluster.default_addr_pool):
+        for subnet in subnets:
+            if subnet.overlaps(ipaddress.ip_network(used, strict=False)):
+                raise NotPermittedError(
+                    f"subnet {subnet} overlaps {used}, which node {users[used]} uses for an "
+                    "interface, a route or a name server: choose another subnet, or give none"
+                )
 
 
 def _encrypted(view: View, spec: NetworkSpec) -> NetworkSpec:

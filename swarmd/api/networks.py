@@ -48,9 +48,10 @@ async def create(call: Call) -> Response:
     """Create a network, and respond 201 with its id, which derives from the request id."""
     spec = read_json(call.request, decode_create, NetworkSpec(name="", labels={}))
     decide_network.check(spec)
+    warning = decide_network.warning(call.view, call.request_id, spec)
     await call.write(decide_network.create(call.request_id, spec))
     identity = decide_network.network_id(call.request_id)
-    return respond.json({"Id": identity, "Warning": ""}, status=201)
+    return respond.json({"Id": identity, "Warning": warning}, status=201)
 
 
 async def remove(call: Call) -> Response:

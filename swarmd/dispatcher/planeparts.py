@@ -203,7 +203,7 @@ def network_part(network: Network) -> NetworkPart:
             id=network.id,
             name=network.spec.name,
             vni=network.vni,
-            subnets=tuple(config.subnet for config in network.used),
+            subnets=network.bridge_subnets,
             endpoints=(),
             is_internal=network.spec.internal,
             is_ingress=network.is_ingress,

@@ -37,6 +37,8 @@ AUXILIARY_LEVEL = 4
 SCHEDULES_LEVEL = 5
 #: From which level on a task records why its node was chosen.
 CHOICES_LEVEL = 5
+#: From which level on adjacent subnets of an overlay share its bridge.
+SUPERNET_LEVEL = 6
 #: From which level on containers can have devices and privileges, and tasks can have partners.
 CONTAINER_OPTIONS_LEVEL = 6
 #: From which level on changes carry reasons, and managers record the history.

@@ -3,6 +3,8 @@
 import ipaddress
 from functools import lru_cache
 
+from msgspec.structs import replace
+
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import NetworkID
 from swarmd.model.meta import Meta
@@ -67,26 +69,59 @@ class Network(Record, frozen=True, kw_only=True):
     #: What a removed one had is still in use on nodes where its containers are being stopped.
     last_vni: int = 0
     last_subnet: str = ""
+    #: see `supernet_of`.  Set at creation: the subnet of a bridge with containers cannot change.
+    supernet: str = ""
 
     def addresses(self, given: tuple[str, ...]) -> tuple[str, ...]:
         """The allocated IPv4 address and, with IPv6 enabled, the IPv6 address derived from it."""
-        if not self.spec.enable_ipv6 or len(given) != 1 or len(used := self.used) < 2:
+        if not self.spec.enable_ipv6 or len(given) != 1 or len(used := self.bridge_subnets) < 2:
             return given
-        return (*given, _beside(given[0], used[0].subnet, used[1].subnet))
+        return (*given, _beside(given[0], used[0], used[1]))
+
+    @property
+    def bridge_subnets(self) -> tuple[str, ...]:
+        """The subnets of an overlay's bridge.  An engine allows one for IPv4, and one for IPv6."""
+        by_family = {":" in config.subnet: config.subnet for config in reversed(self.subnets)}
+        if by_family and self.supernet:
+            by_family[False] = self.supernet
+        return tuple(by_family[family] for family in (False, True) if family in by_family)
 
     @property
     def used(self) -> tuple[IPAMConfig, ...]:
-        """The subnets that addresses are allocated from: the first IPv4 and the first IPv6 one.
-
-        An engine makes a bridge with one of each.  Others that a user gives are kept for the network.
-        """
-        by_family = {":" in config.subnet: config for config in reversed(self.subnets)}
-        return tuple(by_family[family] for family in (False, True) if family in by_family)
+        """The IPv4 subnets that addresses are allocated from.  Others are only reserved."""
+        configs = _ipv4(self.subnets)
+        if self.spec.is_node_local:
+            return configs
+        if not self.supernet:
+            return configs[:1]
+        whole = ipaddress.IPv4Network(self.supernet)
+        return tuple(one for one in configs if ipaddress.IPv4Network(one.subnet).subnet_of(whole))
 
     @property
     def is_ingress(self) -> bool:
         """Whether this is the cluster's one network for published ports."""
         return self.spec.ingress
+
+
+def _ipv4(configs: tuple[IPAMConfig, ...]) -> tuple[IPAMConfig, ...]:
+    return tuple(config for config in configs if config.subnet and ":" not in config.subnet)
+
+
+def supernet_of(spec: NetworkSpec) -> str:
+    """The CIDR block that the first IPv4 subnet fills together with others; empty if there is none.
+
+    A block with gaps would make the addresses in the gaps unreachable for hosts and tasks.
+    """
+    subnets = [ipaddress.IPv4Network(config.subnet) for config in _ipv4(spec.ipam_configs)]
+    blocks = ipaddress.collapse_addresses(subnets)
+    return next((str(b) for b in blocks if b not in subnets and subnets[0].subnet_of(b)), "")
+
+
+def unused_subnets(network: Network) -> list[str]:
+    """The IPv4 subnets of the network's spec from which no address is allocated."""
+    wished = _ipv4(network.spec.ipam_configs)
+    used = replace(network, subnets=wished).used
+    return [config.subnet for config in wished if config not in used]
 
 
 @lru_cache(maxsize=16_384)

@@ -218,3 +218,13 @@ def _is_unknown(swarm: RealSwarm, name: str) -> bool:
     except DockerError:
         return True
     return False
+
+
+def test_containers_in_two_subnets_of_a_network_reach_one_another(net: RealSwarm) -> None:
+    net.docker(1, "network", "rm", NET)
+    subnets = ("--subnet", "10.93.0.0/24", "--subnet", "10.93.1.0/24")
+    net.docker(1, "network", "create", "-d", "overlay", "--attachable", *subnets, NET)
+    assert run(net, 1, "first", image=PAGE).startswith("10.93.0.")
+    assert run(net, 2, "second", "--ip", "10.93.1.7", image=PAGE) == "10.93.1.7"
+    reaches(net, 1, "first", "second")
+    reaches(net, 2, "second", "first")

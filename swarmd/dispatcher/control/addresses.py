@@ -22,20 +22,19 @@ def free_addresses(network: Network, taken: Mapping[str, str]) -> Iterator[str]:
     The gateway of the network's spec (its first address) is never allocated.
     """
     # What is given of IPv6 follows from the IPv4 address.
-    for config in network.used[:1]:
-        first, last = _bounds(config)
-        others = {config.gateway, *config.auxiliary.values()}
-        subnet = ipaddress.ip_network(config.subnet)
-        count = last - first + 1
-        start = 0
-        if network.last_address:
-            mark = ipaddress.ip_address(network.last_address)
-            if mark in subnet and first <= int(mark) <= last:
-                start = int(mark) + 1 - first
-        for offset in range(count):
-            address = str(ipaddress.ip_address(first + (start + offset) % count))
-            if address not in taken and address not in others:
-                yield address
+    used = network.used
+    spans = [range(first, last + 1) for first, last in map(_bounds, used)]
+    others = {address for one in used for address in (one.gateway, *one.auxiliary.values())}
+    mark = int(ipaddress.ip_address(network.last_address or 0))
+    for i, span in enumerate(spans):
+        if mark in span:
+            cut = mark + 1 - span.start
+            spans = [span[cut:], *spans[i + 1 :], *spans[:i], span[:cut]]
+            break
+    for number in itertools.chain(*spans):
+        address = str(ipaddress.ip_address(number))
+        if address not in taken and address not in others:
+            yield address
 
 
 def _bounds(config: IPAMConfig) -> tuple[int, int]:

@@ -58,9 +58,15 @@ def _share(length: int) -> int:
 def _spared(hosts: Collection[str], pools: Sequence[str]) -> Iterator[Collection[str]]:
     """What is to be left alone: as much as possible first."""
     yield hosts
+    yield avoidable(hosts, pools)
+    yield ()
+
+
+def avoidable(hosts: Collection[str], pools: Sequence[str]) -> list[str]:
+    """The hosts' ranges, without those that cover a whole pool."""
     whole = [ipaddress.ip_network(pool) for pool in pools]
     networks = {host: ipaddress.ip_network(host, strict=False) for host in hosts}
-    yield [
+    return [
         host
         for host, network in networks.items()
         if not any(
@@ -68,4 +74,3 @@ def _spared(hosts: Collection[str], pools: Sequence[str]) -> Iterator[Collection
             for pool in whole
         )
     ]
-    yield ()

@@ -342,7 +342,20 @@ def test_an_ipv6_address_follows_from_the_other() -> None:
     assert (first, second[:2], second[-5:]) == ("10.1.0.0/24", "fd", "::/64")
 
 
-def test_of_several_subnets_the_first_is_used() -> None:
+@pytest.mark.parametrize(("driver", "supernet"), [("overlay", "10.9.0.0/28"), ("macvlan", "")])
+def test_addresses_continue_in_the_next_subnet_and_wrap_around(driver: str, supernet: str) -> None:
+    network = Network(
+        id=NetworkID("two"),
+        spec=NetworkSpec(name="two", labels={}, driver=driver),
+        subnets=tuple(subnet_config(IPAMConfig(subnet=f"10.9.0.{n}/29")) for n in (0, 8)),
+        supernet=supernet,
+        last_address="10.9.0.4",
+    )
+    free = free_addresses(network, {"10.9.0.11": "task"})
+    assert list(free) == [f"10.9.0.{n}" for n in (5, 6, 10, 12, 13, 14, 2, 3, 4)]
+
+
+def test_of_subnets_that_form_no_block_the_first_is_used() -> None:
     """An engine makes a bridge with one; in the others tasks were rejected."""
     cluster = Cluster()
     configs = tuple(IPAMConfig(subnet=f"10.9.{n}.0/29") for n in (1, 2))

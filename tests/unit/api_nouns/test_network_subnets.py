@@ -1,0 +1,36 @@
+"""The subnets that a user gives to an overlay."""
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.errors import NotPermittedError
+from swarmd.model.node import NodeDescription
+from swarmd.store.entry import PutNode
+from tests.unit.api_nouns.parts import Api, request
+
+
+async def create(api: Api, *subnets: str) -> dict[str, str]:
+    body = {"Name": "n", "IPAM": {"Config": [{"Subnet": subnet} for subnet in subnets]}}
+    answer = await api.nouns.networks.create(request(body=body))
+    assert isinstance(answer.body, bytes)
+    return dict(json.loads(answer.body))
+
+
+async def test_adjacent_subnets_share_the_bridge_and_a_warning_names_the_others(api: Api) -> None:
+    answer = await create(api, "10.9.1.0/24", "10.8.0.0/24", "10.9.0.0/24")
+    await api.cluster.settle()
+    network = api.cluster.view().network(answer["Id"])
+    assert network is not None
+    assert network.bridge_subnets == ("10.9.0.0/23",)
+    assert "assigns no addresses from 10.8.0.0/24:" in answer["Warning"]
+
+
+async def test_a_range_of_a_node_is_refused_unless_it_covers_the_whole_pool(api: Api) -> None:
+    node = next(iter(api.cluster.view().nodes().values()))
+    told = NodeDescription(hostname="far", subnets=("fd00::/64", "10.0.0.0/8", "10.7.0.0/16"))
+    await api.cluster.commit(PutNode(record=replace(node, description=told)))
+    with pytest.raises(NotPermittedError, match=r"overlaps 10.7.0.0/16, which node far uses"):
+        await create(api, "10.7.3.0/24")
+    assert (await create(api, "10.8.3.0/24"))["Warning"] == ""
