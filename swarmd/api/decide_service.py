@@ -19,8 +19,10 @@ from swarmd.dispatcher.control.published import own_port, taken_port
 from swarmd.dispatcher.control.reap import outlived
 from swarmd.dispatcher.control.revisions import Chosen, choose, digest_of, next_version
 from swarmd.dispatcher.control.rollback import BY_REQUEST, obstacle, registry_for, rolled_back
-from swarmd.dispatcher.scheduler.constraints import parse
+from swarmd.dispatcher.scheduler.expressions import PLACEMENT_LEVEL, parse
+from swarmd.dispatcher.scheduler.ranking import parse_preferences
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
+from swarmd.dispatcher.scheduler.topology import neighbour_names, topology_terms
 from swarmd.errors import (
     InvalidArgumentError,
     NameInUseError,
@@ -41,7 +43,7 @@ from swarmd.model.features import (
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import SCHEDULE
+from swarmd.model.settings import SCHEDULE, STRATEGY
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
@@ -193,11 +195,7 @@ def _free_name(view: View, request_id: RequestID) -> str:
 def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     """With ids of networks instead of their names.  Raises if the cluster cannot have it."""
     template = spec.task_template
-    for expression in template.placement.constraints if template.placement else ():
-        try:
-            parse(expression)
-        except InvalidArgumentError as error:
-            raise UnknownCodeError(str(error)) from error
+    _check_placement(view, spec)
     if any(one.named_resource_spec for one in reservations(spec).generic_resources):
         check_level(view, NAMED_UNITS_LEVEL, "reservations of a named resource")
     _check_relations(view, spec)
@@ -214,6 +212,25 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     return msgspec.structs.replace(
         spec, task_template=msgspec.structs.replace(template, networks=networks)
     )
+
+
+def _check_placement(view: View, spec: ServiceSpec) -> None:
+    placement = spec.task_template.placement
+    for expression in placement.constraints if placement else ():
+        try:
+            constraint = parse(expression)
+        except InvalidArgumentError as error:
+            raise UnknownCodeError(str(error)) from error
+        if constraint.is_extended:
+            check_level(view, PLACEMENT_LEVEL, f"the constraint '{expression}'")
+    if parse_preferences(spec.labels) or spec.labels.get(STRATEGY):
+        check_level(view, PLACEMENT_LEVEL, "weighted preferences and strategies")
+    if spec.name.lower() in neighbour_names(spec):
+        raise InvalidArgumentError(
+            "NEAR and APART cannot name the service itself: use CLUSTER or UNIQUE"
+        )
+    if spec.mode.kind.is_per_node and (terms := topology_terms(spec)):
+        raise InvalidArgumentError(f"the constraint '{terms[0]}' needs a replicated service or job")
 
 
 def _check_relations(view: View, spec: ServiceSpec) -> None:

@@ -123,6 +123,9 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
         "Minimum tasks kept running during a drain, update or rollback (2, 50%)",
     ),
     ("--depends-on", _TEXT, 'Services that tasks wait for ("cache,db:healthy,migrate:completed")'),
+    ("--prefer", _TEXT, 'Weighted node preferences ("50: node.labels.disk==ssd; 10: …")'),
+    ("--strategy", _TEXT, 'How tasks fill nodes ("spread", "binpack") (default "spread")'),
+    ("--tolerate", _TEXT, 'Node taints that the service tolerates ("gpu,billing", "*")'),
     ("--schedule", _TEXT, 'When a job runs: cron\'s five fields ("0 3 * * *"), or "@daily"'),
     ("--time-zone", _TEXT, 'Time zone of the schedule, as "Europe/Berlin" (default "UTC")'),
     (

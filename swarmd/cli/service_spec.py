@@ -19,9 +19,12 @@ from swarmd.model.settings import (
     CONCURRENCY,
     DEPENDS_ON,
     MIN_RUNNING,
+    PREFER,
     PROGRESS_DEADLINE,
     SCHEDULE,
+    STRATEGY,
     TIME_ZONE,
+    TOLERATE,
 )
 
 #: Values by flag, "-" written "_"; None or empty if not given.
@@ -92,6 +95,9 @@ def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str
 _AS_GIVEN = {
     "min_running": MIN_RUNNING,
     "depends_on": DEPENDS_ON,
+    "prefer": PREFER,
+    "strategy": STRATEGY,
+    "tolerate": TOLERATE,
     "schedule": SCHEDULE,
     "time_zone": TIME_ZONE,
     "concurrency": CONCURRENCY,

@@ -204,7 +204,8 @@ class _Service:
 
     def __init__(self, before: View, asked: View, after: View, identity: ServiceID) -> None:
         self._before, self._asked, self._after, self._id = before, asked, after, identity
-        self._was, self._is = _wanted(before, identity), _wanted(after, identity)
+        self._was = _wanted(before, identity)
+        self._is = {**_newly_completed(before, after, identity), **_wanted(after, identity)}
 
     def difference(self, name: str, least: int) -> Difference | None:
         """None if it stays as it is, with all its tasks."""
@@ -294,6 +295,12 @@ def _wanted(view: View, identity: ServiceID) -> Mapping[SlotKey, Task]:
     tasks = [task for task in view.tasks_of(identity).values() if task.is_wanted]
     tasks.sort(key=lambda task: (task.is_running, task.created_at))
     return {key_of(task): task for task in tasks}
+
+
+def _newly_completed(before: View, after: View, identity: ServiceID) -> Mapping[SlotKey, Task]:
+    ended = {task.id for task in before.tasks_of(identity).values() if task.is_terminal}
+    tasks = after.tasks_of(identity).values()
+    return {key_of(t): t for t in tasks if t.state is TaskState.COMPLETE and t.id not in ended}
 
 
 def _waits(task: Task) -> bool:

@@ -10,7 +10,9 @@ import msgspec
 
 from swarmd.dispatcher.control.slots import Cleanliness, key_of
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline
+from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Refusal
+from swarmd.model.container_options import options_of
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.task import Task, TaskState
 from swarmd.store.view import View
@@ -84,6 +86,8 @@ def explain(view: View, service: Service) -> Explanation:
     status = service.update_status
     state = status.state if status is not None else None
     can_go_back = state is UpdateState.PAUSED and service.previous_spec_version is not None
+    blocked = _blocked(view, service, waiting)
+    troubled = [task for task in tasks if not task.is_running and task.status.err != blocked]
     return Explanation(
         service=service.name,
         wanted=len(wanted),
@@ -94,8 +98,8 @@ def explain(view: View, service: Service) -> Explanation:
         completed=_completed(view, service),
         nodes=nodes,
         changes=cheapest_changes(nodes),
-        cause=_cause(view, service),
-        failures=_failures(view, [task for task in tasks if not task.is_running]),
+        cause=blocked or _cause(view, service),
+        failures=_failures(view, troubled),
         remedy=shortest_remedy(nodes)
         or (f"swarmd service rollback {service.name}" if can_go_back else ""),
     )
@@ -122,6 +126,18 @@ def _cause(view: View, service: Service) -> str:
     return next((task.status.err for task in latest.values()), "")
 
 
+def _blocked(view: View, service: Service, waiting: Sequence[Task]) -> str:
+    """Which other service holds up the pending tasks or the update; empty if none does."""
+    if not waiting:
+        status = service.update_status
+        return (
+            unmet(view, service, status.started_at) if status and status.state.is_under_way else ""
+        )
+    sharing = (task for task in waiting if options_of(view.spec_of(task)).shared)
+    since = min(task.created_at for task in waiting)
+    return unmet(view, service, since) or next((task.status.err for task in sharing), "")
+
+
 def _completed(view: View, service: Service) -> int | None:
     if service.job is None:
         return None
@@ -131,11 +147,11 @@ def _completed(view: View, service: Service) -> int | None:
 
 def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tuple[NodeSays, ...]:
     """Each node's reasons to refuse the first waiting task; for a global task, its own node's."""
-    if not waiting:
+    if not waiting or _blocked(view, service, waiting):
         return ()
     task = min(waiting, key=lambda one: (one.slot, one.id))
     spec = view.spec_of(task)
-    filters, needs, own = pipeline(spec), Needs.of(spec), own_counts(view, service.id)
+    filters, needs, own = pipeline(view, task), Needs.of(spec), own_counts(view, service.id)
     found = []
     for node in view.nodes().values():
         if task.node_id in ("", node.id):

@@ -10,9 +10,11 @@ import msgspec
 
 from swarmd.dispatcher.event_text import event_text, reason_text
 from swarmd.dispatcher.explain import NodeSays, cheapest_changes, refusing_nodes, shortest_remedy
+from swarmd.dispatcher.scheduler.topology import topology_terms
 from swarmd.model.history import Event
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import NodeState
+from swarmd.model.settings import PREFER, STRATEGY
 from swarmd.model.spec import Placement
 from swarmd.model.task import Choice, Task, TaskState
 from swarmd.ports import Timestamp
@@ -92,6 +94,10 @@ def _placement(view: View, task: Task) -> Iterator[str]:
     placement = view.spec_of(task).task_template.placement or Placement()
     if placement.constraints:
         yield f"It met the constraints {', '.join(placement.constraints)}."
+    if task.partners:
+        for partner in task.partners:
+            yield f"It shares the network or volumes of {partner.container}, which is on this node."
+        return
     if not task.slot:
         yield "A global service has a task on each eligible node."
         return
@@ -102,7 +108,10 @@ def _placement(view: View, task: Task) -> Iterator[str]:
     if labels:
         yield f"Tasks are spread over {', '.join(labels)}, and this node's group needed one more."
     among = " of that group" if labels else ""
-    if task.choice.runner_up:
+    if topology_terms(view.spec_of(task)):
+        # The recorded runner-up may have been excluded by a task that was placed just before.
+        yield f"It ranked best of the nodes{among} that these constraints allowed."
+    elif task.choice.runner_up:
         yield f"{task.choice.candidates} nodes{among} could run the task."
         yield _comparison(task.choice, _hostname(view, task.choice.runner_up))
     else:
@@ -116,6 +125,10 @@ def _comparison(choice: Choice, other: str) -> str:
     )
     if faults != their_faults:
         return f"The service had just failed {their_faults} times on {other}, the next best node."
+    if choice.setting == PREFER:
+        return f"The service's preferences gave it more weight than {other}, the next best."
+    if choice.setting == STRATEGY:
+        return f"The service uses bin-packing, and it was fuller than {other}, the next best."
     if own != their_own:
         return f"It had fewer tasks of this service than {other}, the next best: {own} against {their_own}."
     if active != their_active:

@@ -16,6 +16,13 @@ PROGRESS_DEADLINE = "swarmd.progress-deadline"
 MIN_RUNNING = "swarmd.min-running"
 #: Tasks start only when these services are ready; see `dependencies`.
 DEPENDS_ON = "swarmd.depends-on"
+#: Weighted preferences for nodes: `50: node.labels.disk==ssd; 10: node.role==worker`.
+PREFER = "swarmd.prefer"
+#: `spread` or `binpack`.
+STRATEGY = "swarmd.strategy"
+BINPACK = "binpack"
+#: The taints that do not keep the service off a node: `gpu,billing`, or `*`.
+TOLERATE = "swarmd.tolerate"
 #: Of a job: when its runs begin, as cron has it, in which zone (`Europe/Berlin`), what becomes of a
 #: run that is due while the one before goes on, and whether one that nobody began in time is made up for.
 SCHEDULE = "swarmd.schedule"
@@ -42,6 +49,17 @@ ENCRYPT_DATA = "swarmd.encrypt-data"
 # ---- of a node
 #: `yes` or `no`: whether it may become a manager by itself, and get the key that signs the swarm's certificates.
 STANDBY = "swarmd.manager"
+#: The node gets new tasks only of services that tolerate all of these: `gpu,billing`.
+TAINTS = "swarmd.taints"
+
+
+def untolerated(node_labels: Mapping[str, str], service_labels: Mapping[str, str]) -> list[str]:
+    """The node's taints that keep the service's new tasks away."""
+    if TAINTS not in node_labels:
+        return []
+    taints = set(node_labels[TAINTS].replace(",", " ").split())
+    tolerated = service_labels.get(TOLERATE, "").replace(",", " ").split()
+    return [] if "*" in tolerated else sorted(taints.difference(tolerated))
 
 
 def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
@@ -65,6 +83,8 @@ def check_settings(labels: Mapping[str, str]) -> None:
     _duration(labels, PROGRESS_DEADLINE)
     _share(labels, MIN_RUNNING, 1)
     _check_choice(labels, CATCH_UP)
+    if labels.get(STRATEGY, "") not in ("", "spread", BINPACK):
+        raise InvalidArgumentError(f"label {STRATEGY}={labels[STRATEGY]}: write spread or binpack")
 
 
 def _share(labels: Mapping[str, str], name: str, whole: int) -> int | None:

@@ -119,6 +119,8 @@ class Choice(Record, frozen=True, kw_only=True, gc=False, array_like=True):
     #: the second best node; empty if there was none
     runner_up: NodeID = NodeID("")
     runner_up_rank: tuple[int, int, int] = (0, 0, 0)
+    #: the label by which it beat the runner-up, if any; from `features.PLACEMENT_LEVEL` on
+    setting: str = ""
 
 
 class Partner(Record, frozen=True, kw_only=True, gc=False):

@@ -1,7 +1,8 @@
-"""The agenda's index from a service to the services that wait for it or share with it."""
+"""The agenda's index from a service to the services whose placement depends on it."""
 
 from collections.abc import Iterable
 
+from swarmd.dispatcher.scheduler.topology import neighbour_names
 from swarmd.model.dependencies import awaited_names
 from swarmd.model.ids import ServiceID
 from swarmd.store.view import View
@@ -16,7 +17,7 @@ class Dependents:
     def subscribe(self, view: View, service_id: ServiceID) -> None:
         """Watch the services that any of its specs names: tasks of an old one may still run."""
         for stored in view.specs_of(service_id).values():
-            for name in awaited_names(stored.spec):
+            for name in (*awaited_names(stored.spec), *neighbour_names(stored.spec)):
                 self._by_name.setdefault(name, {})[service_id] = None
 
     def take(self, view: View, changed: Iterable[ServiceID]) -> dict[ServiceID, None]:

@@ -16,6 +16,7 @@ from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.node import Availability, Node
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
+from swarmd.model.settings import untolerated
 from swarmd.model.spec import Placement, ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
@@ -47,7 +48,7 @@ def on_each_node(
         reason = _ELIGIBLE
         if not fits(spec, node):
             changes, reason = _shut_down(slot), node_reason(view, node.id, Cause.CONSTRAINT_UNMET)
-        elif node.spec.availability is Availability.ACTIVE and not (slot and is_filled(slot)):
+        elif _is_open(spec, node) and not (slot and is_filled(slot)):
             changes = [PutTask(record=new_task(view, service, now, node_id=node.id))]
         if changes and not portion.takes(changes, reason):
             return portion.step()
@@ -65,7 +66,13 @@ def fits(spec: ServiceSpec, node: Node) -> bool:
 
 def takes_updates(spec: ServiceSpec, node: Node) -> bool:
     """Whether an update may replace the service's task on this node; not on a paused one."""
-    return node.spec.availability is Availability.ACTIVE and fits(spec, node)
+    return _is_open(spec, node) and fits(spec, node)
+
+
+def _is_open(spec: ServiceSpec, node: Node) -> bool:
+    """A node with a taint that the service does not tolerate is like a paused one."""
+    is_active = node.spec.availability is Availability.ACTIVE
+    return is_active and not untolerated(node.spec.labels, spec.labels)
 
 
 def _shut_down(slot: Slot | None) -> list[Change]:

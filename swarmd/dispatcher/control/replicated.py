@@ -7,13 +7,14 @@ Source: swarmkit orchestrator/replicated/services.go.
 """
 
 import itertools
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 
 from swarmd.dispatcher.control.restart import is_given_up
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, new_task, removal, roster
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Portion, Step
-from swarmd.model.ids import NO_NODE, NodeID
+from swarmd.dispatcher.scheduler.topology import domain, topology_terms
+from swarmd.model.ids import NO_NODE
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.task import Task
@@ -44,7 +45,7 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
         reused = frozenset(new)
         dead = [slot for slot in dead if slot.number not in reused]
     if missing < 0:
-        surplus = victims(filled, listed, wanted)
+        surplus = victims(filled, listed, wanted, _grouping(view, service))
     going = [*dead, *itertools.islice(surplus, CHANGE_TASKS)]
     for slot in listed.whole(going):
         if not portion.takes(removal(slot), Reason(Cause.SURPLUS_REPLICA)):
@@ -52,22 +53,24 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
     return portion.step()
 
 
-def victims(slots: Iterable[Slot], listed: Roster, keep: int) -> Iterator[Slot]:
+def victims(
+    slots: Iterable[Slot], listed: Roster, keep: int, group: Callable[[Task], str]
+) -> Iterator[Slot]:
     """Yield the slots that a scale-down removes, in order, from `slots` and the quiet ones.
 
-    Slots are ranked, running ones and lower numbers first, and each is numbered as the n-th copy on
-    its node.  Slots in transition or without a node are removed first, then the highest copies,
-    which keeps the nodes balanced.  Removing the first few does not change the choice of the rest,
+    Slots are ranked, running ones and lower numbers first, and each is numbered as the n-th copy in
+    its group.  Slots in transition or without a node are removed first, then the highest copies,
+    which keeps the groups balanced.  Removing the first few does not change the choice of the rest,
     so a scale-down may take several rounds.
     """
-    rows: list[tuple[bool, int, NodeID, Task | Slot]]
-    rows = [(not task.is_running, task.slot, task.node_id, task) for task in listed.quiet_tasks()]
-    rows.extend((not slot.is_running, slot.number, _place_of(slot), slot) for slot in slots)
+    rows: list[tuple[bool, int, str, Task | Slot]]
+    rows = [(not task.is_running, task.slot, group(task), task) for task in listed.quiet_tasks()]
+    rows.extend((not slot.is_running, slot.number, _place_of(slot, group), slot) for slot in slots)
     rows.sort(key=itemgetter(0, 1))
-    copies: dict[NodeID, int] = {NO_NODE: len(rows)}
+    copies: dict[str, int] = {NO_NODE: len(rows)}
     ranked: list[tuple[int, int]] = []
-    for position, (_, _, node_id, _) in enumerate(rows):
-        copy = copies[node_id] = copies.get(node_id, 0) + 1
+    for position, (_, _, place, _) in enumerate(rows):
+        copy = copies[place] = copies.get(place, 0) + 1
         ranked.append((copy, position))
     ranked.sort()
     for _, position in reversed(ranked[keep:]):
@@ -75,9 +78,22 @@ def victims(slots: Iterable[Slot], listed: Roster, keep: int) -> Iterator[Slot]:
         yield alone(one) if isinstance(one, Task) else one
 
 
-def _place_of(slot: Slot) -> NodeID:
-    """The node on which it counts as a copy; none for a slot in transition."""
-    return slot.wanted[0].node_id if len(slot.wanted) == 1 else NO_NODE
+def _grouping(view: View, service: Service) -> Callable[[Task], str]:
+    """What a scale-down keeps balanced: partners, the domains of GROUP_BY, or else nodes."""
+    terms = [term for term in topology_terms(view.spec(service)) if term.operator == "GROUP_BY"]
+
+    def group(task: Task) -> str:
+        if task.partners:
+            return task.partners[0].task_id
+        node = view.node(task.node_id) if terms else None
+        return domain(terms[0], node) if node else task.node_id
+
+    return group
+
+
+def _place_of(slot: Slot, group: Callable[[Task], str]) -> str:
+    """The group in which it counts as a copy; none for a slot in transition."""
+    return group(slot.wanted[0]) if len(slot.wanted) == 1 else NO_NODE
 
 
 def _free_numbers(taken: Iterable[int]) -> Iterator[int]:

@@ -16,6 +16,7 @@ from typing import TypeAlias
 import msgspec
 
 from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.topology import topology_terms
 from swarmd.model.ids import NO_NODE, NodeID, TaskID, Version, task_id
 from swarmd.model.sameness import in_one_order
 from swarmd.model.service import Service
@@ -265,6 +266,8 @@ def _compare(old: ServiceSpec, new: ServiceSpec) -> tuple[bool, bool]:
     old, new = in_one_order(old), in_one_order(new)
     if old.endpoint_spec != new.endpoint_spec:
         return False, False
+    if not set(topology_terms(new)) <= set(topology_terms(old)):
+        return False, False  # the node alone cannot tell whether the task may stay
     unplaced = [_without_placement(spec.task_template) for spec in (old, new)]
     return old.task_template == new.task_template, unplaced[0] == unplaced[1]
 

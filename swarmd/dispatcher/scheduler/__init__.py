@@ -6,6 +6,9 @@ refusals     detailed reasons, for `service explain`
 readiness    whether the dependencies of a service are met
 partners     pairs tasks that share a network namespace or volumes
 spread       divides tasks by placement preferences
-constraints  `key==value`, `key!=value`
+expressions  parses constraints
+constraints  checks a node against them
+topology     constraints on where other tasks are
+ranking      weighted preferences and bin-packing
 resources    generic resources by kind
 """

@@ -1,49 +1,29 @@
-"""Placement constraints: `key==value` and `key!=value` (swarmkit manager/constraint).
+"""Checks a node against placement constraints (swarmkit manager/constraint, and more operators).
 
-Each expression is parsed once.  Keys and values are compared ignoring case.
+Keys and values are compared ignoring case.
 """
 
 import ipaddress
+import operator
 import re
 from collections.abc import Sequence
 from functools import lru_cache
 
-import msgspec
-
-from swarmd.errors import InvalidArgumentError
+from swarmd.dispatcher.scheduler.expressions import NUMBER, Term, parse
 from swarmd.model.node import Node
 
-_KEY = re.compile(r"^[a-z_][a-z0-9\-_.]+$", re.IGNORECASE)
-_VALUE = re.compile(r"^[a-z0-9:\-_\s\.\*\(\)\?\+\[\]\\\^\$\|\/]+$", re.IGNORECASE)
-
-
-class Constraint(msgspec.Struct, frozen=True, kw_only=True):
-    """One parsed expression."""
-
-    key: str
-    is_equal: bool
-    value: str
-
-
-@lru_cache(maxsize=4096)
-def parse(expression: str) -> Constraint:
-    """Parse a constraint.  Raises InvalidArgumentError with swarmkit's message."""
-    for operator in ("==", "!="):
-        key, found, value = expression.partition(operator)
-        if not found:
-            continue
-        key, value = key.strip(), value.strip()
-        if not _KEY.match(key):
-            raise InvalidArgumentError(f"key '{key}' is invalid")
-        if not _VALUE.match(value):
-            raise InvalidArgumentError(f"value '{value}' is invalid")
-        return Constraint(key=key, is_equal=operator == "==", value=value)
-    raise InvalidArgumentError("constraint expected one operator from ==, !=")
+_ORDERS = {">": operator.gt, ">=": operator.ge, "<": operator.lt, "<=": operator.le}
 
 
 def matches(expressions: Sequence[str], node: Node) -> bool:
-    """Whether the node satisfies all the constraints."""
-    return all(_holds(parse(expression), node) for expression in expressions)
+    """Whether the node satisfies all the constraints; one on topology only needs its key."""
+    for expression in expressions:
+        for term in parse(expression).terms:
+            if _holds(term, node):
+                break
+        else:
+            return False
+    return True
 
 
 def value_of(key: str, node: Node) -> str:
@@ -53,14 +33,36 @@ def value_of(key: str, node: Node) -> str:
     return "".join(_values(key, key.lower(), node) or ())
 
 
-def _holds(constraint: Constraint, node: Node) -> bool:
-    key = constraint.key.lower()
-    if key == "node.ip":
-        return _ip_holds(constraint, node.status.addr)
-    values = _values(constraint.key, key, node)
-    if values is None:
-        return False
-    return (constraint.value.lower() in [value.lower() for value in values]) is constraint.is_equal
+def _holds(term: Term, node: Node) -> bool:
+    if term.operator in ("==", "!="):
+        return _equals(term.key, term.value, node) is (term.operator == "==")
+    if term.operator in ("IN", "!IN"):
+        is_in = any(_equals(term.key, item.strip(), node) for item in term.value[1:-1].split(","))
+        return is_in is (term.operator == "IN")
+    value = value_of(term.key, node)
+    if term.operator in ("=~", "!~"):
+        return bool(value and _is_like(term.value, value)) is (term.operator == "=~")
+    if order := _ORDERS.get(term.operator):
+        return bool(NUMBER.fullmatch(value) and order(float(value), float(term.value)))
+    return bool(value)
+
+
+@lru_cache(maxsize=16_384)
+def _is_like(pattern: str, value: str) -> bool:
+    return re.fullmatch(pattern, value, re.IGNORECASE) is not None
+
+
+def _equals(key: str, wanted: str, node: Node) -> bool | None:
+    """None for an unknown key or an invalid address: then neither `==` nor `!=` holds."""
+    if key.lower() == "node.ip":
+        try:
+            return ipaddress.ip_address(node.status.addr) in ipaddress.ip_network(
+                wanted, strict=False
+            )
+        except ValueError:
+            return None
+    values = _values(key, key.lower(), node)
+    return None if values is None else wanted.lower() in [value.lower() for value in values]
 
 
 def _values(key: str, lowered: str, node: Node) -> list[str] | None:
@@ -83,12 +85,3 @@ def _values(key: str, lowered: str, node: Node) -> list[str] | None:
             label = key[len(prefix) :]
             return [labels[label]] if label in labels else []
     return None
-
-
-def _ip_holds(constraint: Constraint, address: str) -> bool:
-    try:
-        wanted = ipaddress.ip_network(constraint.value, strict=False)
-        inside = ipaddress.ip_address(address) in wanted
-    except ValueError:
-        return False
-    return inside is constraint.is_equal

@@ -11,13 +11,16 @@ import msgspec
 
 from swarmd.dispatcher.scheduler import refusals
 from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.expressions import Term
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, unclaimed
+from swarmd.dispatcher.scheduler.topology import Tally, topology_terms
 from swarmd.model.container_options import options_of
 from swarmd.model.features import FIRST_LEVEL, feature_level_needed
 from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
+from swarmd.model.settings import untolerated
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.store.usage import NodeUsage, reservations
@@ -49,14 +52,19 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     explain: Callable[[int], str]
     #: and for one, in full
     tell: Callable[[Candidate], Refusal]
+    #: told of each node that gets a task, if that changes the verdict on other nodes
+    on_placed: Callable[[Node], None] | None = None
 
 
 def _nodes(count: int) -> str:
     return "1 node" if count == 1 else f"{count} nodes"
 
 
-def pipeline(spec: ServiceSpec) -> list[Filter]:
-    """The filters that apply to a task of this spec, in order."""
+def pipeline(view: View, task: Task) -> list[Filter]:
+    """The filters that apply to the task and to others of its spec, in order."""
+    spec, service = view.spec_of(task), view.service(task.service_id)
+    # A change of labels replaces no task, so the current ones count.
+    labels = view.spec(service).labels if service else spec.labels
     made = (
         _ready(),
         _feature(spec),
@@ -68,6 +76,8 @@ def pipeline(spec: ServiceSpec) -> list[Filter]:
         _platform(spec),
         _host_port(spec),
         _max_replicas(spec),
+        _taints(labels),
+        *(_topology(view, task, term, labels) for term in topology_terms(spec)),
     )
     return [one for one in made if one is not None]
 
@@ -301,4 +311,23 @@ def _max_replicas(spec: ServiceSpec) -> Filter | None:
         passes=lambda c: c.own < most,
         explain=lambda _: "max replicas per node limit exceed",
         tell=lambda c: refusals.enough(most, c.own),
+    )
+
+
+def _taints(labels: Mapping[str, str]) -> Filter:
+    return Filter(
+        passes=lambda c: not untolerated(c.node.spec.labels, labels),
+        explain=lambda n: f"untolerated taint on {_nodes(n)}",
+        tell=lambda c: refusals.tainted(untolerated(c.node.spec.labels, labels)),
+    )
+
+
+def _topology(view: View, task: Task, term: Term, labels: Mapping[str, str]) -> Filter:
+    ready = (node for node in view.nodes().values() if node.is_ready)
+    tally = Tally(view, task, term, (n for n in ready if not untolerated(n.spec.labels, labels)))
+    return Filter(
+        passes=lambda c: tally.allows(c.node),
+        explain=lambda n: f"{term} not satisfied on {_nodes(n)}",
+        tell=lambda c: refusals.topology(term, c.node, tally.count(c.node)),
+        on_placed=tally.add,
     )

@@ -2,7 +2,9 @@
 
 Tasks of one service and spec version form a group and are placed together: filters say where they
 may go, preferences divide them, and at a leaf the better node comes first: not one where this
-service keeps failing, then the one with fewest tasks of the service, then with fewest in all.
+service keeps failing, then the best by `ranking`, then the one with fewest tasks of the service,
+then with fewest in all.
+
 A task that knows its node already (global services) is checked against it.  A task that finds no
 place keeps PENDING and is told why.  So does one that waits for a dependency or a partner.
 
@@ -16,6 +18,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
+from swarmd.dispatcher.scheduler.expressions import PLACEMENT_LEVEL
 from swarmd.dispatcher.scheduler.filters import (
     Candidate,
     Filter,
@@ -27,6 +30,7 @@ from swarmd.dispatcher.scheduler.filters import (
     pipeline,
 )
 from swarmd.dispatcher.scheduler.partners import Pairing
+from swarmd.dispatcher.scheduler.ranking import Ranking
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
@@ -36,6 +40,7 @@ from swarmd.model.features import CHOICES_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
+from swarmd.model.settings import PREFER, STRATEGY
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.task import Choice, Task, TaskState
 from swarmd.ports import Timestamp
@@ -46,6 +51,12 @@ from swarmd.store.view import View
 #: leader's memory; here what the history still shows is counted, which by default is four of a slot.
 FAULTS_MANY = 4
 FAULTS_WINDOW = 300 * SECOND
+
+#: Nodes that one group may check in one round, if topology constraints need several sweeps.
+_SWEPT_NODES = 2000
+
+#: Failures, weight and fullness (both negated), tasks of the service, all tasks.  The lowest wins.
+_Rank = tuple[int, int, float, int, int]
 
 _FAULTS = frozenset((TaskState.FAILED, TaskState.REJECTED))
 _PLACED = "scheduler assigned task to node"
@@ -105,22 +116,39 @@ class _Group:
         self._view, self._now = view, now
         self._tasks = list(tasks)
         self._spec: ServiceSpec = view.spec_of(tasks[0])
-        self._filters: list[Filter] = pipeline(self._spec)
+        self._filters: list[Filter] = pipeline(view, tasks[0])
+        self._listeners = [one.on_placed for one in self._filters if one.on_placed]
+        self._ranking = Ranking(view.spec(service).labels)
         self._needs = Needs.of(self._spec)
         self._refusals: Counter[int] = Counter()
         self._faults = _faults(view, service, tasks[0], now)
         self._own = own_counts(view, service.id)
         self._changes: list[Change] = []
         self._next = 0
-        self._records_choices = level_of(view.cluster) >= CHOICES_LEVEL
+        self._level = level_of(view.cluster)
 
     def placed(self, most: int) -> list[Change]:
         """Nodes for `most` tasks; for the others, if some found none, the reason."""
         count = min(most, len(self._tasks))
+        candidates = [
+            candidate(self._view, node, self._needs, own=self._own.get(node.id, 0))
+            for node in self._view.nodes().values()
+        ]
+        # With GROUP_BY, a task in one domain can make the others eligible again.
+        for _ in range(1 + _SWEPT_NODES // max(1, len(candidates))):
+            placed = self._sweep(candidates, count - self._next)
+            if self._next == count:
+                break  # those that were not tried yet have nothing to complain of
+            if not (placed and self._listeners):
+                left = self._tasks[self._next :]
+                return [*self._changes, *_unplaced(left, self._why(), self._now)]
+        return self._changes  # these make the service dirty, so the next round continues
+
+    def _sweep(self, candidates: Sequence[Candidate], count: int) -> int:
+        """Place up to `count` tasks on the nodes that are eligible now; returns how many."""
+        self._refusals.clear()
         fit = []
-        for node in self._view.nodes().values():
-            own = self._own.get(node.id, 0)
-            one = candidate(self._view, node, self._needs, own=own)
+        for one in candidates:
             refusal = first_no(self._filters, one)
             if refusal is None:
                 fit.append(one)
@@ -129,10 +157,7 @@ class _Group:
         placement = self._spec.task_template.placement
         preferences = placement.preferences if placement else ()
         descriptors = [p.spread.spread_descriptor for p in preferences if p.spread]
-        spread(fit, descriptors, count, self._fill)
-        # Those that were not tried yet have nothing to complain of.
-        left = self._tasks[self._next :] if self._next < count else []
-        return [*self._changes, *_unplaced(left, self._why(), self._now)]
+        return spread(fit, descriptors, count, self._fill)
 
     def _fill(self, candidates: Sequence[Candidate], count: int) -> int:
         """Best node first, one task at a time; a node that became unfit drops out."""
@@ -142,7 +167,10 @@ class _Group:
         done = 0
         while heap and done < count:
             _, position, best = heap[0]
-            self._assign(best, _choice(heap) if self._records_choices else None)
+            if self._listeners and first_no(self._filters, best) is not None:
+                heapq.heappop(heap)
+                continue
+            self._assign(best, self._choice(heap))
             done += 1
             refusal = first_no(self._filters, best)
             if refusal is None:
@@ -152,9 +180,32 @@ class _Group:
                 self._refusals[refusal] += 1
         return done
 
-    def _rank(self, one: Candidate) -> tuple[int, int, int]:
+    def _rank(self, one: Candidate) -> _Rank:
         faults = self._faults.get(one.node.id, 0)
-        return (faults if faults >= FAULTS_MANY else 0, one.own, one.usage.active)
+        weight, fullness = self._ranking.weight(one), self._ranking.fullness(one)
+        return (
+            faults if faults >= FAULTS_MANY else 0,
+            -weight,
+            -fullness,
+            one.own,
+            one.usage.active,
+        )
+
+    def _choice(self, heap: Sequence[tuple[_Rank, int, Candidate]]) -> Choice | None:
+        if self._level < CHOICES_LEVEL:
+            return None
+        best = heap[0][0]
+        if len(heap) == 1:
+            return Choice(candidates=1, rank=(best[0], *best[3:]))
+        rank, _, second = min(heap[1:3])
+        setting = PREFER if best[1] != rank[1] else STRATEGY if best[2] != rank[2] else ""
+        return Choice(
+            candidates=len(heap),
+            rank=(best[0], *best[3:]),
+            runner_up=second.node.id,
+            runner_up_rank=(rank[0], *rank[3:]),
+            setting=setting if self._level >= PLACEMENT_LEVEL else "",
+        )
 
     def _assign(self, to: Candidate, choice: Choice | None) -> None:
         task = self._tasks[self._next].assigned_to(to.node.id, _PLACED, self._now)
@@ -165,21 +216,14 @@ class _Group:
         task = msgspec.structs.replace(task, generic_resources=claims, choice=choice)
         to.usage = to.usage.plus(task, wanted, 1)
         to.own += 1
+        for listener in self._listeners:
+            listener(to.node)
         to.host_ports |= self._needs.host_ports
         self._changes.append(PutTask(record=task, reason=Reason(Cause.BEST_NODE)))
 
     def _why(self) -> str:
         reasons = explanation(self._filters, self._refusals)
         return f"no suitable node ({reasons})" if reasons else "no suitable node"
-
-
-def _choice(heap: Sequence[tuple[tuple[int, int, int], int, Candidate]]) -> Choice:
-    if len(heap) == 1:
-        return Choice(candidates=1, rank=heap[0][0])
-    rank, _, second = min(heap[1:3])
-    return Choice(
-        candidates=len(heap), rank=heap[0][0], runner_up=second.node.id, runner_up_rank=rank
-    )
 
 
 def _pair(view: View, pairing: Pairing, task: Task, now: Timestamp) -> Change:
@@ -199,7 +243,7 @@ def _confirm(view: View, task: Task, now: Timestamp) -> Change:
     needs = Needs.of(spec)
     is_counted = task.id in view.tasks_on(node.id)
     one = candidate(view, node, needs, own=own, excluding=task if is_counted else None)
-    filters = pipeline(spec)
+    filters = pipeline(view, task)
     refusal = first_no(filters, one)
     if refusal is not None:
         where = f": {node.hostname}, where {task.partners[0].service} runs" if task.partners else ""

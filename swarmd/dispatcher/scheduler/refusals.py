@@ -9,7 +9,8 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 
 import msgspec
 
-from swarmd.dispatcher.scheduler.constraints import matches, parse, value_of
+from swarmd.dispatcher.scheduler.constraints import matches, value_of
+from swarmd.dispatcher.scheduler.expressions import Term, parse
 from swarmd.dispatcher.scheduler.resources import Free, can_claim
 from swarmd.lib.golang import size_text
 from swarmd.model.devices import TUNNEL_REMEDY
@@ -147,18 +148,19 @@ def constraints(expressions: Sequence[str], node: Node) -> Refusal:
 
 
 def _constraint(failing: str, node: Node) -> Refusal:
-    asked = parse(failing)
-    need = asked.value if asked.is_equal else f"not {asked.value}"
+    asked, *others = parse(failing).terms
+    needs = {} if others else {"==": asked.value, "!=": f"not {asked.value}"}
+    need = "set" if asked.is_topology else needs.get(asked.operator, failing)
     have = value_of(asked.key, node) or "not set"
     gaps = (Gap(asked.key, need, have, f"drop the constraint {failing}"),)
-    if not asked.key.lower().startswith(_LABEL):
+    if asked.operator not in needs or not asked.key.lower().startswith(_LABEL):
         return Refusal(text=f"does not meet {failing}", gaps=gaps)
     label = asked.key[len(_LABEL) :]
     value = node.spec.labels.get(label)
     text = f"does not meet {failing}: " + (
         f"its label {label} is {value}" if value is not None else f"it has no label {label}"
     )
-    if not asked.is_equal:
+    if asked.operator == "!=":
         change = ("--label-rm", label)
     else:
         change = ("--label-add", f"{label}={asked.value}")
@@ -167,6 +169,22 @@ def _constraint(failing: str, node: Node) -> Refusal:
         remedy=shlex.join(("swarmd", "node", "update", *change, node.hostname)),
         gaps=gaps,
     )
+
+
+def topology(term: Term, node: Node, count: int) -> Refusal:
+    """The refusal of a node whose domain has too many tasks, or too few."""
+    tasks = "1 task" if count == 1 else f"{count} tasks"
+    have = f"{tasks} in {value_of(term.key, node)}"
+    need = f"{term.operator} {term.value}".rstrip()
+    gap = Gap(f"tasks by {term.key}", need, have, f"drop the constraint {term}")
+    return Refusal(text=f"does not meet {term}: {have}", gaps=(gap,))
+
+
+def tainted(taints: Sequence[str]) -> Refusal:
+    """The refusal of a node with taints that the service does not tolerate."""
+    names = ",".join(taints)
+    gap = Gap("taints", "tolerated", names, f"tolerate {names}")
+    return Refusal(text=f"the service does not tolerate its taints: {names}", gaps=(gap,))
 
 
 def platform(wanted: Sequence[Platform], node: Node) -> Refusal:

@@ -1,0 +1,124 @@
+"""Parses placement constraints: Swarm's `==` and `!=`, and swarmd's further operators.
+
+Whatever Swarm accepts keeps Swarm's meaning, even `a==b || c`, whose value is `b || c`.  Only an
+expression that Swarm refuses is read with the other operators.
+"""
+
+import re
+from functools import lru_cache
+
+import msgspec
+
+from swarmd.errors import InvalidArgumentError
+
+#: The feature level that the further operators need.
+PLACEMENT_LEVEL = 6
+
+_KEY = re.compile(r"^[a-z_][a-z0-9\-_.]+$", re.IGNORECASE)
+_VALUE = re.compile(r"^[a-z0-9:\-_\s\.\*\(\)\?\+\[\]\\\^\$\|\/]+$", re.IGNORECASE)
+_KNOWN_KEY = re.compile(
+    r"node\.(id|ip|hostname|role|platform\.(os|arch))|(node|engine)\.labels\..+", re.IGNORECASE
+)
+NUMBER = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
+
+#: Operator → the form of its value, and its description for errors.
+_FORMS = {
+    "IS": (r".+", "a value"),
+    **dict.fromkeys(("IN", "!IN"), (r"\([^(),]+(,[^(),]+)*\)", "a list such as (a, b)")),
+    **dict.fromkeys(("=~", "!~", "LIKE", "UNLIKE"), (r".+", "a regular expression")),
+    **dict.fromkeys((">", ">=", "<", "<="), (NUMBER.pattern, "a number")),
+    "UNIQUE": (r"", "no value"),
+    "MAX_PER": (r"[1-9][0-9]{0,8}", "a positive count"),
+    "GROUP_BY": (r"([1-9][0-9]{0,8})?", "a positive count, or no value"),
+    "CLUSTER": (r".*", "a value, or none"),
+    **dict.fromkeys(("NEAR", "APART"), (r"[\w.-]+", "the name of a service")),
+}
+_SYNONYMS = {"IS": "==", "LIKE": "=~", "UNLIKE": "!~"}
+_TOPOLOGY = frozenset(("UNIQUE", "MAX_PER", "GROUP_BY", "CLUSTER", "NEAR", "APART"))
+_TERM = re.compile(r"([\w.-]+)(?:\s*(=~|!~|[<>]=?)|\s+(!?\w+))(.*)", re.ASCII | re.DOTALL)
+
+#: Limits on a regular expression, which the leader matches by backtracking.
+_MOST_REPEATS, _MOST_CHOICES = 3, 8
+
+
+class Term(msgspec.Struct, frozen=True):
+    """`KEY OPERATOR VALUE`."""
+
+    key: str
+    operator: str
+    value: str
+
+    @property
+    def is_topology(self) -> bool:
+        """Whether it depends on where other tasks are, and not on the node alone."""
+        return self.operator in _TOPOLOGY
+
+    def __str__(self) -> str:
+        return f"{self.key} {self.operator} {self.value}".rstrip()
+
+
+class Constraint(msgspec.Struct, frozen=True):
+    """One parsed expression; it holds if any of its terms does."""
+
+    terms: tuple[Term, ...]
+    #: Swarm and older managers would refuse it
+    is_extended: bool
+
+
+@lru_cache(maxsize=4096)
+def parse(expression: str) -> Constraint:
+    """Parse a constraint.  Raises InvalidArgumentError, with swarmkit's message for its operators."""
+    try:
+        return Constraint((_swarm_term(expression),), is_extended=False)
+    except InvalidArgumentError:
+        terms = tuple(_term(part.strip()) for part in expression.split("||"))
+    for term in terms:
+        if not _KNOWN_KEY.fullmatch(term.key):
+            raise InvalidArgumentError(
+                f"key '{term.key}' is unknown: write node.hostname or node.labels.NAME, for example"
+            )
+        if term.is_topology and len(terms) > 1:
+            raise InvalidArgumentError(f"'{term}' cannot be combined with ||: give it separately")
+    return Constraint(terms, is_extended=True)
+
+
+def _swarm_term(text: str) -> Term:
+    for operator in ("==", "!="):
+        key, found, value = text.partition(operator)
+        if not found:
+            continue
+        key, value = key.strip(), value.strip()
+        if not _KEY.match(key):
+            raise InvalidArgumentError(f"key '{key}' is invalid")
+        if not _VALUE.match(value):
+            raise InvalidArgumentError(f"value '{value}' is invalid")
+        return Term(key, operator, value)
+    raise InvalidArgumentError("constraint expected one operator from ==, !=")
+
+
+def _term(text: str) -> Term:
+    match = _TERM.fullmatch(text)
+    if match is None or (operator := (match[2] or match[3]).upper()) not in _FORMS:
+        return _swarm_term(text)
+    value, (form, description) = match[4].strip(), _FORMS[operator]
+    if not re.fullmatch(form, value):
+        raise InvalidArgumentError(f"constraint '{text}': {operator} takes {description}")
+    operator = "==" if operator == "CLUSTER" and value else _SYNONYMS.get(operator, operator)
+    if operator in ("=~", "!~"):
+        _check_pattern(value)
+    return Term(match[1], operator, value)
+
+
+def _check_pattern(pattern: str) -> None:
+    """Refuse patterns that could take exponential time, such as `(a+)+`."""
+    try:
+        re.compile(pattern)
+    except (re.error, OverflowError, RecursionError) as error:
+        raise InvalidArgumentError(f"regular expression '{pattern}' is invalid: {error}") from error
+    bare = re.sub(r"\\.", "x", pattern).replace("(?:", "(")
+    repeats, choices = (sum(map(bare.count, marks)) for marks in ("*+{", "|?"))
+    if re.search(r"\)[*+{]|\(\?", bare) or repeats > _MOST_REPEATS or choices > _MOST_CHOICES:
+        raise InvalidArgumentError(
+            f"regular expression '{pattern}' could be too slow: use no repeated group or (?…), at "
+            f"most {_MOST_REPEATS} of * + {{}}, and at most {_MOST_CHOICES} of | ?"
+        )

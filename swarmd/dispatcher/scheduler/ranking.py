@@ -1,0 +1,54 @@
+"""Ranks eligible nodes by a service's weighted preferences, and for bin-packing."""
+
+import re
+from collections.abc import Mapping
+
+from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.expressions import parse
+from swarmd.dispatcher.scheduler.filters import Candidate
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.settings import BINPACK, PREFER, STRATEGY
+
+_PREFERENCE = re.compile(r"\s*(?:(-?[0-9]{1,4})\s*:)?(.*)", re.DOTALL)
+
+
+def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
+    """(weight, constraint) of each preference.  Raises InvalidArgumentError."""
+    found = []
+    for entry in filter(str.strip, labels.get(PREFER, "").split(";")):
+        match = _PREFERENCE.fullmatch(entry)
+        assert match is not None  # it matches any text
+        try:
+            term = parse(match[2]).terms[0]
+        except InvalidArgumentError as error:
+            raise InvalidArgumentError(f"label {PREFER}: {error}") from error
+        if term.is_topology:
+            raise InvalidArgumentError(
+                f"label {PREFER}: {term.operator} works only in --constraint"
+            )
+        found.append((int(match[1] or 1), match[2]))
+    return found
+
+
+class Ranking:
+    """Scores nodes for one service; higher is better."""
+
+    def __init__(self, labels: Mapping[str, str]) -> None:
+        self._packs = labels.get(STRATEGY) == BINPACK
+        try:
+            self._preferences = parse_preferences(labels)
+        except InvalidArgumentError:
+            self._preferences = []  # written before the label had a meaning
+
+    def weight(self, one: Candidate) -> int:
+        """The sum of the weights of the preferences that the node meets."""
+        if not self._preferences:
+            return 0
+        return sum(weight for weight, text in self._preferences if matches([text], one.node))
+
+    def fullness(self, one: Candidate) -> float:
+        """With bin-packing, the reserved share of the node's CPU plus that of its memory."""
+        if not self._packs or one.node.description is None:
+            return 0
+        has, used = one.node.description.resources, one.usage
+        return used.nano_cpus / (has.nano_cpus or 1) + used.memory_bytes / (has.memory_bytes or 1)

@@ -1,0 +1,104 @@
+"""Topology constraints: those that depend on where other tasks are.
+
+The nodes with one value of a constraint's key form a domain, such as a rack.  These constraints are
+checked when a task is placed.  They never stop a running task.
+"""
+
+from collections import Counter
+from collections.abc import Iterable
+
+from swarmd.dispatcher.scheduler.constraints import matches, value_of
+from swarmd.dispatcher.scheduler.expressions import Term, parse
+from swarmd.model.ids import ServiceID
+from swarmd.model.node import Node
+from swarmd.model.spec import Placement, ServiceSpec
+from swarmd.model.task import Task
+from swarmd.store.view import View
+
+_OF_ANOTHER = ("NEAR", "APART")
+
+
+def topology_terms(spec: ServiceSpec) -> list[Term]:
+    """The spec's topology constraints."""
+    return [term for one in _constraints(spec) for term in parse(one).terms if term.is_topology]
+
+
+def neighbour_names(spec: ServiceSpec) -> list[str]:
+    """The lower-case names of the services that the spec is NEAR or APART from."""
+    return [term.value.lower() for term in topology_terms(spec) if term.operator in _OF_ANOTHER]
+
+
+def domain(term: Term, node: Node) -> str:
+    """The node's domain for a constraint."""
+    return value_of(term.key, node).lower()
+
+
+class Tally:
+    """The tasks in each domain of one constraint, while a group of tasks is placed."""
+
+    def __init__(self, view: View, like: Task, term: Term, open_nodes: Iterable[Node]) -> None:
+        self._term = term
+        constraints = _constraints(view.spec_of(like))
+        if term.operator in _OF_ANOTHER:
+            tasks = view.tasks_of(view.id_by_name("service", term.value) or "").values()
+            nodes = _nodes(view, tasks)
+        else:
+            nodes = _nodes(view, _own_tasks(view, like.service_id, term))
+            nodes = [node for node in nodes if matches(constraints, node)]
+        self._counts = Counter(domain(term, node) for node in nodes)
+        #: of GROUP_BY: the domains that can get tasks
+        self._open = {domain(term, node) for node in open_nodes if matches(constraints, node)}
+        self._floor = self._least()
+
+    def count(self, node: Node) -> int:
+        """The number of counted tasks in the node's domain."""
+        return self._counts[domain(self._term, node)]
+
+    def allows(self, node: Node) -> bool:
+        """Whether the node may get one more task."""
+        count = self.count(node)
+        match self._term.operator:
+            case "UNIQUE" | "APART":
+                return count == 0
+            case "MAX_PER":
+                return count < int(self._term.value)
+            case "GROUP_BY":
+                return count <= self._floor
+            case "CLUSTER":
+                return count > 0 or not self._counts
+            case _:
+                return count > 0
+
+    def add(self, node: Node) -> None:
+        """Count a task that was placed on the node."""
+        if self._term.operator not in _OF_ANOTHER:
+            self._counts[domain(self._term, node)] += 1
+            self._floor = self._least()
+
+    def _least(self) -> int:
+        """The tasks in the emptiest domain; one that is expected and missing counts as empty."""
+        if self._term.operator != "GROUP_BY" or len(self._open) < int(self._term.value or 1):
+            return 0
+        return min(self._counts.get(name, 0) for name in self._open)
+
+
+def _constraints(spec: ServiceSpec) -> tuple[str, ...]:
+    return (spec.task_template.placement or Placement()).constraints
+
+
+def _own_tasks(view: View, service_id: ServiceID, term: Term) -> list[Task]:
+    """The newest task of each slot, so that no task blocks its own replacement.
+
+    Tasks from before the constraint do not count: an update is about to replace them.
+    """
+    specs = view.specs_of(service_id)
+    versions = {version for version in specs if term in topology_terms(specs[version].spec)}
+    active = (task for task in view.tasks_of(service_id).values() if task.is_active)
+    newest = {task.slot: task for task in sorted(active, key=lambda task: task.created_at)}
+    return [task for task in newest.values() if task.spec_version in versions]
+
+
+def _nodes(view: View, tasks: Iterable[Task]) -> list[Node]:
+    """The node of each placed task, unless the task has to leave it."""
+    nodes = (view.node(task.node_id) for task in tasks if task.is_active and task.takes_room)
+    return [node for node in nodes if node is not None and not node.is_invalid]
