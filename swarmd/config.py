@@ -1,7 +1,7 @@
 """The daemon's settings: frozen, with their units and where each number comes from.
 
-Durations are in seconds and say so in their names.  What a user may set is set by flags of `swarmd
-daemon`; the rest is here so that nobody has to look for a default at its point of use.
+Durations are in seconds, and their names end in `_s`.  Flags of `swarmd daemon` set some fields.
+The others are here to keep the defaults in one place.
 """
 
 import msgspec
@@ -12,35 +12,34 @@ from swarmd.defaults import API_HOST, ENGINE_HOST, TUNNEL_PORT
 class AgentConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The agent's limits, timeouts and intervals."""
 
-    #: creates and starts at once; more do not make an engine quicker (benchmarks/)
+    #: concurrent creates and starts; more do not make an engine faster (benchmarks/)
     engine_calls: int = 8
-    #: inspections, signals, kills and removals at once: never behind the creates
+    #: concurrent inspections, signals, kills and removals; they never wait for creates
     quick_calls: int = 16
     #: tasks whose secrets and configs are fetched at once
     fetches: int = 4
-    #: longest create, start or removal; a machine under load takes tens of seconds
+    #: timeout of a create, start or removal; a loaded machine takes tens of seconds
     call_s: float = 120.0
-    #: longest look at a container or image
+    #: timeout for inspecting a container or image
     quick_call_s: float = 30.0
     #: longest pull of one image
     pull_s: float = 3600.0
-    #: longest wait for a registry's first word while an older image of that name may be here
+    #: timeout for a registry's first response if the node may have an older image of that name
     registry_s: float = 3.0
     #: longest wait for the node's own part of a task's networks (swarmkit: 30 s)
     networks_s: float = 30.0
     #: longest wait for all secrets and configs of a task
     files_s: float = 600.0
-    #: everything is looked at again this often, whatever the engine's events say
+    #: interval of full inspections, regardless of the engine's events
     look_s: float = 30.0
-    #: longest wait for an answer about the engine's health, and the pause between two
+    #: timeout and interval of the engine's health checks
     health_s: float = 5.0
-    #: least time between "serves no more" and the stop signal, for tasks in cluster networks: what
-    #: was under way may end
+    #: minimum time from withdrawal to stop signal, for tasks in cluster networks, so that requests
+    #: in progress can finish
     signal_delay_s: float = 0.5
-    #: longest wait until every node has led its traffic away; nodes that are dead are not waited for
-    #: (Swarm waits 2 s, whatever happens)
+    #: longest wait for all live nodes to stop sending traffic to a task (Swarm always waits 2 s)
     lead_away_s: float = 12.0
-    #: statuses that nobody waits for are reported together after this (RUNNING and ends: at once)
+    #: statuses are batched for this long; RUNNING and final states are reported at once
     report_s: float = 1.0
     #: changes that no action waits for are on disk after this
     save_s: float = 1.0
@@ -53,7 +52,7 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True):
     retry_most_s: float = 8.0
     #: the node describes itself anew this often (swarmkit: 20 s)
     describe_s: float = 20.0
-    #: bytes of logs sent to managers per second, and at once (swarmkit: 10 MB)
+    #: rate limit per second, and burst size, of logs sent to managers (swarmkit: 10 MB)
     log_rate_bytes: int = 10_000_000
     #: lines of one subscription that wait to be sent
     log_queue_lines: int = 1024
@@ -80,5 +79,5 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     metrics_addr: str = ""
     #: host access that tasks may have here; see `model.grants`
     grants: tuple[str, ...] = ()
-    #: UDP port for what other nodes send encrypted
+    #: UDP port of the WireGuard tunnel
     encrypted_port: int = TUNNEL_PORT

@@ -1,13 +1,12 @@
 """The demo: `python -m tools.demo up` makes a swarm of three hosts on this machine; `down` removes it.
 
-The hosts are namespaces (see tools/lab), the engines the machine's own dockerd, everything else is
-what a user does on three machines: `swarmd daemon`, `swarm init`, `swarm join`, `stack deploy`.  A
-demo that is there and whole is used again; anything less, such as what an interrupted run left, is
-removed and made anew.  Exit status 0 means that the published port was answered on every host, at
-its address and at 127.0.0.1, by replicas on all hosts.
+The hosts are namespaces (see tools/lab), and each runs the machine's dockerd.  The demo runs what a
+user would: `swarmd daemon`, `swarm init`, `swarm join`, `stack deploy`.  It reuses a complete demo,
+and rebuilds an incomplete one.  Exit status 0 means that replicas on all hosts answered the
+published port on every host, at its address and at 127.0.0.1.
 
-`--prefix` gives the hosts other names than demo1 to demo3, and the file of variables another than
-demo.env: so the tests leave a demo alone that is up.
+`--prefix` renames the hosts (demo1 to demo3) and demo.env, so that tests do not disturb a running
+demo.
 """
 
 import argparse

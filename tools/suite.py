@@ -1,14 +1,12 @@
 """The whole test suite, its parts at once: `python -m tools.suite`, which is `make test`.
 
-The tests on real engines, and the comparisons with Docker, wait most of the time, for engines and
-containers; the others (units, the simulator's seeds) do nothing but compute.  So there are two rows
-with engines, which share the files of the real tests, and one that computes.  That one gives way: it
-gets the processors that the engines leave idle, so that their tests do not become slow, or fail, on
-its account.
+Tests with real engines mostly wait, while unit and simulator tests only compute.  So three groups
+run in parallel: two share the tests with engines, and one computes.  That one has a lower priority,
+so that it cannot slow the others down or make them fail.
 
-The first row is watched as it runs.  What the others said is shown when they are through, so that no
-line comes between.  An interruption, however it comes, is passed on once to each part, which
-removes its engines and hosts before it ends.  `pytest tests` runs the same tests one by one.
+The first group's output is shown live, the others' when they finish.  An interruption is passed
+once to each part, which then removes its engines and hosts.  `pytest tests` runs the same tests one
+by one.
 """
 
 import argparse

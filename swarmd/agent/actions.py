@@ -27,7 +27,7 @@ class Pull(_Tagged, frozen=True, kw_only=True):
     image: str
     #: the version of the spec that names it
     version: SpecKey
-    #: there is none by that name here; otherwise a registry that is silent is not waited for
+    #: the node has no image of that name; if False, the task does not wait for a silent registry
     is_needed: bool = False
     #: value of X-Registry-Auth, or empty
     registry_auth: str = ""
@@ -107,11 +107,11 @@ Action = (
 class Pulled(_Tagged, frozen=True, kw_only=True):
     """The pull ended or continues in the background.  `Create` shows whether the image exists."""
 
-    #: the registry's words, or the engine's
+    #: the registry's or the engine's error message
     error: str = ""
     #: the registry has not answered yet
     is_late: bool = False
-    #: of the image that came
+    #: digest of the pulled image
     digest: str = ""
 
 

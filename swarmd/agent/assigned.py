@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 
 SpecKey = tuple[ServiceID, Version]
 
-#: Leaders of lower terms are obeyed after so long with no other.
+#: The agent accepts a leader of a lower term after this time without any other leader.
 SET_BACK: Timestamp = 120 * SECOND
 #: Two that are further apart may have another between them: this node was cut off, or off.
 _TOGETHER: Timestamp = 30 * SECOND
@@ -34,9 +34,9 @@ class Taken(Enum):
     """Whether an assignment message was applied, and if not, why."""
 
     APPLIED = "applied"
-    #: from a leader that was deposed: leave it
+    #: from a deposed leader: ignore it
     STALE = "stale"
-    #: something between is missing: ask for a complete set
+    #: an earlier message is missing: request a complete set
     GAP = "gap"
 
 
@@ -44,7 +44,7 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True):
     """Which tasks a message touched."""
 
     taken: Taken
-    #: new, changed, or (complete set) said again
+    #: tasks that are new, changed, or repeated in a complete set
     tasks: tuple[TaskID, ...] = ()
     removed: tuple[TaskID, ...] = ()
 

@@ -21,7 +21,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     #: used until the engine has told its own
     hostname: str
-    #: `--node-generic-resource`; the engine's own count where a kind is not among them
+    #: from `--node-generic-resource`; the engine's values apply for the other kinds
     generic_resources: tuple[GenericResource, ...] = ()
     tls_info: TLSInfo | None = None
     #: address for VXLAN; empty = the node's address

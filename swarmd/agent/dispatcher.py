@@ -1,8 +1,8 @@
 """The agent's side of the leader's dispatcher, as a Protocol.
 
-The daemon implements it over the calls between nodes, tests in memory.  Every method raises a
-SwarmError as the leader said it, or ConnectionError when the connection broke; either ends the
-session, and the agent connects anew.
+The daemon implements it with calls between nodes; tests implement it in memory.  Every method
+raises the leader's SwarmError, or ConnectionError if the connection broke.  Either ends the
+session, and the agent reconnects.
 """
 
 from collections.abc import AsyncIterator

@@ -48,7 +48,7 @@ from swarmd.wire.volumes import volume_conflict
 
 log = logging.getLogger(__name__)
 
-#: Swarm's words for a node whose part of a task's networks does not come to stand.
+#: Swarm's message when a node cannot set up a task's networks.
 NO_NETWORKS = "node is missing network attachments, ip addresses may be exhausted"
 _NO_PLACE = Lost(message="the engine's id is not known yet")
 
@@ -56,12 +56,12 @@ _NO_PLACE = Lost(message="the engine's id is not known yet")
 class NodeNetworks(msgspec.Struct, frozen=True, kw_only=True):
     """What the node's data plane does for a task."""
 
-    #: before a create: returns when the node's part of the task's networks stands, with the task's
-    #: endpoints.  EngineError with status 0: try again; other SwarmErrors reject the task
+    #: awaited before a create; returns the task's endpoints once its networks are set up here.
+    #: EngineError with status 0: try again; other SwarmErrors reject the task
     ready: Callable[[Task], Awaitable[TaskNetworks]]
     #: before a stop: returns when no node sends new connections to the task any more
     led_away: Callable[[Task], Awaitable[None]]
-    #: those that its engine makes without the data plane
+    #: networks that the engine creates without the data plane
     local: LocalNetworks
 
 

@@ -16,10 +16,10 @@ from swarmd.wire.task_networks import TaskNetworks
 class Stopping(Record, frozen=True, kw_only=True):
     """The saved progress of stopping a container."""
 
-    #: before it, connections under way may end
+    #: earliest time for the stop signal; until then open connections can finish
     signal_at: Timestamp
     kill_at: Timestamp
-    #: no node sends new connections any more, as far as that can be known; no signal before
+    #: no node is known to send it new connections; the stop signal waits for this
     is_led_away: bool = True
     #: the engine took the signal
     is_signalled: bool = False
@@ -32,7 +32,7 @@ class Memory(Record, frozen=True, kw_only=True):
 
     task_id: TaskID
     status: TaskStatus
-    #: of the container made for it; empty = none was
+    #: id of the task's container; empty = none was created
     container_id: str = ""
     stopping: Stopping | None = None
 
@@ -42,12 +42,12 @@ class Image(Enum):
 
     #: a registry may have a newer one by that name, and was not asked under this version of the spec
     UNASKED = "unasked"
-    #: taken to be here: a create that misses it says so, and no task pays for a look of its own
+    #: assumed to be present, which saves an inspection; the create fails if it is not
     ASSUMED = "assumed"
     MISSING = "missing"
-    #: there is none of the known digest; the name may stand for it, or for an older one here
+    #: no local image has the known digest; the tag may point to it, or to an older local image
     STALE = "stale"
-    #: pulled, or not: the create decides
+    #: a pull was attempted; the create shows whether the image is present
     TRIED = "tried"
 
 
@@ -63,36 +63,35 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     task: Task
     spec: ServiceSpec
     memory: Memory
-    #: None = look before doing anything
+    #: None = inspect the container first
     sighting: Sighting | None = None
-    #: no longer assigned: its container is to go
+    #: no longer assigned, so its container must be removed
     is_condemned: bool = False
     image: Image = Image.UNASKED
-    #: why the last pull brought nothing; the task's error has it if there is no image here
+    #: why the last pull failed; becomes the task's error if there is no local image
     pull_error: str = ""
-    #: what the image's name stood for on the first node of this version; empty = not known, or not
-    #: to be had any more
+    #: the digest that the first node pulled for this spec version; empty = unknown or unavailable
     digest: str = ""
     #: value of X-Registry-Auth; None = needed, but lost with the last process
     registry_auth: str | None = ""
     networks: TaskNetworks | None = None
     #: folder of its secrets and configs; empty = it has none, or they may not be here
     files_at: str = ""
-    #: the engine's words when the container's name was taken
+    #: the engine's error message if the container's name was in use
     conflict: str = ""
-    #: what has our container's name is not ours
+    #: a container that swarmd does not own has this name
     is_name_foreign: bool = False
     #: the container may lack networks: made by a process that died before it was done
     is_doubtful: bool = False
-    #: what the engine told when the container ended
+    #: as the engine reported it
     exit_code: int | None = None
-    #: the container was seen before its start, which has not gone out since
+    #: the container was seen unstarted, and no start was requested since
     is_unstarted: bool = False
-    #: not we sent its container a signal; it was not seen alive since
+    #: another program signalled the container, which has not been seen running since
     is_signalled: bool = False
-    #: the engine or the machine stopped since it was seen alive, and its container with it
+    #: the container ended because the engine or the host stopped
     is_cut_off: bool = False
-    #: the engine's words when it refused the start
+    #: the engine's error message if it refused the start
     start_error: str = ""
     #: actions that failed in a row, and the time before which none is tried again
     failures: int = 0

@@ -1,9 +1,9 @@
 """Logs of this node's tasks, for readers at the managers.
 
-One loop per subscription and task reads the engine; their lines meet in a bounded queue, from which
-one publisher sends them in batches.  A reader that is slow makes the publisher wait, the queue full
-and the engine's stream stand still; nothing is buffered without bound.  All of a node's logs share
-one rate, so that a chatty task cannot fill the line to the managers.
+One loop per subscription and task reads from the engine into a bounded queue.  One publisher sends
+the lines in batches.  A slow reader causes back-pressure up to the engine, so buffers stay bounded.
+All logs of a node share one rate limit, so that a chatty task cannot saturate the connection to the
+managers.
 """
 
 import asyncio

@@ -63,19 +63,19 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     The callbacks are called on the loop and must not block; they may not call the agent back.
     """
 
-    #: a client of whoever leads; raises SwarmError or ConnectionError if nobody is found
+    #: returns a client of the leader; raises SwarmError or ConnectionError if none is found
     connect: Connect
     #: what the daemon knows of the node; asked before each description
     facts: Callable[[], NodeFacts]
     networks: NodeNetworks
     #: every message of the session, the first one included
     on_session: Callable[[SessionMessage], None]
-    #: all tasks that have a container here, whenever one of them changed; for the first time when
-    #: everything that was running before this process was looked at
+    #: called with all local task containers when one changes; the first call comes after the
+    #: containers from before this process were inspected
     on_local: Callable[[tuple[LocalContainer, ...]], None]
-    #: the engine answers (again): what it keeps may be another than before
+    #: called when the engine becomes reachable; its state may have changed
     on_engine: Callable[[], None]
-    #: a container that is no task's came, went, began or ended
+    #: called when a plain container is created, removed, started or stopped
     on_plain: Callable[[], None] = lambda: None
 
 

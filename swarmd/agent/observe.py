@@ -55,9 +55,9 @@ class EngineWatch:
         #: as last told; None until the engine answered once
         self.info: EngineInfo | None = None
         self.is_reachable = False
-        #: times that the engine was found: at first, and after each time it was away or seemed so
+        #: how often the engine became reachable, including the first time
         self.finds = 0
-        #: set once the engine answered, or did not
+        #: set after the first call to the engine, successful or not
         self.was_asked = asyncio.Event()
         self._suspicion = Bell()
 

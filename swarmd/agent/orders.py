@@ -19,11 +19,11 @@ class Work(msgspec.Struct, frozen=True, kw_only=True):
     """The result of `Worker.tick`."""
 
     orders: tuple[Order, ...] = ()
-    #: keys of actions in flight that are to be cut short
+    #: keys of running actions to cancel
     cancelled: tuple[str, ...] = ()
     #: when to tick again if nothing happens before
     wake_at: Timestamp | None = None
     #: states that tasks came to since the last tick, for the log
     reached: tuple[StatusUpdate, ...] = ()
-    #: files that nobody needs, as `needs_files` says, may be here
+    #: there may be files that no task needs (see `needs_files`)
     has_leftovers: bool = False

@@ -23,7 +23,7 @@ class Outbox:
         self._statuses: dict[TaskID, TaskStatus] = {}
         #: digests of images, which go along with the next report
         self._images: dict[SpecKey, str] = {}
-        #: when the first of them is to go; None = nothing is waiting
+        #: when the next report is due; None = nothing is queued
         self.due_at: Timestamp | None = None
 
     def put(self, task_id: TaskID, status: TaskStatus, now: Timestamp) -> None:

@@ -42,7 +42,7 @@ from swarmd.wire.container import CLUSTER_LABEL
 #: Longest pause between two tries of an action that fails.
 _LONGEST_PAUSE = 30 * SECOND
 
-#: Said of a task while nobody gives its files, as after a restart of the whole node.
+#: A task's message while no manager provides its files, for example after a reboot.
 WAITING_FOR_FILES = "waiting for a manager: it has the secrets and configs of this task"
 
 #: "No such image: …", "image with reference … was found but does not provide the specified platform".

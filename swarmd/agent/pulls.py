@@ -1,8 +1,8 @@
 """Pulls images: each only once, however many tasks wait for it.
 
-A task that may have an older image of that name does not wait for a registry that is silent; the pull
-then goes on by itself.  Otherwise it ends with the last task that waits for it.  How many layers are
-fetched at once is the engine's business.
+A task does not wait for a silent registry if the node may have an older image of that name.  The
+pull then continues in the background.  Otherwise it is cancelled when no task waits for it.  The
+engine decides how many layers to fetch at once.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ class _UnderWay:
         self.is_answered = asyncio.Event()
         self._patient_until = patient_until
         self.waiting = 0
-        #: somebody went on with the image that is here
+        #: a task started with the local image, so the pull continues in the background
         self.goes_on = False
 
     async def is_heard(self) -> bool:

@@ -34,7 +34,7 @@ class SavedMemories(Record, frozen=True, kw_only=True):
 
     format: int
     cluster_id: ClusterID
-    #: the run of the machine in which it was written
+    #: the host's boot id when this was written
     boot: str = ""
     memories: tuple[Memory, ...] = ()
 

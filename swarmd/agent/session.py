@@ -55,7 +55,7 @@ class _Session:
 
     def __init__(self, client: DispatcherClient, message: SessionMessage) -> None:
         self.client = client
-        #: the newest; its period is the one to beat with
+        #: the newest message; it sets the heartbeat period
         self.message = message
 
     @property

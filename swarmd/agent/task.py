@@ -52,9 +52,9 @@ class Rules(Record, frozen=True, kw_only=True):
     """The settings that all tasks of a node share."""
 
     cluster_id: ClusterID
-    #: names this run of the machine; empty = not known
+    #: the host's boot id; empty = unknown
     boot: str = ""
-    #: least nanoseconds between "it serves no more" and the stop signal, for tasks in cluster networks
+    #: minimum nanoseconds from withdrawal to stop signal, for tasks in cluster networks
     signal_delay: int = 0
 
 

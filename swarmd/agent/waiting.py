@@ -1,4 +1,4 @@
-"""Ways to wait that the agent's loops share: the first of several to end, a steady clock."""
+"""Helpers for the agent's loops: waiting for the first of several tasks, and a steady clock."""
 
 import asyncio
 import contextlib

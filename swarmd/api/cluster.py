@@ -25,7 +25,7 @@ from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
 #: Requests with the same value form one revision of their stack.
 DEPLOYMENT_HEADER = "x-swarmd-deployment"
 
-#: What a request makes of the cluster's state at a cluster time; raises SwarmError to refuse.
+#: Computes a request's changes from a view and the cluster time; raises SwarmError to refuse.
 Decide: TypeAlias = Callable[[View, Timestamp], Sequence[Change]]
 #: Which tasks a reader of logs wants to see, as of a view.
 SelectTasks: TypeAlias = Callable[[View], Iterable[Task]]

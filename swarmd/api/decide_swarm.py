@@ -56,7 +56,7 @@ class Renewal(msgspec.Struct, frozen=True, kw_only=True):
 
     worker: str = ""
     manager: str = ""
-    #: for managers that are to be locked, or to get another key
+    #: used if the request turns autolock on or rotates the key
     unlock_key: bytes
     rotates_unlock_key: bool = False
 

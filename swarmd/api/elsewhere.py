@@ -66,7 +66,7 @@ class There(msgspec.Struct, frozen=True, kw_only=True):
     path: str
     #: the other node's swarmd; None: the container is on this node
     upstream: Upstream | None = None
-    #: the node, if the answer names a command (`exec`) that is asked about later
+    #: the container's node, if the response has an exec id that later requests refer to
     command_at: NodeID | None = None
 
 

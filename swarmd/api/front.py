@@ -1,4 +1,4 @@
-"""The handlers behind the routes, by name: where a request becomes an answer, refusals included.
+"""Dispatches a request to its handler by name, and turns errors into responses.
 
 This is the API below HTTP: the server calls it, and so can the simulator.
 """

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from swarmd.api import listen
 from swarmd.errors import StateError
 
-#: Name of the socket that stands before the engine's own.
+#: Name of the socket that answers in place of the engine's (`swarmd front`).
 FRONT = "front"
 _FIRST = 3
 _VARIABLES = ("LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES")

@@ -1,14 +1,13 @@
 """Every request about the cluster is answered by the leader, whichever manager was asked.
 
-A follower forwards the request and relays the answer.  After a write it waits until its own state
-has applied it, so that whoever asks this manager again, or reads its engine's containers, does not
-see a state older than the answer.  Reads are forwarded too, and the leader answers once a majority of
-the managers has confirmed that it leads: nothing is stale.  Logs are streams of the leader's broker
-and pass through alike.
+A follower forwards the request and relays the response.  After a write it waits until it has
+applied that write itself, so the client's next request sees it.  Reads are forwarded too.  The
+leader answers them once a majority has confirmed its leadership, so they are never stale.  Log
+streams from the leader's broker are relayed in the same way.
 
-A request has an id from the manager that the client asked.  While no manager leads, or when the
-answer to a forwarded request was lost, it is asked again with the same id: what was carried out
-once is not carried out twice.  So a client sees no fail-over but its duration.
+The manager that receives a request gives it an id.  If there is no leader, or the response was
+lost, it retries with the same id, so the request takes effect only once.  A client sees a fail-over
+only as a delay.
 """
 
 import asyncio
@@ -37,7 +36,7 @@ from swarmd.wire.packed import pack, unpack
 REQUEST_S: Seconds = 20.0
 #: Without a leader it is given up earlier (swarmkit: 10 ticks).
 LEADERLESS_S: Seconds = 10.0
-#: Between two looks whether somebody leads now; elections take a few tenths of a second.
+#: Pause between checks for a leader; elections take a few tenths of a second.
 RETRY_S: Seconds = 0.1
 #: Pieces in which a long answer travels between managers.
 PIECE_BYTES = 256 * 1024
@@ -46,13 +45,13 @@ HEADERS = ("content-type", "x-registry-auth", DEPLOYMENT_HEADER)
 #: A client that retries may name its request itself: the same name is the same request.
 REQUEST_ID_HEADER = "x-swarmd-request-id"
 
-#: What a manager also tells by itself: who has lost the unlock key gets no leader without it.
+#: Answered locally if there is no leader: locked managers need the unlock key to elect one.
 ALONE = frozenset({"swarm_unlock_key"})
 
 #: Before anything is read: this manager may lead no more, and another have answered clients.
 _READ = Write(request_id=RequestID(""), principal="", decide=nothing)
 
-#: POST requests that change nothing: they need more words than a query holds.
+#: Reads that use POST because their arguments do not fit in a query.
 READS = frozenset({"plan", "whatif"})
 
 _NOT_ANSWERED = (
@@ -81,7 +80,7 @@ class ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, array_like=Tru
     body: bytes
     principal: str
     origin: str
-    #: the asker reads the first piece of the body where `ForwardedResponse` has it
+    #: the forwarding manager accepts the body's first chunk inside `ForwardedResponse`
     takes_body: bool = False
 
     def __repr__(self) -> str:
@@ -107,11 +106,11 @@ class ForwardedResponse(msgspec.Struct, frozen=True, kw_only=True, array_like=Tr
 
     status: int
     headers: Mapping[str, str]
-    #: the asker's state has to be this far before it answers; 0 = nothing was written
+    #: the forwarding manager responds once it has applied this index; 0 = nothing was written
     index: Version
     #: the body has no known length and is to be passed on as it comes
     is_stream: bool
-    #: its first piece, if the asker takes it here
+    #: the first chunk, if the request set `takes_body`
     body: bytes = b""
 
 

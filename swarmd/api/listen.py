@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from swarmd.errors import StateError
 
-#: Clients that may wait at once to be accepted; the event loop listens again, so it has to know.
+#: The listen backlog.  The event loop calls listen() again, so it needs this value too.
 BACKLOG = 512
 #: root and the group of Docker's socket, if there is one: whoever may write to it owns the machine
 _MODE = 0o660

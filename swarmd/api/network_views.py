@@ -1,8 +1,8 @@
 """Networks as clients see them: the cluster's and the engine's in one list, without our bridges.
 
-A cluster network stands in an engine as a bridge that carries a label.  Users deal with the
-network; the bridge is hidden from lists, found by its exact id or name only (so that it never makes
-another reference ambiguous), and not to be deleted through us.
+In an engine, a cluster network is a bridge network with a label.  swarmd hides that bridge from
+lists and refuses to delete it.  Only its exact id or name finds it, so it never makes another
+reference ambiguous.
 """
 
 from collections.abc import Sequence

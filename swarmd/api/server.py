@@ -31,7 +31,7 @@ from swarmd.errors import BadRequestError, StateError, SwarmError
 
 log = logging.getLogger(__name__)
 
-#: The largest body of a path of ours: a config of 1000 KiB in base64, and a create with room.
+#: Largest body that swarmd's own routes accept; well above a config of 1000 KiB in base64.
 MAX_BODY_BYTES = 16 * 1024 * 1024
 #: A swarm's whole state is as large as a snapshot may be.
 _MOST_BYTES = {"restore": 1 << 30}
@@ -247,7 +247,7 @@ class _Client(NamedTuple):
     principal: str
     #: unix, or the address
     origin: str
-    #: it has a unix socket of this machine open
+    #: the client connected through a unix socket
     is_beside: bool
 
 

@@ -1,13 +1,12 @@
 """Who may call what between nodes.
 
-A server takes connections with and without a certificate, so every call is authorised: a method
-that no rule names is refused.  TLS has verified the certificate against the root; here it is held
-against the cluster's id (several clusters may share a root), the clock, the nodes that were removed
-or demoted, and the node's own record.  The calling end checks its server likewise, or a worker could
-pose as a manager.
+A server accepts connections with and without a certificate, so every call is authorised.  A method
+without a rule is refused.  TLS has verified the certificate against the root.  This module checks
+it against the cluster's id (clusters may share a root), the clock, removed and demoted nodes, and
+the node's record.  The caller checks its server too, or a worker could pose as a manager.
 
-A certificate may know more than the record: a manager that lags has not heard yet who was admitted
-or promoted since.  So the record counts against those certificates alone that are older than it.
+A lagging manager may not know yet that a node was admitted or promoted.  So a record overrules only
+certificates that are older than it.
 """
 
 import enum
@@ -21,11 +20,11 @@ from swarmd.model.cluster import HOUR, Cluster, Demoted
 from swarmd.model.spec import SECOND
 from swarmd.ports import Peer, Timestamp
 
-#: A certificate is issued before the record that tells of it is written, by so much at most.
+#: Longest time between issuing a certificate and writing its record.
 WRITTEN_WITHIN: Timestamp = 60 * SECOND
 
 
-#: So long after a swarm was begun anew, nodes whose certificates have ended may get others.
+#: For this long after a recovery or restore, nodes may renew expired certificates.
 READMITTED_WITHIN: Timestamp = 24 * HOUR
 
 
@@ -36,7 +35,7 @@ class Access(enum.Enum):
     ANYBODY = "anybody"
     #: managers and workers
     NODES = "nodes"
-    #: the same, and those that come back after their certificate has ended, while they may
+    #: also nodes with an expired certificate, until `readmits_until`
     RETURNING = "returning nodes"
     MANAGERS = "managers"
 
@@ -58,11 +57,11 @@ class AccessPolicy(msgspec.Struct, frozen=True, kw_only=True):
     #: method → who may call it
     rules: Mapping[str, Access]
     cluster_id: str
-    #: ids of nodes that were removed and whose certificates have not ended
+    #: ids of removed nodes whose certificates have not expired
     removed: frozenset[str] = frozenset()
     #: managers that became workers
     demoted: tuple[Demoted, ...] = ()
-    #: until when certificates that have ended are good for getting others
+    #: until when expired certificates can be renewed
     readmits_until: Timestamp = 0
 
 

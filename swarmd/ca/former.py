@@ -16,7 +16,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.ports import Peer, Timestamp
 
-#: A node without a certificate on record has none that lives longer.
+#: Assumed certificate lifetime of a node whose record shows no certificate.
 UNKNOWN_LIFE: Timestamp = 90 * 24 * HOUR
 
 

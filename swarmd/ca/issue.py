@@ -16,7 +16,7 @@ from swarmd.ports import CertificateFacts, Crypto, Timestamp
 
 #: Clocks of joining nodes may be behind by this much (swarmkit's CertBackdate).
 BACK_DATE: Timestamp = HOUR
-#: Docker's least validity.
+#: Docker's minimum validity.
 SHORTEST_LIFE: Timestamp = HOUR
 
 _UNITS = {Role.MANAGER: "swarm-manager", Role.WORKER: "swarm-worker"}

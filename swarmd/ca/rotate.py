@@ -24,12 +24,12 @@ _replace = msgspec.structs.replace
 class Wish(msgspec.Struct, frozen=True, kw_only=True):
     """An operator's requested change of the root certificate."""
 
-    #: of a root of his own, PEM; empty = none is named
+    #: the user's own root certificate, PEM; empty = none was given
     certificate: str = ""
     key: str = ""
-    #: another root, whichever
+    #: rotate even if no root was given
     is_forced: bool = False
-    #: the same name and key as `certificate`, signed by the present root: if only an external CA can
+    #: `certificate`, cross-signed by the current root; set if only an external CA can sign it
     cross_signed: str = ""
 
     def __repr__(self) -> str:

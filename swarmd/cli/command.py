@@ -1,10 +1,10 @@
 """click commands that read their arguments as the docker CLI does, and fail as it does.
 
-What click does otherwise, and Docker's users type every day: `--detach=false` (a flag with a
-value), `-dq`, `-p80:80`, and options after the arguments except behind an IMAGE.  So a `Command`
-splits its arguments by pflag's rules and hands the values to click's parameters, which convert,
-document and complete them.  Positional arguments are not click parameters: a command says how many
-it takes, and gets them as its first argument.
+Docker's users type forms that click parses differently: `--detach=false`, `-dq`, `-p80:80`, and
+options after arguments, except after an IMAGE.  So a `Command` splits its arguments by pflag's
+rules and passes the values to click's parameters, which convert, document and complete them.
+Positional arguments are not click parameters: a command declares their number, and gets them as its
+first argument.
 
 Exit codes: 125 for a flag that is not understood, 1 for everything else (`UsageError`).
 """
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
-#: The variable in which a shell asks what may follow on its line.
+#: The environment variable by which a shell requests completions.
 COMPLETION_VARIABLE = "_SWARMD_COMPLETE"
 
 _TRUE = ("1", "t", "T", "true", "TRUE", "True")

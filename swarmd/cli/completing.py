@@ -24,7 +24,7 @@ class Expected(NamedTuple):
 
     #: word → what it does
     words: Mapping[str, str] = {}
-    #: whose names: "SERVICE", "NODE" … as help has them
+    #: the kind of object whose names to offer, as in the help: "SERVICE", "NODE" …
     named: str = ""
     #: what comes behind such a name
     suffix: str = ""

@@ -1,4 +1,4 @@
-"""`swarmd daemon`: flags to a `DaemonConfig`; the daemon itself is imported behind them."""
+"""`swarmd daemon`: builds a `DaemonConfig` from flags, and only then imports the daemon."""
 
 import sys
 from typing import Any

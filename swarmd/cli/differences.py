@@ -17,7 +17,7 @@ Line: TypeAlias = tuple[str, str]
 _SIGNS = {"create": ("+", "green"), "update": ("~", "yellow"), "remove": ("-", "red")}
 _DONE = {"create": "to create", "update": "to change", "remove": "to remove"}
 _DIGEST = re.compile(r"(@sha256:[0-9a-f]{12})[0-9a-f]{52}")
-#: Of a service that had tasks and will have.
+#: Warning for a service that has no running task during the change.
 GAP = (
     "  ! For a moment none of its tasks runs. With the update order start-first, new tasks run before "
     "old ones stop."

@@ -1,4 +1,4 @@
-"""Files that a user names: their bytes as they are, and Go's words for those that cannot be read."""
+"""Reads files that a user names, with Go's error messages."""
 
 import codecs
 import io

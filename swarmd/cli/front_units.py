@@ -13,18 +13,18 @@ from collections.abc import Mapping
 
 from swarmd.api.inherited import FRONT
 
-#: Where the docker command asks.
+#: The docker command's default socket.
 DOCKER = "/run/docker.sock"
 SCRIPT = "swarmd-front.sh"
 SOCKET = "swarmd-front.socket"
 FALLBACK = "swarmd-front-engine.service"
-#: Parts of the engine's units and of swarmd's: they run the script.
+#: Drop-ins for the engine's and swarmd's units, which run the script.
 DROP_INS = (
     "docker.socket.d/swarmd-front.conf",
     "docker.service.d/swarmd-front.conf",
     "swarmd.service.d/front.conf",
 )
-#: In /run: the engine's socket and swarmd's by names that stay, whether swarmd serves, and a lock.
+#: In /run: stable links to the engine's and swarmd's sockets, a flag that swarmd serves, a lock.
 NAMES = ("docker-engine.sock", "docker-swarmd.sock", "docker-swarmd.serves", "docker-swarmd.lock")
 
 _ENGINE_S, _OURS, _SERVES, _LOCK = NAMES

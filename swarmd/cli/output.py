@@ -1,7 +1,7 @@
-"""What people read: tables, sizes, ages, names in the order people expect.  Pure.
+"""Formats tables, sizes and ages, and sorts names in natural order.  Pure.
 
-Everything here reproduces what the docker CLI prints, to the blank, because scripts cut it apart:
-its table is Go's tabwriter with cells of at least ten columns and three blanks between them.
+The output matches the docker CLI's exactly, because scripts parse it.  Tables follow Go's
+tabwriter, with cells of at least ten columns and three spaces between them.
 """
 
 import json

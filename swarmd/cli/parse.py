@@ -1,7 +1,7 @@
-"""Values of flags to values of the API: numbers, sizes, times, pairs, references.  Pure.
+"""Parses flag values into API values: numbers, sizes, times, pairs, references.  Pure.
 
-Texts of errors are Docker's, which means Go's where Go's own parsers speak.  The long syntaxes
-with their own grammars are in `parse_port` and `parse_mount`.
+Error messages are Docker's, or Go's where Docker uses Go's parsers.  The long syntaxes are in
+`parse_port` and `parse_mount`.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""`inspect --pretty`: Docker's own templates over the API's JSON, with what they call prepared.
+"""`inspect --pretty`: prepares the API's JSON for Docker's own templates.
 
 The templates are docker/cli's (service/formatter.go, node/formatter.go), so the output is the same
 to the tab; what are methods of Go structs there are plain values here.

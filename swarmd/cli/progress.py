@@ -1,4 +1,4 @@
-"""How far a service has come: a snapshot of it, its tasks and nodes → lines and a verdict.  Pure.
+"""Computes a service's progress lines and verdict from its tasks and nodes.  Pure.
 
 A service has converged when every task it wants is running and no update is under way.  Docker's
 own client then waits five more seconds "to verify that tasks are stable"; that is the update

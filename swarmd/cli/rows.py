@@ -1,4 +1,4 @@
-"""The rows of a list, each by the same template.  Pure."""
+"""Renders each row of a list with one template.  Pure."""
 
 from collections.abc import Callable, Mapping, Sequence
 

@@ -1,4 +1,4 @@
-"""`swarmd stack`: what was deployed together, listed and removed together."""
+"""`swarmd stack`: lists and removes stacks."""
 
 import time
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""`swarmd stack config`: the files as one."""
+"""`swarmd stack config`: prints the merged stack files."""
 
 from collections.abc import Sequence
 

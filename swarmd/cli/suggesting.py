@@ -1,7 +1,7 @@
 """Suggests alternatives for an unknown command or flag.  Pure.
 
-First by the words of other tools and of tutorials, then by the fewest mistyped letters, last by the
-words that a name is made of: `--memory` is part of `--limit-memory`.
+It tries names from other tools and tutorials first, then the smallest edit distance, then parts of
+names: `--memory` suggests `--limit-memory`.
 """
 
 from collections.abc import Collection, Mapping, Sequence

@@ -1,7 +1,6 @@
 """Wait until a service runs, and show how far it is.
 
-On a terminal the lines are drawn over each other; elsewhere a line is printed when it changes, so
-that a log shows what happened and not how often somebody looked.
+On a terminal the lines are redrawn in place.  Elsewhere a line is printed only when it changes.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""A service of the model to the container of its tasks, in the shape of Docker's API."""
+"""Converts a compose service to the ContainerSpec of Docker's API."""
 
 from collections.abc import Mapping
 

@@ -1,7 +1,7 @@
-"""The model to what is posted to the API: a ServiceSpec per service, a NetworkCreate per network.
+"""Converts the compose model to a ServiceSpec per service and a NetworkCreate per network.
 
-Names get the stack's: service `web` of stack `shop` is `shop_web`.  What concerns the container is
-in `containers`, what concerns networks in `networks`; here is the rest.
+Names get the stack's name as a prefix: service `web` of stack `shop` is `shop_web`.  `containers`
+and `networks` convert those parts; this module converts the rest.
 """
 
 import re
@@ -49,7 +49,7 @@ class StackSpecs:
     configs: StackPayloads
     #: `service shop_web`, `network shop_front` and the like → where it is declared
     declared: Mapping[str, Place]
-    #: full names of services that the files have, and nobody asked for
+    #: full names of the services whose profiles are not active
     left_out: tuple[str, ...]
 
 

@@ -17,7 +17,7 @@ class Folder:
 
     #: absolute, for mounts and the files of secrets
     path: str
-    #: as people are told of it
+    #: as shown in messages
     shown: str
     #: from the first file's folder; empty for that itself
     inner: str = ""

@@ -94,7 +94,7 @@ class _Template:
 
     whole: str
     environment: Mapping[str, str]
-    #: variables without value, for which nothing else is given
+    #: unset variables that have no default
     unset: list[str] = field(default_factory=list)
 
     def text(self, part: str, nesting: int, *, is_loose: bool) -> str:

@@ -15,9 +15,9 @@ class Severity(StrEnum):
     DEPRECATED = "deprecated"
     #: the whole service is not deployed
     LEFT_OUT = "left out"
-    #: no YAML, but what it was meant to be is clear, and done
+    #: invalid YAML whose meaning is clear, so it was repaired
     CORRECTED = "corrected"
-    #: done as it is written, which is hardly what was meant
+    #: used as written, but probably a mistake
     DOUBTFUL = "doubtful"
 
 

@@ -1,7 +1,6 @@
-"""One file to its normal form: variables replaced, keys checked, paths and other files resolved.
+"""Normalises one file: replaces variables, checks keys, resolves paths and other files.
 
-A service that `extends` another, of the same file or of another, is laid over it as a later file is
-laid over an earlier one.
+A service that `extends` another, in any file, is merged with it by the rules for override files.
 """
 
 import posixpath

@@ -44,7 +44,7 @@ Interfaces = Mapping[str, Sequence[str]]
 class Addresses(msgspec.Struct, frozen=True, kw_only=True):
     """A node's listen, advertise and data path addresses."""
 
-    #: where it listens, and what it tells the others
+    #: the listen address and the advertised address
     listen: Address
     advertise: Address
     #: for VXLAN; empty = the advertised one

@@ -23,7 +23,7 @@ from swarmd.store.view import View
 
 _replace = msgspec.structs.replace
 
-#: So long after it was begun anew, a swarm has noted who is a manager no more.
+#: Within this time after a recovery or restore, the records show the demoted managers.
 SETTLED: Timestamp = 30 * SECOND
 
 

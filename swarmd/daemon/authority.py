@@ -28,7 +28,7 @@ from swarmd.store.store import Store
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 
-#: Whether a certificate can be dated is looked at so often.
+#: Pause between checks whether a certificate can be dated.
 DATE_AGAIN_S: Seconds = 0.25
 
 
@@ -61,7 +61,7 @@ class Issued(msgspec.Struct, frozen=True, kw_only=True):
     gossip_keys: tuple[bytes, ...] = ()
     #: `Cluster.begun_at`
     begun_at: Timestamp = 0
-    #: what a manager seals its keys with; a worker's lie open
+    #: the lock that encrypts a manager's keys; a worker's keys are not encrypted
     lock: Lock = Lock()
 
     def __repr__(self) -> str:

@@ -26,7 +26,7 @@ from swarmd.ports import Address, Peer, Seconds
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 
-#: A node looks at itself and at others at once; one that needs longer is said not to answer.
+#: Timeout for a node's checks and probes; a slower node is reported as not answering.
 EXAMINE_S: Seconds = 20.0
 _WAY_S: Seconds = 3.0
 #: So many others are tried from each node: in a larger swarm those that follow it.

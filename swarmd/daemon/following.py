@@ -27,9 +27,9 @@ from swarmd.wire.packed import unpack
 
 log = logging.getLogger(__name__)
 
-#: All that live are asked so often before one that is held to be dead: that may take a while.
+#: Rounds over the live managers before a dead one is tried, since that call may be slow.
 ROUNDS_OF_LIVING = 3
-#: It answers from memory.
+#: Timeout for asking a manager who leads; it answers from memory.
 DIRECTORY_CALL_S: Seconds = 2.0
 
 

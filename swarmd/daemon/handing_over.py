@@ -25,9 +25,9 @@ from swarmd.raft.interface import NotLeaderError, RaftID
 
 log = logging.getLogger(__name__)
 
-#: The next leader says within this that it leads; elections take a few tenths of a second.
+#: Longest wait for the next leader to appear; elections take a few tenths of a second.
 KNOWN_S: Seconds = 2.0
-#: A daemon that stops spends so much on it: systemd, and those who wait for a restart, want an end.
+#: Time limit of the transfer when the daemon stops, so that restarts stay quick.
 STOPPING_S: Seconds = 1.5
 
 

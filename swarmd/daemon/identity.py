@@ -19,7 +19,7 @@ from swarmd.net.addresses import join_address, split_address
 from swarmd.ports import Address, Credentials, Disk, Timestamp
 
 NAME = "node.json"
-#: Of a file whose keys lie open, as the first version wrote it, and of one whose keys are sealed.
+#: File formats: with unencrypted keys, and with encrypted keys.
 OPEN_FORMAT, SEALED_FORMAT = 1, 2
 RAFT_KEY_BYTES = 32
 #: Of raft and of the agent.
@@ -41,10 +41,10 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     #: "host:port" bound for managers and agents, and as others reach it
     listen_address: str
     advertise_address: str
-    #: the advertised address was the machine's own when that was last looked at; else it is one by
-    #: which others reach the machine (a cloud's public address, a router's)
+    #: the host had the advertised address at the last check; False for an address that only leads
+    #: to the host, such as a cloud's public address or a router's
     is_address_own: bool = False
-    #: where this node was first, if it is elsewhere: it goes back when the machine has that address again
+    #: the node's original address if it has moved; it returns when the host has that address again
     home: str = ""
     #: address for VXLAN; empty = the advertised one
     data_path_address: str = ""
@@ -55,9 +55,9 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     raft_id: str = ""
     #: key under which journal and snapshots are sealed
     raft_key: bytes = b""
-    #: under which some of them may still be; empty if there is none
+    #: the previous key, which some of those files may still use; empty if there is none
     former_raft_key: bytes = b""
-    #: `swarm init` was begun and not acknowledged: at the next start it never happened
+    #: `swarm init` has not finished; the next start undoes it
     is_founding: bool = False
     #: availability that a joining node asked for
     availability: Availability = Availability.ACTIVE
@@ -65,9 +65,9 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     demoted: tuple[Demoted, ...] = ()
     #: the life of the swarm that this node takes part in (`Cluster.begun_at`)
     begun_at: Timestamp = 0
-    #: this manager begins that life, and has not finished: it goes on with it after a restart
+    #: this manager's recovery or restore has not finished; the next start resumes it
     is_beginning_anew: bool = False
-    #: the certificate's key lay open on this disk before it was sealed: another is to come
+    #: the certificate's key was once on this disk unencrypted, so it must be replaced
     is_key_to_change: bool = False
     #: what the keys are sealed with on the disk; the key itself is not written
     lock: Lock = Lock()

@@ -1,4 +1,4 @@
-"""A node's port, and the connections that came in there."""
+"""Listens on the node's port and manages incoming connections."""
 
 import asyncio
 import logging
@@ -10,9 +10,9 @@ from swarmd.ports import Address, Connection, Credentials, Listener, Peer, Secon
 
 log = logging.getLogger(__name__)
 
-#: Live connections are held against the clock and the removed nodes this often.
+#: Interval at which open connections are checked for expired certificates and removed nodes.
 JUDGE_S = 1.0
-#: So long may one without a certificate stay; a join takes half of it at most.
+#: Time limit of a connection without a certificate; a join takes half of it at most.
 STRANGER_S: Seconds = 30.0
 
 

@@ -22,9 +22,9 @@ from swarmd.raft.interface import CorruptError
 
 log = logging.getLogger(__name__)
 
-#: `init` and `join` answer after this at the latest (swarmRequestTimeout); `join` goes on.
+#: Timeout of `init` and `join` (swarmRequestTimeout); `join` continues in the background.
 READY_S: Seconds = 20.0
-#: A manager that was unlocked has found a leader within this, or there is none.
+#: Longest wait for a leader after a manager is unlocked.
 UNLOCKED_S: Seconds = 5.0
 REJOIN = (
     "this manager must not act on what is left of the swarm's log: on another manager, `node "
@@ -40,11 +40,11 @@ class Life:
         self.ports, self.settings = ports, settings
         self.hooks = NodeHooks(api=api, on_session=self._on_session, on_change=self._tell)
         self.node: Node | None = None
-        #: the identity of a node that does not run before somebody brings its key
+        #: the identity of a node that waits for its unlock key
         self.locked: Identity | None = None
         #: why the node could not run, for `info`
         self.error = ""
-        #: held while the node is begun or ended
+        #: held while the node starts or stops
         self.changing = asyncio.Lock()
         #: a node that is to be run; set by init, join and the start
         self._next: asyncio.Queue[Node] = asyncio.Queue()

@@ -14,8 +14,8 @@ from swarmd.ports import Address, Connection, Credentials, Network, Peer, Second
 
 CONNECT_S: Seconds = 3.0
 
-#: (who answers, at which address, the id of the node that it must be; empty = whoever belongs there)
-#: Raises NotPermittedError if the peer is not to be talked to.
+#: Verifies (peer, its address, the expected node id or empty). Raises NotPermittedError if the peer
+#: is not trusted.
 Judge = Callable[[Peer, str, str], None]
 
 

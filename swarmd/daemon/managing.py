@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 
 ENLIST_AGAIN_S = 0.5
 ENLIST_CALL_S = 10.0
-#: A full disk is tried again so often.
+#: Retry interval while the disk is full.
 KEEP_AGAIN_S = 1.0
 
 

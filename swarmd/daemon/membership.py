@@ -35,10 +35,10 @@ from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
 
-#: A learner catches up and a peer is reached again without a word: a change that cannot be made yet
-#: is tried so often.
+#: Retry interval of a membership change: no event signals that a learner has caught up, or that a
+#: peer is reachable again.
 AGAIN_S = 0.25
-#: A manager is lost after some time in which no record changes.
+#: Interval of checks for lost managers, since no record changes when the grace period ends.
 LOOK_S = 5.0
 PRINCIPAL = "membership"
 

@@ -41,11 +41,11 @@ from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 
 log = logging.getLogger(__name__)
 
-#: Everything is looked at again this often.
+#: Interval of full checks.
 PERIOD_S: Seconds = 30.0
-#: Pause after a look or a call that failed.
+#: Pause after a failed check or call.
 AGAIN_S: Seconds = 1.0
-#: Pause after each look: what happens meanwhile is seen in the next.
+#: Pause after each check; the next one sees what happened meanwhile.
 REST_S: Seconds = 0.05
 #: A call waits for a commit.
 CALL_S: Seconds = 5.0
@@ -67,7 +67,7 @@ class PlainPorts(msgspec.Struct, frozen=True, kw_only=True):
     kernel: Kernel
     random: Random
     links: Links
-    #: a container's endpoints, once its networks stand here
+    #: returns a container's endpoints once its networks are set up here
     attach: Callable[[TaskID, Sequence[NetworkID]], Awaitable[TaskNetworks]]
     local: LocalNetworks
 
@@ -85,7 +85,7 @@ class PlainLoop:
         self._on_tasks = on_tasks
         #: those that run
         self.tasks: tuple[LocalTask, ...] = ()
-        #: those of `tasks` whose engine asks name servers of the user's
+        #: those of `tasks` for which the user set name servers
         self.with_own_servers: frozenset[TaskID] = frozenset()
         self._plane = DataPlane()
         self._found: Sequence[Container] = ()

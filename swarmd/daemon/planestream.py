@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 
 #: Pause before a stream that ended is opened again.
 AGAIN_S = 0.3
-#: A plane that is wrong is asked for at once; if that is of no use, after ever longer pauses.
+#: A wrong plane is requested again at once; if that does not help, with back-off in this range.
 ANEW_S, ANEW_MOST_S = 5.0, 300.0
 
 

@@ -23,7 +23,7 @@ from swarmd.ports import Seconds
 from swarmd.wire.errors import IS_STARTING, IS_WORKER
 from swarmd.wire.swarm import InitRequest
 
-#: A host that lost its power is noticed within this, and an election is over.
+#: Long enough to detect a host that lost power, and to finish an election.
 LOST_S: Seconds = 12.0
 LOOK_S: Seconds = 0.25
 

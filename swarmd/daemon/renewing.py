@@ -25,11 +25,11 @@ log = logging.getLogger(__name__)
 
 RENEW_CALL_S = 15.0
 RENEW_AGAIN_S = 5.0
-#: The wall clock may be set at any time: late at boot, or after a virtual machine was suspended.
+#: Interval of checks of the wall clock, which may jump: late at boot, or after a suspend.
 LOOK_S = 60.0
-#: By a clock that is far ahead each new certificate is due at once.
+#: Minimum pause between scheduled renewals: with a clock far ahead, each is due at once.
 LEAST_S = 600.0
-#: What all nodes do for the same reason is spread over so long.
+#: Renewals that all nodes start for the same reason are spread over this time.
 SPREAD_S = 1.0
 
 
@@ -59,7 +59,7 @@ class Renewing:
         self._ports, self._links = ports, links
         #: the leader's address as the agent knows it, empty if it knows none; and the own manager half
         self._leader, self._manager = leader, manager
-        #: the certificate ended before there was another: nobody lets the node in, it has to join anew
+        #: the certificate expired before it was renewed, so the node must join again
         self.has_expired = False
         #: the life of the swarm in which this process has renewed it
         self._renewed_in: Timestamp = 0

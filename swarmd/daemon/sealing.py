@@ -1,7 +1,7 @@
 """Encrypts a node's keys on disk with the unlock key while managers are locked.
 
-In memory an identity has its keys in clear, and the unlock key with them; on the disk it has either
-the keys in clear or their seal, and never the unlock key.
+In memory an identity has its plain keys and the unlock key.  On disk it has either the plain or the
+encrypted keys, and never the unlock key.
 """
 
 from functools import partial

@@ -17,9 +17,9 @@ from swarmd.store.store import Store
 
 log = logging.getLogger(__name__)
 
-#: Several secrets that go together are one write; also the pause after a disk's error.
+#: Removals within this time share one write; also the pause after a disk error.
 PAUSE_S: Seconds = 2.0
-#: Without news: of a secret whose write was lost there is none, and its key may be here.
+#: Interval of checks without a change: a secret whose write was lost may have left its key here.
 LOOK_AGAIN_S: Seconds = 60.0
 
 

@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 
 AGAIN_S: Seconds = 2.0
 
-#: So many managers that the records do not know are told as well.
+#: Maximum number of managers without a record that are summoned too.
 MOST_UNKNOWN = 16
 
 #: Tells the node at a host.  Raises SwarmError or ConnectionError.

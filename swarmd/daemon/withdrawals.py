@@ -22,9 +22,9 @@ from swarmd.ports import Seconds
 
 log = logging.getLogger(__name__)
 
-#: Longest that a peer is waited for, or a daemon that ended (Swarm waits 2 s, whatever happens).
+#: Longest wait for a peer, or for its daemon to restart (Swarm always waits 2 s).
 TOLD_S: Seconds = 10.0
-#: The same of a host that gossip calls dead.
+#: Longest wait for a host that gossip reports dead.
 DEAD_S: Seconds = 0.5
 #: Pause before a peer is told again.
 AGAIN_S: Seconds = 0.1

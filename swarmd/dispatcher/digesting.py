@@ -9,7 +9,7 @@ from swarmd.lib.upkeep import pause_after
 from swarmd.ports import Clock, Seconds
 from swarmd.store.store import Store
 
-#: Digests are told this often, and less often where they take long.
+#: Interval between digests; longer if they are slow to compute.
 PERIOD_S: Seconds = 5.0
 
 

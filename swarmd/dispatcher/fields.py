@@ -318,7 +318,7 @@ _RULES: Mapping[str, Callable[[str, Any], _Found]] = {
     **{f"{_RESOURCES}.{part}.MemoryBytes": _size for part in ("Limits", "Reservations")},
 }
 
-#: What holds for each object of a kind unless somebody says otherwise: no news of one that is made.
+#: Default fields of each kind, which are not shown for a new object.
 DEFAULTS: Mapping[str, Fields] = {
     "service": of_spec(
         View(),

@@ -51,7 +51,7 @@ class Forecast:
         self._agenda.everything(view)
         #: tasks that their agents may have something to do with
         self._touched: dict[TaskID, None] = dict.fromkeys(task.id for task in view.tasks())
-        #: how many tasks ran when they were fewest, of services of which a task was touched
+        #: the lowest number of running tasks, for each service whose tasks changed
         self.least: dict[ServiceID, int] = {}
         self._uncounted: set[ServiceID] = set()
         #: services that others wait to complete; None after a spec has changed

@@ -27,7 +27,7 @@ MOST_DESCRIPTION_BYTES = 256 * 1024
 #: peer at all where one key cannot be read.
 _KEY = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
 _PORTS = range(1 << 16)
-#: So long its engine may be away before the node's tasks move.
+#: How long a node's engine may be unreachable before its tasks move.
 ENGINE_GRACE = 30 * SECOND
 
 

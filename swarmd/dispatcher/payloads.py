@@ -1,8 +1,8 @@
 """Serves the data of secrets and configs to the nodes whose tasks use them.
 
-A node gets what a task of its own names, as long as that task is wanted and has not ended.  It asks
-for one at a time, so a task may have any number of them, and they are in no message that an agent
-keeps on its disk.
+A node gets only the data that its own tasks refer to, while they are wanted and have not ended.  It
+requests one item at a time, so a task may have any number.  The data is never part of a message
+that the agent stores on disk.
 """
 
 from swarmd.errors import NotFoundError, NotPermittedError

@@ -45,7 +45,7 @@ from swarmd.store.entry import Kind
 from swarmd.store.view import View
 from swarmd.wire.packed import pack
 
-#: Changes that are kept for sessions that have not read them yet; who is later begins anew.
+#: Changes kept for slow sessions; one that lags further gets the whole plane again.
 KEPT_CHANGES = 20_000
 #: Parts of one message of a whole plane: about two milliseconds.
 PORTION_PARTS = 500

@@ -1,8 +1,8 @@
 """The dispatcher: the leader's side of the agents' sessions.
 
-Made anew for each term in which this manager leads.  It answers agents' calls, writes what they
-report, tells each node what changed for it, and finds out who is down (`sessions`, with gossip as
-the second witness).  Decisions are the cores'; here is only their I/O.
+Each term of leadership gets a new dispatcher.  It answers agents' calls, writes their reports and
+sends each node its changes.  It detects failed nodes through `sessions` and gossip.  The cores
+decide; this module does their I/O.
 """
 
 import asyncio
@@ -70,7 +70,7 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 PRINCIPAL = "dispatcher"
-#: So long after a cluster was begun anew its former managers are held to be lost.
+#: For this long after a recovery or restore, the former managers count as lost.
 BEGINNING: Timestamp = 600 * SECOND
 
 

@@ -26,14 +26,14 @@ from swarmd.ports import Seconds
 GRACE_PERIODS = 3
 #: After gossip called a node dead: how long its session and its port have to answer.
 CONFIRM_S: Seconds = 1.0
-#: A node that said goodbye may stay away for so long.
+#: Grace period of a node that announced its stop.
 DISCONNECTED_S: Seconds = 30.0
-#: Deaths within this are one event.
+#: Node failures within this time count as one event.
 WINDOW_S: Seconds = 5.0
-#: Share of the nodes whose common death is doubted, and for how long.
+#: If more than this share of the nodes fails together, the leader doubts it for a time.
 DOUBTED_SHARE = 1 / 3
 DOUBT_S: Seconds = 30.0
-#: How often `expire` is meant to be called; what it is late by is given to everybody.
+#: Interval of calls to `expire`; a late call extends every deadline by its delay.
 TICK_S: Seconds = 0.25
 LATE_S: Seconds = 0.5
 
@@ -70,14 +70,14 @@ class Sessions:
     """
 
     def __init__(self, period_s: Seconds) -> None:
-        #: what agents are told; a change takes effect with each next beat
+        #: the heartbeat period; a change takes effect at each agent's next heartbeat
         self.period_s = period_s
         self._sessions: dict[NodeID, Session] = {}
         self._last_tick: Seconds | None = None
         #: recent deaths: (when, node)
         self._deaths: list[tuple[Seconds, NodeID]] = []
         self._doubt_until: Seconds = float("-inf")
-        #: nodes whose silence surprises nobody: an operator has said that they are lost
+        #: nodes that are expected to be silent, because an operator declared them lost
         self.expected: frozenset[NodeID] = frozenset()
 
     # ---- input

@@ -20,7 +20,7 @@ from swarmd.model.task import TaskStatus
 from swarmd.store.entry import Change, PatchTask, PutSpec, level_of
 from swarmd.store.view import View
 
-#: Of an error or a message: the engine's longest sentences fit in.
+#: Maximum length of an error or message; the engine's longest ones fit.
 MOST_TEXT_CHARS = 4096
 #: Of the id of a container.
 _ID_CHARS = 64

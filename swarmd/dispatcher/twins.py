@@ -7,7 +7,7 @@ does so once.
 from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
 
-#: So many changes of the host within so long are no move.
+#: This many changes of host within `WITHIN_S` indicate a clone, not a move.
 CHANGES = 4
 WITHIN_S: Seconds = 60.0
 

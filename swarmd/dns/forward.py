@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from swarmd.dns.packets import REFUSED, SERVFAIL
 from swarmd.ports import Seconds
 
-#: Servers have so long in all: a container's engine waits about four seconds.
+#: Total timeout for all servers; a container's engine waits about four seconds.
 FORWARD_S: Seconds = 3.0
 _LENGTH = struct.Struct("!H")
 #: The byte whose lower half is the response code (RFC 1035, §4.1.1).

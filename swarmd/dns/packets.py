@@ -1,8 +1,7 @@
-"""DNS messages (RFC 1035, RFC 6891): questions read, answers written.
+"""Parses DNS queries and builds responses (RFC 1035, RFC 6891).
 
-Pure, and made for hostile input: whatever arrives, `read` returns, and what it returns can be
-answered.  Only what the resolver needs is understood: one question, and how long an answer the asker
-takes.
+Pure, and safe for hostile input: `read` never raises, and any query that it returns can be
+answered.  It parses only what the resolver needs: one question, and the client's size limit.
 """
 
 import ipaddress
@@ -28,8 +27,8 @@ _OPCODE, _RECURSION_DESIRED = 0x7800, 0x0100
 _POINTER = 0xC0
 #: A name that points back to the question's.
 _QUESTION_NAME = b"\xc0\x0c"
-#: Asks who serves the root.  Every name server knows that or refuses at once, and whether it answers is
-#: all that the asker wants to know.
+#: A query for the root's name servers.  Every server answers or refuses it at once, which shows
+#: that it is reachable.
 ARE_YOU_THERE = (
     _HEADER.pack(1, _RECURSION_DESIRED, 1, 0, 0, 0) + b"\0" + _TYPE_AND_CLASS.pack(2, _IN)
 )
@@ -42,16 +41,16 @@ class Query(msgspec.Struct, frozen=True, kw_only=True):
     """A parsed DNS query."""
 
     id: int
-    #: the asker's flags that an answer repeats: opcode, recursion desired
+    #: the query's flags that the response repeats: opcode, recursion desired
     flags: int = 0
-    #: not NOERROR: the only answer there is to it
+    #: if not NOERROR, the query can only be answered with this error
     rcode: int = NOERROR
     #: lower case, without the last dot; a dot within a label is written `\\.`
     name: str = ""
     kind: int = 0
     #: the question section as it came, to be repeated
     question: bytes = b""
-    #: bytes that the asker takes by UDP
+    #: the largest UDP response that the client accepts, in bytes
     longest: int = PLAIN_BYTES
     has_edns: bool = False
 
@@ -61,7 +60,7 @@ class Answer(msgspec.Struct, frozen=True):
 
     #: of both families
     addresses: tuple[str, ...] = ()
-    #: the name that an address has; empty for none, and one that is no name is left out
+    #: the name for a reverse lookup; empty for none; an invalid name is left out
     pointer: str = ""
 
 

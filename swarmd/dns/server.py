@@ -50,7 +50,7 @@ class _Question(msgspec.Struct, frozen=True):
 
     packet: bytes
     query: Query
-    #: the asker's address
+    #: the client's address
     source: str
     is_tcp: bool
 

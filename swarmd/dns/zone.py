@@ -34,7 +34,7 @@ class Asker(msgspec.Struct, frozen=True):
 
     task_id: TaskID
     networks: tuple[NetworkID, ...]
-    #: of which it is, or empty
+    #: the task's stack, or empty
     stack: str = ""
     #: it has a network that leads out of the cluster
     is_outward: bool = True
@@ -77,7 +77,7 @@ def zone_of(plane: DataPlane) -> Zone:
 class _Names(msgspec.Struct, frozen=True):
     """What one service is called by in one network."""
 
-    #: that they were made of: as long as nothing changes there, it is the same object
+    #: their source, which stays the same object until it changes
     part: ServiceNetwork
     service_id: ServiceID
     name: str

@@ -20,7 +20,7 @@ class Severity(enum.StrEnum):
 
     #: a swarm does not work, or not with this node
     PROBLEM = "problem"
-    #: it works, and will not in some case
+    #: the swarm works, but will fail in some situations
     WARNING = "warning"
 
 
@@ -69,11 +69,11 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
 class Drops(msgspec.Struct, frozen=True, kw_only=True):
     """The traffic dropped by nftables chains that `iptables` does not list."""
 
-    #: port of the swarm → the chain that lets no other node in there: "inet filter input"
+    #: swarm port → the chain that blocks other nodes from it: "inet filter input"
     ports: dict[_Port, str] = {}
-    #: the chain that keeps containers' questions for names from swarmd; empty if none does
+    #: the chain that blocks containers' DNS queries to swarmd; empty if none does
     names: str = ""
-    #: likewise, what they send to other hosts
+    #: the chain that blocks containers' traffic to other hosts
     outwards: str = ""
 
 
@@ -101,16 +101,16 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     is_forwarding: bool = True
     taken: tuple[Taken, ...] = ()
     rooms: tuple[Room, ...] = ()
-    #: None = nobody knows
+    #: whether the clock is synchronised; None = unknown
     is_clock_kept: bool | None = None
     name_servers: int = 1
-    #: where nodes send what they encrypt, "51820/udp"; empty while it is in no encrypted network
+    #: the WireGuard port, "51820/udp"; empty while the node is in no encrypted network
     tunnel_port: _PortOrEmpty = ""
     #: "192.0.2.1:51820", of nodes that were sent something encrypted and have never answered
     silent_tunnels: tuple[str, ...] = ()
-    #: name servers that the node asks and that say nothing
+    #: the node's name servers that do not answer
     silent_servers: tuple[str, ...] = ()
-    #: how the node's part of the swarm's networks is; None where there is no swarm
+    #: recent repairs and faults of the node's networks; None outside a swarm
     kept: Kept | None = None
     #: about this node's networks and ports, as `docker info` prints them
     warnings: tuple[str, ...] = ()
@@ -173,7 +173,7 @@ class Answered(msgspec.Struct, frozen=True, kw_only=True):
     hostname: str
     #: None = it did not answer
     examined: Examined | None
-    #: its clock ahead of ours, as far as the time of the call tells
+    #: how far its clock is ahead of ours, within the accuracy of one round trip
     ahead_s: Seconds = 0.0
     #: it is a manager, and hears no leader
     is_leaderless: bool = False

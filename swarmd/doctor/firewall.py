@@ -18,7 +18,7 @@ _ENDS = {"ACCEPT": True, "DROP": False, "REJECT": False}
 _DEEPEST = 20
 #: `shlex` needs minutes for a word of some megabytes.
 _LONGEST_LINE = 8192
-#: Links by which no other node comes: the host's own, and those of containers.
+#: Interfaces that carry no traffic from other nodes: loopback and those of containers.
 INWARD = re.compile(r"lo|docker.*|br-.*|swb.*|veth.*|virbr.*|lxc.*|lxd.*")
 #: What firewalld's services open.
 _SERVICES = {

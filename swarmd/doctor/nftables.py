@@ -33,7 +33,7 @@ class Packet(msgspec.Struct, frozen=True):
 
     protocol: str
     port: int
-    #: the links by which it comes and goes on; empty: a network card, or this host itself
+    #: the input and output interfaces; empty: a network card, or this host itself
     comes_by: str = ""
     leaves_by: str = ""
 
@@ -42,7 +42,7 @@ class _Fit(enum.IntEnum):
     """Whether a rule is for a packet; of several conditions the highest holds."""
 
     YES = 0
-    #: for some like it
+    #: matches some such packets, depending on sender or interface
     SOME = 1
     UNKNOWN = 2
     NO = 3

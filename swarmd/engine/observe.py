@@ -1,8 +1,8 @@
 """The engine's JSON, read into the port's structs.
 
-Only the fields that somebody asks for are declared: what else an engine says, now or in a later
-version, is skipped without being built.  Go writes `null` for an empty list or map and leaves out
-what `omitempty` allows, so each such field is optional here and never outside.
+Only the fields in use are declared; the decoder skips the others.  Go writes `null` for an empty
+list or map and omits `omitempty` fields.  So these are optional here, but not in the port's
+structs.
 """
 
 from collections.abc import Mapping
@@ -102,7 +102,7 @@ class _Inspected(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class _ListedEnd(msgspec.Struct, frozen=True, kw_only=True):
-    #: another at each start
+    #: changes at each start
     endpoint_id: str = msgspec.field(default="", name="EndpointID")
 
 

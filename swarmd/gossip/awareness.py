@@ -6,8 +6,8 @@ probably at fault itself.  It uses longer timeouts and probes less often until i
 
 from swarmd.ports import Seconds
 
-#: Every time at most four times as long (memberlist: eight).  A node that is cut off gets there at
-#: once, and has all the others still to find dead, one probe after the other.
+#: Timeouts grow to four times at most (memberlist: eight).  An isolated node reaches this at once,
+#: and must still detect all others as dead, one probe at a time.
 WORST_SCORE = 3
 
 

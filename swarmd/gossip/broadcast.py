@@ -1,7 +1,7 @@
 """Queues membership updates for the next datagrams.
 
-Each piece is sent a few times, more often in a larger cluster (SWIM's λ·log n): then everybody has
-it, with high probability.  Later news of a node replaces what was queued of it.
+Each update is sent a few times, more often in a larger cluster (SWIM's λ·log n), so that it reaches
+all nodes with high probability.  A newer update about a node replaces the queued one.
 """
 
 import math

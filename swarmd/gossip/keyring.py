@@ -19,9 +19,9 @@ MOST_KEYS = 3
 class Keyring(msgspec.Struct, frozen=True, kw_only=True):
     """Keys by their id."""
 
-    #: what seals
+    #: the key that encrypts
     primary: bytes
-    #: all keys that open, the primary among them: id → key
+    #: id → key, for all keys that decrypt, including the primary
     keys: Mapping[bytes, bytes]
 
     def __repr__(self) -> str:

@@ -1,7 +1,7 @@
 """Gossip on datagrams and a clock: carries out what the core (`members`) decides.
 
-A datagram is handled as it comes, in the callback that brings it; one task, `run`, waits for the
-core's next timer.  Whoever wants to know who is alive asks `alive`, or is told of every change.
+Each datagram is handled in the callback that receives it.  One task, `run`, waits for the core's
+next timer.  Callers query `alive`, or get a callback at every change.
 """
 
 import asyncio
@@ -64,7 +64,7 @@ class Gossip:
         #: until when `run` sleeps, and what wakes it sooner
         self._sleeps_until: Seconds = -math.inf
         self._wake = asyncio.Event()
-        #: datagrams that no key opened
+        #: datagrams that no key decrypted
         self.unopened_count = 0
 
     def alive(self) -> tuple[str, ...]:

@@ -4,9 +4,9 @@ Drive it with what arrives (`handle`) and with time (`tick`, at `next_timer`); d
 Deadlines are kept in own time (see `patience`): a process that was stopped judges nobody before it
 has read what came meanwhile.
 
-Three ways lead to the same table everywhere: news, passed on at random while it is fresh; rows,
-exchanged when the digests of two tables differ; and a dead member is still tried now and then,
-with the news of its death, which it refutes if it hears it.  So partitions heal by themselves.
+Three mechanisms make all tables converge, and heal partitions.  Recent updates are sent to random
+members.  Two members exchange rows if their digests differ.  Dead members are retried and told that
+they count as dead, so that they can refute it.
 
 Invariant (`check`): exactly the members with status SUSPECT have a suspicion that runs.
 """

@@ -1,9 +1,9 @@
 """What nodes say about each other.
 
-News of a node is a whole `GossipMember`: who, where, in which incarnation, as what.  Of two, the one with
-the higher (incarnation, status) is right; so news may come late, twice, or in any order, and all
-nodes still end with the same table.  Only a node itself raises its incarnation: that is how it
-refutes a suspicion, and how its next life overrules the last.
+An update is a whole `GossipMember`: id, address, incarnation and status.  The update with the
+higher (incarnation, status) wins.  So updates may arrive late, twice or out of order, and all
+tables still converge.  Only a node itself raises its incarnation, to refute a suspicion or after a
+restart.
 """
 
 import enum
@@ -12,9 +12,9 @@ import msgspec
 
 from swarmd.ports import Address
 
-#: What a node may say about itself beside its address.
+#: Maximum size of a node's metadata.
 MOST_META_BYTES = 256
-#: Beyond it nobody could refute any more.
+#: Upper bound of incarnations; a higher one could not be refuted.
 MOST_INCARNATION = 2**62
 #: The highest that a node refutes: it leaves enough above it for the rest of its life.
 MOST_REFUTED = 2**61
@@ -27,7 +27,7 @@ class Status(enum.IntEnum):
     #: did not answer, may still refute; counts as alive
     SUSPECT = 1
     DEAD = 2
-    #: said goodbye
+    #: announced that it stops
     LEFT = 3
 
 
@@ -40,7 +40,7 @@ class GossipMember(msgspec.Struct, frozen=True, array_like=True):
     #: raised by the node alone
     incarnation: int
     status: Status = Status.ALIVE
-    #: the node's own words, opaque here
+    #: the node's metadata, opaque here
     meta: bytes = b""
 
     @property
@@ -120,7 +120,7 @@ class Rows(msgspec.Struct, frozen=True, array_like=True, tag=7):
     """A part of the sender's member table."""
 
     members: tuple[GossipMember, ...]
-    #: send me yours; said in the last part
+    #: requests the receiver's table; set in the last part
     wants_reply: bool = False
 
 

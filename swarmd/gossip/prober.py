@@ -1,4 +1,4 @@
-"""Probing: a ping a period, others asked when it is not answered, pings on behalf of others."""
+"""Sends one ping per period, indirect pings if it fails, and pings on behalf of others."""
 
 from collections.abc import Iterator
 

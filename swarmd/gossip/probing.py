@@ -1,4 +1,4 @@
-"""One probe at a time, and probes on behalf of others.
+"""The state of probes and relayed probes, and the choice of the next target.
 
 Targets come in a shuffled round robin (SWIM, §4.3): every member is probed once a round, so the
 time to notice a death has a bound, which picking at random has not.
@@ -33,10 +33,10 @@ class Probe(msgspec.Struct, kw_only=True):
 class Relay(msgspec.Struct, kw_only=True):
     """A probe on behalf of another."""
 
-    #: who asked, and under which of his sequence numbers
+    #: the requesting node, and its sequence number
     origin: Address
     sequence: int
-    #: when he is told no; None once he was
+    #: when to send it a Nack; None once sent
     nack_at: Seconds | None
     #: when it is forgotten
     ends_at: Seconds

@@ -8,26 +8,26 @@ from swarmd.ports import Seconds
 class GossipSettings(msgspec.Struct, frozen=True, kw_only=True):
     """Periods, times and counts.  Those without a remark are memberlist's for a local network."""
 
-    #: one member is probed every so often (memberlist: 1 s; a death must show sooner here)
+    #: one member is probed per interval (memberlist: 1 s; swarmd must detect failures sooner)
     probe_interval_s: Seconds = 0.3
     #: then others are asked to probe it as well
     probe_timeout_s: Seconds = 0.1
     indirect_count: int = 3
-    #: news goes to a few others every so often, while there is any
+    #: interval at which pending updates are sent to a few members
     gossip_interval_s: Seconds = 0.1
     gossip_count: int = 3
-    #: a suspect's shortest time, in probe intervals and per power of ten of nodes
+    #: minimum suspicion timeout, in probe intervals per power of ten of nodes
     suspicion_multiplier: float = 2.0
-    #: its longest time, in shortest ones (memberlist: 6; the session is a second witness here)
+    #: maximum timeout, as a multiple of the minimum (memberlist: 6; here the session confirms it)
     suspicion_stretch: float = 4 / 3
-    #: accusers that make its time the shortest
+    #: confirmations that reduce the timeout to its minimum
     confirmations: int = 2
-    #: tables are compared with one other every so often (memberlist: 30 s, whole tables; a
-    #: comparison is one datagram here)
+    #: interval of table comparisons with one member, one datagram each (memberlist: 30 s, whole
+    #: tables)
     sync_interval_s: Seconds = 5.0
-    #: a dead member and a silent seed are tried again every so often: so partitions heal
+    #: retry interval for dead members and silent seeds, which heals partitions
     reconnect_interval_s: Seconds = 1.0
-    #: how long the dead are tried (networkdb: 24 h)
+    #: how long dead members are retried (networkdb: 24 h)
     forget_s: Seconds = 24 * 3600.0
 
 

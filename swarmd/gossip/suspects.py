@@ -14,7 +14,7 @@ class _Suspicion(msgspec.Struct, kw_only=True):
     expected: int
     #: when it is asked directly next
     call_at: Seconds
-    #: the first and those who confirmed him, in order
+    #: the first accuser and those that confirmed it, in order
     accusers: list[str]
 
 

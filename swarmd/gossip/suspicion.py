@@ -1,7 +1,7 @@
 """How long a suspect has to refute before it is declared dead (Lifeguard, §IV-B).
 
-The first accuser may himself be the one with the bad network.  So a suspect gets a long time at
-first, and a shorter one with every further node that accuses it independently:
+The first accuser's own network may be at fault.  So the timeout starts long, and shrinks with each
+independent confirmation:
 
     timeout = max(low, high - (high - low) · log(c + 1) / log(k + 1))
 

@@ -1,4 +1,4 @@
-"""The ports of the ingress bridge, and why those of containers are hairpins.
+"""Turns on hairpin mode for containers' ports on the ingress bridge.
 
 A task may ask for a published port of its own node and be answered by itself.  With
 `bridge-nf-call-iptables` the translation happens while the frame is still in the bridge, which then

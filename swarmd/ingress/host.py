@@ -47,7 +47,7 @@ class _Rules(msgspec.Struct, frozen=True):
     tables: tuple[Table, ...] = ()
     #: where datagrams go; None = not known
     ways: Ways | None = None
-    #: of sockets whose backend has left
+    #: conntrack zone for UDP flows whose backend was removed
     zone: int = 0
 
 
@@ -57,7 +57,7 @@ class HostMesh:
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._reservations = Reservations(kernel)
-        #: ports that programs have
+        #: ports that other programs use
         self.taken = NONE_TAKEN
         #: the plane whose routes are there; None = not known
         self._routed: DataPlane | None = None
@@ -66,9 +66,9 @@ class HostMesh:
         self._writer = TableWriter(kernel)
         #: said once, not every half minute
         self._has_iptables = True
-        #: the last look found it so, for the same plane: what is missing then was taken away
+        #: the last check found it correct for this plane, so a missing rule was removed by others
         self.is_firewall_right = False
-        #: what a look found to be missing or otherwise
+        #: what a check found missing or changed
         self.mended: list[str] = []
 
     @property

@@ -24,7 +24,7 @@ from swarmd.ports import Kernel, Seconds
 #: published port, in a container a virtual address.
 Ways = Mapping[str, frozenset[str]]
 
-#: A table of its own: what is in it outlives the changes of the other.
+#: A separate table, so that its content survives changes of the main one.
 FLOWS = f"{TABLE}_flows"
 _LAST_ZONE = 0xFFFF
 _SOCKET = "ip saddr . udp sport . ip daddr . udp dport"

@@ -15,7 +15,7 @@ MARK = 0x5D00_0000
 MARK_MASK = 0xFF00_0000
 #: A VIP without backends: the nat chain, which may not reject, marks; the filter chain answers.
 REFUSED = MARK | 0x00FF_FFFF
-#: Datagrams of a socket that was led on from a backend that has left (`lingering`).
+#: Marks datagrams of a flow that was moved off a removed backend (`lingering`).
 LED_ON = 0x5E00_0000
 
 #: `ip rule` preference and table of answers that go back to the node they came through.
@@ -29,11 +29,11 @@ ROUTE_PROTOCOL = 93
 BACK_ADDRESS = "169.254.186.1"
 BACK_MAC = "02:42:00:00:00:fe"
 
-#: Where clients of IPv6 are led on each node (`relay`): this port, at addresses whose last two bytes
-#: are the published port.  They are local without being anybody's.
+#: IPv6 clients are redirected to this port (`relay`), at an address whose last two bytes are the
+#: published port.  These addresses are local, but on no interface.
 RELAY_PORT = 7954
 RELAY_NET = "fd73:7761:7236::/112"
-#: Where the relay asks published ports.  Programs that have one of 127.0.0.1 are not asked there.
+#: The relay connects to published ports at this address, to avoid programs bound to 127.0.0.1.
 RELAY_ENTRY = "127.93.0.1"
 
 

@@ -112,7 +112,8 @@ class _Side(asyncio.Protocol):
     def __init__(self, own: socket.socket, sides: "set[_Side]") -> None:
         self.own, self._sides = own, sides
         self.transport: asyncio.Transport | None = None
-        #: what came before the other was there; uvloop reads at once, whatever `connection_made` says
+        #: data received before the other side connected; uvloop reads even if `connection_made`
+        #: pauses
         self.early = b""
         self.has_ended = False
         self.is_lost = False

@@ -40,7 +40,7 @@ class ContainerTable(msgspec.Struct, frozen=True):
     ways: Mapping[str, frozenset[str]]
     #: what is not about VIPs
     closed: tuple[Chain | Set, ...]
-    #: the kernel must let what comes from the container's loopback out
+    #: DNS queries are redirected to swarmd, so the kernel must route the container's loopback
     is_led: bool = False
 
     def only_adds_to(self, before: "ContainerTable") -> bool:
@@ -56,7 +56,7 @@ class ContainerTable(msgspec.Struct, frozen=True):
 class _Way(msgspec.Struct, frozen=True):
     """Where a VIP leads."""
 
-    #: that it was made of: as long as nothing changes there, it is the same object
+    #: its source, which stays the same object until it changes
     part: ServiceNetwork
     backends: frozenset[str]
     chain: Chain

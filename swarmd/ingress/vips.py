@@ -40,10 +40,10 @@ log = logging.getLogger(__name__)
 AGAIN_S = 1.0
 #: Longest pause after a round.
 REST_S = 0.25
-#: Whether somebody else wrote in there is looked at this often, and less often where that takes long.
+#: Interval of checks for changes by other programs; longer if they are slow.
 PERIOD_S = 5.0
 _WHO = "virtual addresses"
-#: So long a table does without backends that have come.
+#: Additional backends are batched for this long.
 GATHER_S = 1.0
 
 
@@ -53,7 +53,7 @@ class _Written(msgspec.Struct, frozen=True):
     container_id: str
     pid: int
     table: ContainerTable
-    #: of sockets whose backend has left; 0 = none has, since there is a table
+    #: conntrack zone for UDP flows whose backend was removed; 0 = none was removed yet
     zone: int = 0
     #: the kernel may differ: another program wrote there, or a write failed
     is_stale: bool = False

@@ -10,7 +10,7 @@ import msgspec
 
 log = logging.getLogger(__name__)
 
-#: Repairs are told of for so long, the last so many kinds of them.
+#: How long a repair is reported, and how many different repairs are kept.
 TOLD_S = 3600.0
 _MOST = 20
 #: A look at everything takes no more than this part of the time.

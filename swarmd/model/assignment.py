@@ -44,14 +44,14 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     cluster_id: ClusterID
     managers: tuple[ManagerAddress, ...]
     heartbeat_period_s: float
-    #: what the node is: another role than its certificate's makes it renew that
+    #: the node's role; the node renews its certificate if that has another role
     role: Role
     availability: Availability
     #: PEM of all roots to trust
     trusted: str
     #: newest first
     gossip_keys: tuple[bytes, ...] = ()
-    #: whom to take for a manager no more, whatever their certificates say
+    #: former managers, whatever their certificates say
     demoted: tuple[Demoted, ...] = ()
     #: `Cluster.begun_at`
     begun_at: Timestamp = 0
@@ -77,7 +77,7 @@ class Assignments(Record, frozen=True, kw_only=True):
     #: added or changed, with every spec that one of them is the first to need
     tasks: tuple[Task, ...] = ()
     specs: tuple[StoredSpec, ...] = ()
-    #: tasks that are no more: their containers are to be removed
+    #: deleted tasks, whose containers must be removed
     removed: tuple[TaskID, ...] = ()
     #: service → value of X-Registry-Auth; in memory only
     registry_auth: Mapping[ServiceID, str] = {}

@@ -9,19 +9,19 @@ from swarmd.model.ids import NetworkID, NodeID
 
 #: Label of every engine network of ours; its value is the cluster network's id.
 NETWORK_LABEL = "swarmd.network"
-#: Label of those that the node makes by itself, beside the swarm's overlays; the user's name of it.
+#: Label of node-local networks; its value is the name that the user gave.
 NODE_LOCAL_LABEL = "swarmd.node-local"
 BRIDGE_PREFIX = "swb"
 VXLAN_PREFIX = "swx"
-#: The link through which a node sends what is encrypted, and the addresses that nodes have on it.
+#: The WireGuard interface, and the nodes' addresses on it.
 TUNNEL = "swg0"
 TUNNEL_PREFIX = "fd73:7761:726d::/48"
 #: What an operator does on a node that cannot encrypt.
 TUNNEL_REMEDY = "install wireguard-tools there, and wireguard-go if its kernel has no WireGuard, then restart swarmd"
-#: Where a node's resolver listens on its addresses in cluster networks.  Containers ask port 53 and
-#: are led here, so that the host's own DNS server, or a published port 53, is in nobody's way.
+#: The resolver's port on a node's addresses in cluster networks.  Containers' queries to port 53
+#: are redirected here, so the host's DNS server or a published port 53 does not conflict.
 RESOLVER_PORT = 7953
-#: Where every node takes gossip's datagrams.
+#: UDP port of gossip.
 GOSSIP_PORT = 7946
 
 

@@ -1,4 +1,4 @@
-"""How much a secret or config may hold.  Imports nothing, as clients look here before they read a file."""
+"""Size limits of secrets and configs.  Imports nothing, because the command line uses it."""
 
 #: kind → the size in bytes that its data stays below (swarmkit's MaxSecretSize, MaxConfigSize)
 PAYLOAD_BYTES = {"secret": 500 * 1024, "config": 1000 * 1024}

@@ -1,4 +1,4 @@
-"""What every object of the cluster has beside its content."""
+"""The metadata of every cluster object."""
 
 import msgspec
 

@@ -13,7 +13,7 @@ from swarmd.model.meta import Meta
 VNIS = range(4096, 1 << 24)
 #: The option of networks that are encrypted between nodes.
 ENCRYPTED = "encrypted"
-#: The option by which a user chooses one.
+#: The option by which a user chooses a network's VNI.
 VXLAN_IDS = "com.docker.network.driver.overlay.vxlanid_list"
 #: The option of a network that sets the size of its packets.
 MTU_OPTION = "com.docker.network.driver.mtu"
@@ -25,7 +25,7 @@ class IPAMConfig(Record, frozen=True, kw_only=True):
     subnet: str = ""
     ip_range: str = ""
     gateway: str = ""
-    #: name → address of something else that is there; given to nobody
+    #: name → address that another device uses; never allocated
     auxiliary: Labels = NO_LABELS
 
 

@@ -94,12 +94,12 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     tls_info: TLSInfo | None = None
     #: address for VXLAN between nodes; empty = the node's address
     data_path_address: str = ""
-    #: what the host reaches by itself, "10.0.0.0/16": of its links, where a network of the swarm with
-    #: part of one cannot stand, of its routes and its name servers
+    #: ranges that the host uses, "10.0.0.0/16": those of its interfaces, which no swarm network may
+    #: overlap, and those of its routes and name servers
     subnets: tuple[str, ...] = ()
     #: what its swarmd can do for a task; the first version reports none
     feature_level: int = FIRST_LEVEL
-    #: public key for what others encrypt for it, and where it listens; empty = it cannot encrypt
+    #: public WireGuard key and port; empty = it cannot encrypt
     tunnel_key: str = ""
     tunnel_port: int = 0
     #: TCP port that it advertises to other nodes; 0 = an older swarmd, which does not tell
@@ -119,7 +119,7 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     since: Timestamp = 0
     #: False while the node's engine does not answer; such a node gets no new tasks
     engine_reachable: bool = True
-    #: it said that it left the swarm: nothing of it comes back
+    #: the node announced that it left the swarm for good
     has_left: bool = False
 
 
@@ -156,7 +156,7 @@ class Node(Record, frozen=True, kw_only=True):
     addresses: tuple[NodeAddress, ...] = ()
     #: of its newest certificate
     certificate_serial: str = ""
-    #: when the last of all its certificates ends
+    #: when the last of its certificates expires
     certificate_expires_at: Timestamp = 0
 
     @property

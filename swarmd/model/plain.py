@@ -1,7 +1,7 @@
-"""Plain containers in cluster networks: those of `docker run --network`, which are no tasks.
+"""Plain containers in cluster networks, as `docker run --network` creates them.
 
-The engine keeps such a container and its addresses, through restarts of everything.  The managers keep
-a record of it, so that nobody else gets its addresses and every node knows the way there.
+The engine keeps such a container and its addresses across restarts.  The managers record it, so
+that its addresses stay reserved and every node can reach it.
 """
 
 from collections.abc import Mapping
@@ -15,7 +15,7 @@ from swarmd.model.task import Attachment
 class PlainContainer(Record, frozen=True, kw_only=True):
     """One container and its attachments."""
 
-    #: stands in the data plane where a task's id does; empty in what a node tells of it
+    #: takes the place of a task id in the data plane; empty in a node's reports
     id: TaskID = TaskID("")
     node_id: NodeID = NodeID("")
     #: the engine's; empty until the container is made

@@ -4,8 +4,8 @@ A plane may have 100,000 endpoints, and one task's change touches two of its par
 sends all parts once, and from then on those that changed; a part replaces the one of the same key.
 `PlaneMirror` puts them together in the order that `DataPlane` promises, whatever order they came in.
 
-Every few seconds the manager says which *digest* the parts come to that a node should have.  A node
-whose digest is another has missed something, and asks for all of them again.
+Every few seconds the manager sends the expected *digest* of a node's parts.  If the node's digest
+differs, it has missed a change and requests all parts again.
 """
 
 from bisect import bisect_left
@@ -91,18 +91,18 @@ class PlaneChange(Record, frozen=True, kw_only=True):
     """One message of a data plane's stream."""
 
     parts: tuple[Part, ...] = ()
-    #: nothing of what was sent before holds any more
+    #: replaces everything that was sent before
     is_complete: bool = False
-    #: more parts follow before the plane is one that stood at some moment
+    #: more parts follow before the plane is consistent
     has_more: bool = False
     #: of the first message of a complete plane
     node_id: NodeID = NodeID("")
     vxlan_port: int = VXLAN_PORT
     #: the next digest is of the plane as it was before this message
     is_marked: bool = False
-    #: 0 = none is told
+    #: 0 = no digest in this message
     digest: int = 0
-    #: of the parts that the digest was made of; who knows others cannot compare
+    #: format of the parts in the digest; a node with another format cannot compare
     form: int = 0
 
 
@@ -269,7 +269,7 @@ class PlaneMirror:
     def __init__(self) -> None:
         #: as of the last mark
         self._marked = 0
-        #: whether the digest that the manager told last is that of the parts; None = it told none
+        #: whether the manager's last digest matches the parts; None = it sent none
         self.is_right: bool | None = None
         self._begin(PlaneChange())
 

@@ -1,7 +1,7 @@
 """Frames: a big-endian u32 length, then that many bytes.
 
-The length is checked before anything is set aside for the frame, so a stranger's four bytes cost
-nothing.  Bytes in, frames out: who reads the socket is `streams`' business.
+The length is checked before memory is allocated, so a false length costs nothing.  This module does
+no I/O; `streams` reads the socket.
 """
 
 import struct

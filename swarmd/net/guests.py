@@ -1,10 +1,9 @@
 """A core that counts and limits the connections to the node's port.
 
-A connection is counted from its first packet to its last: by its address during the handshake and,
-if it shows no certificate, afterwards; by its node otherwise.  Many nodes may share one address, and
-all come at once when a leader has changed, or join at once: so an address may have many.  A node
-has up to four connections (calls, withdrawals, raft, a question whether it lives), and twice that
-for a moment while it renews its certificate or comes back after a break.
+A connection counts against its source address during the handshake, and afterwards if it has no
+certificate.  Otherwise it counts against its node.  The limit per address is high, because many
+nodes may share one and connect at once.  A node has up to four connections (calls, withdrawals,
+Raft, a liveness probe), and briefly twice that while it renews its certificate or reconnects.
 """
 
 from collections import Counter

@@ -24,7 +24,7 @@ from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.discreet import discreet
 from swarmd.net.frames import MAX_FRAME_BYTES
 
-#: What a stream may be ahead of its reader.
+#: How far a stream may be ahead of its reader.
 STREAM_WINDOW_BYTES = 1024 * 1024
 #: The longest payload; the rest of the frame is the envelope.
 MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - 1024

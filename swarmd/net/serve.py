@@ -1,8 +1,8 @@
 """The answering end of RPC on one Connection.
 
-A handler is a coroutine function (one answer) or an async generator function (a stream).  Each call
-runs in a task of its own, within `serve`; each is permitted or refused by `permit` first, so that
-no handler can be reached that nobody thought about.
+A handler is a coroutine function (one response) or an async generator function (a stream).  Each
+call runs in its own task within `serve`.  `permit` checks every call first, so no handler is
+exposed by accident.
 """
 
 import asyncio
@@ -45,9 +45,9 @@ Permit = Callable[[str, Peer], None]
 
 #: A node has one session, a few writes and log streams; this is far more, and still bounded.
 MOST_CALLS = 1024
-#: Whoever shows no certificate asks for the root, or to join.
+#: A peer without a certificate only requests the root certificate or joins.
 MOST_CALLS_OF_STRANGER = 8
-#: Questions and answers of one connection's open calls: twice the longest.
+#: Limit for the requests and responses of one connection's open calls: two maximum frames.
 MOST_HELD_BYTES = 32 * 1024 * 1024
 
 

@@ -7,9 +7,9 @@ the reason in words.
 Frames that are sent in one step of the loop leave together, in as few TLS records and system calls
 as they fit into.
 
-A peer that lost power, or its network, says nothing: without asking, TCP would believe in it for ever
-on an idle connection, and for a quarter of an hour on a busy one.  So an idle connection is probed,
-and one whose bytes are not acknowledged is given up; both take DEAD_AFTER_S.
+A peer that lost power or its network sends nothing.  By default TCP never notices that on an idle
+connection, and takes a quarter of an hour on a busy one.  So keep-alive probes and a limit on
+unacknowledged data close the connection after DEAD_AFTER_S.
 """
 
 import asyncio
@@ -42,10 +42,9 @@ MOST_UNREAD_BYTES = 1024 * 1024
 MOST_UNSENT_BYTES = 256 * 1024
 #: Sent and not yet encrypted: more than this does not wait for the end of the loop's step.
 MOST_GATHERED_BYTES = 64 * 1024
-#: The longest frame from a peer without a certificate, who asks for the root or to join, no more:
-#: memory is held for frames that are half here.
+#: Maximum frame from a peer without a certificate, since partial frames hold memory.
 STRANGER_FRAME_BYTES = 64 * 1024
-#: That somebody was refused for want of room is logged this often: it may be a flood.
+#: Connections refused at the limit are logged once per interval, since they may be a flood.
 TOLD_EVERY_S: Seconds = 60.0
 #: A peer whose kernel has acknowledged nothing for so long is gone (RFC 5482, RFC 1122 §4.2.3.6).
 DEAD_AFTER_S = 8

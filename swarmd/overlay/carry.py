@@ -1,7 +1,7 @@
 """Observes the node's networks and applies a plan, through the ports.
 
-Nothing is decided here but what follows from a refusal: the engine keeps a network while containers
-are attached, and does not make one whose subnet it uses elsewhere.  The other networks go on.
+This module decides only how to handle the engine's refusals.  The engine keeps a network while
+containers are attached, and refuses a subnet that it already uses.  Other networks are unaffected.
 """
 
 import logging
@@ -57,7 +57,7 @@ class Outcome(msgspec.Struct, frozen=True):
     """The result of applying a plan."""
 
     standing: frozenset[NetworkID]
-    #: networks that do not stand, and why; others wait for something that is still there
+    #: networks that could not be set up, and why; others wait for something to be removed
     refused: dict[NetworkID, EngineError]
     #: False: something that should be gone is still there
     is_tidy: bool

@@ -1,7 +1,7 @@
 """Computes changes to the forwarding and neighbour entries of a VXLAN port.
 
-An entry that is wanted with another value is replaced, never deleted first: a MAC address that moves
-to another node has no moment without a way.
+A changed entry is replaced, never deleted first, so a MAC address that moves to another node stays
+reachable.
 """
 
 from collections.abc import Iterator, Mapping

@@ -29,7 +29,7 @@ from swarmd.wire.task_networks import TaskNetworks
 
 log = logging.getLogger(__name__)
 
-#: Everything is looked at again this often, and less often where that takes long.
+#: Interval of full checks; longer if they are slow.
 PERIOD_S = 5.0
 #: Pause after a round that failed, or left what is still in use.
 AGAIN_S = 2.0
@@ -58,7 +58,7 @@ class OverlayLoop:
         #: the host's
         self._name_servers = name_servers
         self.tunnel = Tunnel(kernel)
-        #: what the host reaches by itself, as of the last look
+        #: the ranges that the host uses, as of the last check
         self.host_subnets: tuple[str, ...] = ()
         self._host = Host()
         self._plane: DataPlane | None = None

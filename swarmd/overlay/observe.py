@@ -1,6 +1,6 @@
 """Parses the JSON output of `ip` and `bridge` into structs.
 
-Only what somebody compares is declared; newer tools may say more.
+Only the fields in use are declared; newer tools may print more.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -43,7 +43,7 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
     """A network device of this namespace."""
 
     name: str
-    #: 0 = not told
+    #: 0 = unknown
     index: int = 0
     mac: str = ""
     mtu: int = 0

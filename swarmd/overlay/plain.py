@@ -1,7 +1,7 @@
 """The plain containers of a node that are in cluster networks, as its engine has them.  Pure.
 
-The engine's own notes are the only ones on the node: they hold each container's address and aliases
-through restarts of everything.
+swarmd stores nothing about them on the node.  The engine keeps each container's address and aliases
+across restarts.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -5,8 +5,8 @@ bridge has one VXLAN port.  The port neither floods nor learns: for every endpoi
 one forwarding entry (MAC address → node) and one neighbour entry (address → MAC address), which the
 device answers ARP from.  Unknown and broadcast frames end at the port.
 
-A pass.  Run over its own result it finds nothing to do; cut after any step and run again it goes on
-from there.  Everything carries a name or label of ours, and only such things are touched.
+A pass.  It is idempotent, and an interrupted run can be resumed after any step.  It changes only
+objects that carry swarmd's names or labels.
 """
 
 import ipaddress
@@ -52,7 +52,7 @@ class NetworkWork(msgspec.Struct, frozen=True, kw_only=True):
     bridge: str = ""
     #: not empty: why it must not be made here; nothing else is to be done then
     refusal: str = ""
-    #: engine networks that stand for it and are not as they must be
+    #: its engine networks that have wrong settings
     removed: tuple[str, ...] = ()
     #: body of the create; empty = it is there
     body: bytes = b""
@@ -63,7 +63,7 @@ class NetworkWork(msgspec.Struct, frozen=True, kw_only=True):
     #: `ip` and `bridge` lines for what is reached through the port
     neighbours: tuple[str, ...] = ()
     forwarding: tuple[str, ...] = ()
-    #: containers that may have no end in the bridge
+    #: containers that may be detached from the bridge
     cut_off: tuple[LocalTask, ...] = ()
 
 

@@ -17,7 +17,7 @@ class Quirks(msgspec.Struct, frozen=True, kw_only=True):
 
     #: it filters with nftables, and has no chain in which the mesh could accept what it forwards
     has_nftables: bool = False
-    #: containers in its internal networks cannot ask our resolver; our own rules must keep these in
+    #: its internal networks cannot reach our resolver, so our own rules must isolate them instead
     is_silent: bool = False
 
 

@@ -1,7 +1,7 @@
-"""The node's WireGuard link: what it sends in encrypted networks goes through it, and nothing else does.
+"""The node's WireGuard interface, which carries the encrypted networks and nothing else.
 
-VXLAN of an encrypted network goes from one tunnel address to another, so without the link it goes
-nowhere.  Rules drop its frames on every other way, in both directions, whatever routes say.
+VXLAN packets of an encrypted network travel between tunnel addresses, so they need this interface.
+Rules drop them on every other interface, in both directions, regardless of routes.
 
 The key is made on the node and stays in the kernel (or in `wireguard-go`); others get its public half.
 The link is there while the node takes part in an encrypted network, also while swarmd is away.
@@ -47,9 +47,9 @@ class Tunnel:
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
-        #: where other nodes send to
+        #: the UDP port that WireGuard listens on
         self.port = TUNNEL_PORT
-        #: what others encrypt for this node with; empty = it cannot encrypt
+        #: this node's public key; empty = it cannot encrypt
         self.public_key = ""
         self._private_key = ""
         #: what the link was last found or made to have

@@ -19,7 +19,7 @@ class Conflict(NamedTuple):
 
     #: the other network's
     engine_id: str
-    #: the same at each try: the driver begins with an id that it drew for the network it did not make
+    #: the error text without the driver's random id, so it is the same at each attempt
     words: str
 
 

@@ -18,14 +18,14 @@ from swarmd.model.dataplane import NO_TASK, DataPlane
 from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
 
-#: A way that is open is tried this often,
+#: Probe interval of an open path.
 PERIOD_S: Seconds = 5.0
-#: a broken one so long after it was tried, or had one of the answers that it owes,
+#: Pauses before a closed path is probed again: after a failure, and after an answer.
 AGAIN_S: Seconds = 1.0
 SOON_S: Seconds = 0.3
-#: and all together not more often than this;
+#: Average time between probes of all paths together, at least.
 SPACING_S: Seconds = 0.05
-#: those that are new, and wait for traffic, than that.
+#: The same for the first probes of new nodes, which wait for traffic.
 FIRST_SPACING_S: Seconds = 0.005
 _OWED = 3
 
@@ -37,7 +37,7 @@ class _Way(msgspec.Struct):
     address: str
     #: when to ask again; infinite while an answer is awaited
     ask_at: Seconds
-    #: answers until it is open; 0 = it is
+    #: answers needed until the path is open; 0 = it is open
     owed: int
     #: a probe failed, and it still owes answers
     is_silent: bool = False

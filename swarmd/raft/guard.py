@@ -36,11 +36,11 @@ class _PeerState:
     """The numbers of one connection to one peer."""
 
     def __init__(self) -> None:
-        #: of the append of theirs that we answer now
+        #: number of the peer's append that we are answering
         self.answered = 0
         #: our appends up to it were sent before we handled their last reset
         self.reset_handled = 0
-        #: they asked for entries up to it that they had acknowledged, and got what follows it
+        #: the peer requested acknowledged entries up to this index again, and got the later ones
         self.insisted = 0
 
 
@@ -61,9 +61,9 @@ class Guard:
         self._me, self._log, self._transfers, self._config = me, log, transfers, config
         #: set by the core before it drives anything
         self.now: Seconds = 0.0
-        #: appends, and what reads need: may leave at once
+        #: appends and messages for reads, which may be sent at once
         self.early: list[Post] = []
-        #: promises: leave when the journal is synced
+        #: votes and acknowledgements, which are sent after the journal is synced
         self.late: list[Post] = []
         self.canvass = Canvass(me, config.election_min_s)
         self.reads = Reads(me)

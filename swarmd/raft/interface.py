@@ -1,4 +1,4 @@
-"""What others see of Raft: commands in, results out, and the errors that say what became of a command.
+"""Raft's public interface: commands, results and errors.
 
 Raft carries bytes and knows no model.  A command has three possible ends, and the class of the
 error tells which: applied (its result is returned), certainly never applied (`RefusedError` and
@@ -105,7 +105,7 @@ class StateMachine(Protocol):
 class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Bounds and times; equal on all members.  Slow links: raise all times by one factor."""
 
-    #: the leader's pause between two appends without news
+    #: interval of the leader's heartbeats
     heartbeat_s: Seconds = 0.1
     #: a follower without a leader campaigns after a random time in this range; > 3 heartbeats
     election_min_s: Seconds = 0.5
@@ -113,7 +113,7 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     election_max_s: Seconds = 1.0
     #: longest pause between two turns of the loop
     turn_s: Seconds = 0.03
-    #: `propose` gives up, outcome unknown, after
+    #: timeout of `propose`; the outcome is then unknown
     proposal_s: Seconds = 10.0
     #: committed entries that one turn applies at most, and their bytes: a long log takes many turns,
     #: between which peers are answered; one entry is applied however large
@@ -123,7 +123,7 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     snapshot_interval: int = 10_000
     #: entries kept behind a snapshot for followers that lag
     keep_entries: int = 500
-    #: snapshots kept beside the newest, for whoever wants to look back; the member reads none of them
+    #: older snapshots kept for the operator; the member never reads them
     old_snapshots: int = 0
     max_command_bytes: int = 3 * MIB // 2
     #: entries of one append, before it is cut into pieces; larger than any command (D17)
@@ -144,7 +144,7 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     segment_bytes: int = 64 * MIB
     #: a snapshot announced larger than this is not received
     max_snapshot_bytes: int = 1 << 30
-    #: a dial is given up after
+    #: timeout for connecting to a peer
     dial_s: Seconds = 5.0
 
     def __post_init__(self) -> None:

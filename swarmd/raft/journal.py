@@ -41,7 +41,7 @@ class Segment(msgspec.Struct):
     number: int
     #: where the next batch goes
     end: int
-    #: something that is no batch lies behind `end`
+    #: there is data after `end` that is not a valid batch
     is_torn: bool
 
 

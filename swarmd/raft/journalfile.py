@@ -44,7 +44,7 @@ class JournalFile:
         self._is_torn = False
         #: the next step could not be reserved: there is room for what is under way, not for more
         self.is_short = False
-        #: an empty batch is last: rot in the one before it would be noticed
+        #: the last batch is empty, so corruption of the one before it would be detected
         self.is_confirmed = True
         #: batches synced since the start
         self.sync_count = 0

@@ -24,7 +24,7 @@ from swarmd.raft.seal import SALT_BYTES, Sealer
 
 MARK = b"\xc1"
 KEY_BYTES = 32
-#: What stands for a key that is kept apart, or was destroyed.
+#: Placeholder for a key that is stored separately, or was destroyed.
 NO_KEY = bytes(KEY_BYTES)
 
 _COUNT = struct.Struct("<H")

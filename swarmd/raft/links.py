@@ -4,13 +4,13 @@ The caller of `serve` identifies the peer by its certificate; frames are never t
 Only the newest connection to each peer is kept.  Messages are dropped with their connection,
 because numbers and resets start over on the next one (D6).
 
-Whether a peer may speak for a member is asked again before its messages are handed on: the node may
-have been demoted or removed since it connected.  The configuration does not tell.  A follower that
-lags does not know the leader yet, and a removal in the log may be one that was never committed, of
-the only member that can lead.
+A peer's permission is checked again before its messages are delivered, because it may have been
+demoted or removed since it connected.  The Raft configuration cannot decide that.  A lagging
+follower may not know the leader yet, and an uncommitted entry may remove the only member that can
+lead.
 
-What arrives waits in the inbox for the member's turn.  When it is full nothing more is read, and
-the peers' kernels hold the rest.
+Received messages wait in the inbox for the member's turn.  While it is full, reading stops and TCP
+holds back the rest.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ Dial = Callable[[RaftID], Awaitable[Connection]]
 #: Whether the node at the other end of a connection may be a member, as far as is known now.
 Believes = Callable[[Peer], bool]
 
-#: What comes for the sake of a read waits for no turn, unless this returns False.
+#: Handles a message for a read without waiting for a turn; returns False if it must wait.
 Hear = Callable[[RaftID, m.Read | m.ReadOk], bool]
 
 #: A connection with so many frames that nobody can read is closed.

@@ -1,8 +1,8 @@
 """Takes snapshots, and loads the image when a peer needs it, outside the member's turns.
 
-The state machine's slices are drawn a portion at a time with the loop running in between, so that
-heartbeats do not wait.  The log is cut at the beginning of a later turn, when the snapshot is on
-disk; whether it still is the newest is asked right before it takes its place.
+The state machine's slices are encoded in portions, so that heartbeats are not delayed.  Once the
+snapshot is on disk, a later turn trims the log.  A snapshot replaces the stored one only if it is
+still the newest.
 """
 
 import asyncio

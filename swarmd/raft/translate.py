@@ -1,4 +1,4 @@
-"""Between pysyncobj's dictionaries and typed calls: the object that it takes for its transport.
+"""pysyncobj's transport: converts its dictionaries to typed calls and back.
 
 Outwards every dictionary becomes a call of `Outgoing`; inwards every `deliver_*` becomes the
 dictionary that pysyncobj expects.  No rule is here: those are in `guard.py`.

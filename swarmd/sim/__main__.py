@@ -1,7 +1,7 @@
-"""`python -m swarmd.sim --seed 7`: run a seed, print its digest; `--seeds 50`: fifty from 0 on.
+"""`python -m swarmd.sim --seed 7` runs one seed and prints its digest; `--seeds 50` runs fifty.
 
-`--only-managers --seeds 10000 --jobs 2` is the long proof of Raft and the store.  `--story alpha` tells
-what happened to a service, task or host meanwhile.
+`--only-managers --seeds 10000 --jobs 2` is the long test of Raft and the store.  `--story alpha`
+prints the events of a service, task or host.
 """
 
 import logging

@@ -47,7 +47,7 @@ class Replica(Protocol):
         ...
 
 
-#: Told what a replica has just applied.
+#: Called with what a replica has just applied.
 Applied = Callable[[str, View, Sequence[Touched] | None], None]
 
 

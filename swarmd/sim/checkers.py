@@ -18,7 +18,7 @@ from swarmd.store.entry import Kind
 from swarmd.store.rows import ROW_OF
 from swarmd.store.view import View
 
-#: A node that nobody disturbed for so long must not be held to be down.
+#: A node without a fault for this long must not be marked down.
 QUIET_S = 25.0
 
 

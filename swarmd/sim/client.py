@@ -1,4 +1,4 @@
-"""A client of the API below HTTP, which retries as a good client does: under the same request id.
+"""A simulated API client, without HTTP, that retries with the same request id.
 
 It keeps what was acknowledged: whatever happens, each of these requests shows in every later state.
 A retry of an answered request must get the first answer again.
@@ -26,9 +26,9 @@ API = ApiVersion(1, 51)
 #: How often a request of unknown outcome is sent again, and the longest pause before.
 RETRIES = 3
 PAUSE_S = 3.0
-#: Part of the answered requests that are sent again all the same.
+#: Share of the answered requests that are repeated anyway.
 REPEATED = 0.15
-#: Asked on behalf of a request about the engine's networks too, which has no one id.
+#: Sent without a request id: they are part of a request that also covers the engine's networks.
 NAMELESS = ("cluster_network_remove",)
 
 

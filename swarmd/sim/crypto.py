@@ -1,4 +1,4 @@
-"""Identities without keys: a certificate says in clear what a real one proves.
+"""Simulated cryptography: certificates are plain text.
 
 The simulated network checks what TLS would: that the certificate was issued by a trusted root and
 has not ended.

@@ -1,4 +1,4 @@
-"""A disk that keeps its promises and no more: a crash loses what was not synced, or a part of it."""
+"""A simulated disk: a crash loses all or part of the unsynced writes."""
 
 import asyncio
 import errno

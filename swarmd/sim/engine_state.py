@@ -70,13 +70,13 @@ class EngineState:
         #: pulled so far, by name and by digest
         self.images: set[str] = set()
         self.registry = Registry()
-        #: what that does at the moment: "answers" | "refuses" | "is silent"
+        #: the registry's current behaviour: "answers" | "refuses" | "is silent"
         self.pulling = "answers"
         #: calls that fail from now on
         self.failures = 0
         #: starts of a container, by task id: more than one is a restart
         self.starts: dict[str, int] = {}
-        #: told of every create, start and removal: ("start", container); and of starts in vain
+        #: called at every create, start and removal, also at failed starts: ("start", container)
         self.on_act: Callable[[str, Container], None] = lambda _what, _container: None
         self._queues: list[asyncio.Queue[EngineEvent | None]] = []
         self._count = 0

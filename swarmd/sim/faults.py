@@ -1,4 +1,4 @@
-"""What happens to a world: crashes, cuts, lossy networks, engines and disks that fail, odd clocks."""
+"""Injects faults: crashes, partitions, packet loss, failing engines and disks, wrong clocks."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -6,11 +6,11 @@ from random import Random
 
 from swarmd.sim.world import Machine, World
 
-#: Long enough that a node is given up, or hardly noticed.
+#: Durations of faults: from barely noticeable to long enough that a node is marked down.
 SPELLS_S = (0.5, 3.0, 9.0)
-#: Of a process that was not run, as its own clock tells afterwards.
+#: Durations of process stalls.
 STALLS_S = (1.0, 4.0, 12.0)
-#: By which a wall clock is wrong.
+#: Offsets of a wrong wall clock.
 WALLS_S = (-7200.0, -30.0, -1.0, 1.0, 30.0, 7200.0)
 
 

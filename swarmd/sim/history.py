@@ -19,7 +19,7 @@ from swarmd.ports import Seconds
 
 #: The mark of an object that is not there.
 ABSENT = ""
-#: Of a request whose answer never came: it may be carried out at any time, or never.
+#: End time of an unanswered request, which may take effect at any time, or never.
 NEVER: Seconds = math.inf
 
 

@@ -1,4 +1,4 @@
-"""A simulated host, and the lives of the daemon on it.
+"""A simulated host, and the daemon's processes on it.
 
 A process that is killed is cancelled, and from that moment none of its ports does anything: what
 its `finally` blocks try is lost, as it is when a real process is killed.

@@ -23,7 +23,7 @@ from swarmd.sim.world import Machine, World
 from swarmd.store.apply import Touched
 from swarmd.store.view import View
 
-#: One with so many completions, and one on every node.
+#: A replicated job and a global job.
 JOBS = ("migrate", "sweep")
 AT_ONCE = 2
 TOTALS = (1, 3, 5, 8)

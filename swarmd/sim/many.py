@@ -13,7 +13,7 @@ import click
 from swarmd.lib.tasks import leaves
 from swarmd.sim.outcome import Mix, Outcome
 
-#: Between two lines that tell how far it is.
+#: Interval of progress lines.
 TELL_S = 30.0
 Run = Callable[[int], Outcome]
 

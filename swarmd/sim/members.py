@@ -9,7 +9,7 @@ from swarmd.raft.interface import RaftID
 from swarmd.sim.council import Council, Replica
 from swarmd.sim.world import Machine
 
-#: Between two looks, and two deeds.
+#: Pauses between membership checks, and between membership changes.
 LOOK_S = 0.3
 DEEDS_S = (2.0, 8.0)
 

@@ -1,9 +1,9 @@
 """The simulated network: streams and datagrams between hosts, with every fault that IP knows.
 
-A stream keeps order and loses nothing while it lives, as TCP does: what meets a cut waits, and the
-stream breaks if the cut lasts.  A killed process resets its streams; a host without power says
-nothing, and its peers find out when nobody answers, whether they send or not.  Datagrams come late,
-twice, in another order or never.  A stream's peer is who its certificate says, checked as TLS would.
+Streams are ordered and reliable, like TCP.  Data waits during a partition, and the stream breaks if
+that lasts.  A killed process resets its streams.  A host without power sends nothing, so its
+streams time out, even idle ones.  Datagrams may be delayed, duplicated, reordered or lost.
+Certificates identify peers and are checked as in TLS.
 """
 
 import asyncio

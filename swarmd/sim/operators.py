@@ -1,4 +1,4 @@
-"""The operator of nodes: availability, labels, roles; nodes that leave, die, are removed, come again."""
+"""A simulated operator: changes availability, labels and roles; removes and rejoins nodes."""
 
 import asyncio
 import json
@@ -17,7 +17,7 @@ from swarmd.sim.world import Machine, World
 from swarmd.store.view import View
 from swarmd.wire.swarm import JoinRequest
 
-#: So many managers are wished for.
+#: The range of the number of managers.
 MANAGERS = range(3, 6)
 #: A node that was killed is DOWN within this, or somebody has started it again.
 DOWN_S = 45.0

@@ -47,7 +47,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     #: requests that were answered, callbacks run
     answered: int
     steps: int
-    #: how it is run again
+    #: the command that reproduces the run
     command: str
 
     @property

@@ -1,7 +1,6 @@
 """Traces a packet through the tables that daemons wrote into their simulated kernels.
 
-What is read here is text as the kernel gets it, and entries as it has them; of the product's own
-planning nothing is asked.
+It reads only the kernel's rule text and entries, so it is independent of the product's planning.
 """
 
 import re

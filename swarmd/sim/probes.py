@@ -1,4 +1,4 @@
-"""A probe of another node through the cluster's networks: along the entries of the sender's kernel."""
+"""Simulates a probe of another node by following the entries in the sender's kernel."""
 
 import asyncio
 

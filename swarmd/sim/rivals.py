@@ -17,10 +17,10 @@ from swarmd.sim.history import ABSENT, Histories, UnansweredError
 from swarmd.sim.world import Machine, World
 
 CONTESTED = ("ledger", "register")
-#: Clients of each of them.
+#: Clients per contested service.
 RIVALS = 2
 PAUSE_S = 1.5
-#: Between two looks at who leads.
+#: Interval of checks for the leader.
 DOUBT_S = 0.05
 
 

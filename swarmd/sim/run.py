@@ -23,7 +23,7 @@ from swarmd.sim.workload import Workload
 from swarmd.sim.world import World
 from swarmd.wire.swarm import InitRequest, JoinRequest
 
-#: Virtual seconds of faults, and in which a healed swarm has to be well.
+#: Virtual seconds of faults, and the time limit for converging afterwards.
 SAFETY_S, LIVENESS_S = 45.0, 120.0
 #: Virtual seconds in which daemons without a swarm are up.
 START_S = 5.0

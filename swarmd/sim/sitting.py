@@ -12,9 +12,9 @@ from swarmd.sim.outcome import Mix
 from swarmd.sim.world import Machine
 from swarmd.sim.writers import Writers
 
-#: Virtual seconds of faults, and in which a healed council has to be well.
+#: Virtual seconds of faults, and the time limit for converging afterwards.
 SAFETY_S, LIVENESS_S = 25.0, 60.0
-#: Those of `faults` that befall a manager's records.
+#: The faults that affect a manager's records.
 FAULTS = (
     "kill",
     "power",
@@ -26,7 +26,7 @@ FAULTS = (
     "drift",
     "stall",
 )
-#: For so long at most a leader is dead that was killed as it answered.
+#: Longest downtime of a leader that was killed while it answered.
 STRUCK_S = 3.0
 #: How many may overlap.
 AT_ONCE = 2

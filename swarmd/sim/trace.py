@@ -16,7 +16,7 @@ class Trace:
     def __init__(self, now: Callable[[], Seconds]) -> None:
         self._now = now
         self._digest = hashlib.sha256()
-        #: told of everything; for whoever looks for the cause of a violation
+        #: called with every event; for debugging a violation
         self.listener: Callable[[Seconds, tuple[object, ...]], None] | None = None
 
     def __call__(self, *parts: object) -> None:

@@ -37,7 +37,7 @@ class JobWish(msgspec.Struct, frozen=True, kw_only=True):
 
     #: completions; one on every node has as many as there are nodes
     total: int
-    #: another number is another run
+    #: a change starts a new run
     force: int
     is_removed: bool = False
 

@@ -20,7 +20,7 @@ from swarmd.store.sequencer import Write, check_version, nothing
 from swarmd.store.view import View
 
 CONTESTED = ("ledger", "register", "roll")
-#: Clients of each of them.
+#: Clients per record.
 RIVALS = 2
 PAUSE_S = 0.4
 #: Between a read and the change of what was read; others change it meanwhile.

@@ -1,11 +1,10 @@
 """The format of log entries.  Nothing is harder to change later.
 
-An entry is an envelope with changes.  A change is a *resulting record* (put), a small part of one
-(patch) or its end (delete), never a call into logic, so that two versions of the code apply an
-entry alike.  A field is only ever added at the end, gated by the cluster's feature level, which is
-what all of its managers understand (`dispatcher.control.roles`): a newer leader writes what the
-oldest manager reads.  A member that meets a higher level than it knows stops with a sentence
-instead of guessing.
+An entry is an envelope with changes.  A change is a *resulting record* (put), a part of one (patch)
+or a deletion.  It never calls logic, so all versions of the code apply it alike.  Fields are only
+appended, and gated by the cluster's feature level (`dispatcher.control.roles`).  So the oldest
+manager can read what a newer leader writes.  A member that meets an unknown level stops with an
+error.
 """
 
 from collections.abc import Iterable, Sequence

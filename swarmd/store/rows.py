@@ -59,7 +59,7 @@ class Row(msgspec.Struct, Generic[R], frozen=True, kw_only=True):
     #: None for what is never deleted
     delete: Callable[[Tables, str], None] | None
     id_of: Callable[[R], str] = _id
-    #: what a user decides of it: its change is a new version of the spec.  None: it has no `meta`.
+    #: returns the part that users set, whose change is a new spec version; None: it has no `meta`
     spec_of: Callable[[R], object] | None = None
 
 
@@ -87,7 +87,7 @@ def _same_for_ever(_task: Task) -> object:
     return None
 
 
-#: Those first that others refer to: the order of a snapshot, and of a plan's changes.
+#: Referenced kinds come first.  This is the order of a snapshot, and of a plan's changes.
 ROWS: tuple[Row[Any], ...] = (
     Row(
         kind=Kind.CLUSTER,

@@ -30,7 +30,7 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     request_id: RequestID
     principal: str
     decide: Callable[[View, Timestamp], Sequence[Change]]
-    #: whether anybody is told what came of it: that there was nothing to do has to be true then
+    #: a client gets the result, so even "nothing to do" must be confirmed
     is_answered: bool = True
 
 

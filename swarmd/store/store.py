@@ -42,17 +42,17 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-#: Writes decided together, and waiting at the most.
+#: Maximum numbers of writes in a batch, and of waiting writes.
 BATCH_WRITES = 256
 QUEUE_WRITES = 4096
-#: Bytes of one proposal, but for one write that is larger by itself.
+#: Maximum size of a proposal, unless a single write is larger.
 PROPOSAL_BYTES = 1 << 20
 #: The most that one write may be (raft.interface.RaftConfig.max_command_bytes, and its envelope).
 MOST_BYTES = 3 << 19
 #: A write that got no answer within this is of unknown outcome.
 WRITE_TIMEOUT_S = 20.0
 
-#: Told after each batch what it touched; None = everything may have changed.
+#: Called after each batch with what it changed; None = anything may have changed.
 Watcher = Callable[[Sequence[Touched] | None], None]
 
 

@@ -36,7 +36,7 @@ class State(Record, frozen=True, kw_only=True):
     #: the last entry of the log that it includes, and the cluster time of that
     index: Version
     as_of: Timestamp
-    #: the manager knew a leader: it lacked nothing but the last moment
+    #: the manager knew a leader, so at most the very latest writes are missing
     is_current: bool
     #: as `store.apply.snapshot` gives them
     slices: tuple[bytes, ...]

@@ -1,9 +1,9 @@
 """The engine network that stands for a cluster network on one node: Docker's `POST /networks/create`.
 
-The engine is given the network's whole subnet, but a range of one address to choose from, and that
-one is the gateway: it has none to give away by itself.  It takes ours although they lie outside the
-range; a container that asks on the engine's own socket is refused instead of getting an address that
-another node uses.
+The engine gets the network's whole subnet, but an allocation range that holds only the gateway.  So
+it cannot allocate addresses itself.  It accepts swarmd's addresses although they are outside the
+range.  A container connected through the engine's own socket is refused, so it cannot take an
+address that another node uses.
 """
 
 import ipaddress

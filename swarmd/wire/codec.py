@@ -1,9 +1,8 @@
-"""Docker's JSON to records and back, for every noun.
+"""Converts Docker's JSON to records and back, for all kinds of objects.
 
-Reading follows Go's decoder: null and absent are the zero value, names match in any case, what is
-not known is ignored.  What Docker then refuses (an unknown word for a role, say) is refused in its
-words.  Writing follows Docker's conversion of stored objects, which fills in some words that a
-record leaves out because they are its defaults.
+Decoding follows Go: null and absent mean the zero value, names are case-insensitive, unknown fields
+are ignored.  Invalid values, such as an unknown role, get Docker's error message.  Encoding fills
+in the defaults that Docker shows and records omit.
 """
 
 from collections.abc import Callable, Mapping

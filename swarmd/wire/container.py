@@ -67,7 +67,7 @@ CLUSTER_LABEL = "swarmd.cluster"
 
 #: API version from which all networks are given at create, with their MAC addresses.
 ALL_NETWORKS_AT_CREATE = (1, 44)
-#: API version from which an endpoint says how much it wants the default route.
+#: API version from which an endpoint has a priority for the default route.
 GATEWAY_PRIORITY = (1, 48)
 
 #: Those of which a container can be in one alone.
@@ -83,7 +83,7 @@ MOST_HOSTNAME_BYTES = 64
 #: Says what is so without it; no option at all would stand for those of the host.
 _HARMLESS = ("attempts:2",)
 
-#: No container is called so: the engine wants a letter or a digit first.
+#: Never a container's name, which must start with a letter or a digit.
 NOBODY = "-"
 _LINKABLE = re.compile(r"[\w.-]+", re.ASCII)
 

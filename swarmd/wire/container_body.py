@@ -34,7 +34,7 @@ class HostConfig(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal
     """What the container gets from its host."""
 
     network_mode: str
-    #: said, though it is the default: nobody but the cluster restarts a task
+    #: sent although it is the default: only the cluster restarts a task
     restart_policy: RestartPolicy
     mounts: tuple[Mapping[str, object], ...] = ()
     memory: int = 0

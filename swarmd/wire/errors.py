@@ -1,4 +1,4 @@
-"""Errors as Docker's API says them: the status code and the sentence.
+"""Maps errors to the status codes and messages of Docker's API.
 
 Docker's front end calls a control API over gRPC and passes its refusals on as
 "rpc error: code = <Name> desc = <text>"; what the front end itself refuses is plain.  Clients

@@ -249,7 +249,7 @@ def _with_defaults(spec: ServiceSpec) -> ServiceSpec:
     )
 
 
-#: A spec with what holds where the user said nothing.
+#: A spec with its defaults filled in.
 with_defaults: Remembered[ServiceSpec, ServiceSpec] = Remembered(_with_defaults)
 
 

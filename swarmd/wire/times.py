@@ -1,4 +1,4 @@
-"""Moments as Docker writes them: RFC 3339 in UTC, with as many digits of nanoseconds as are not zero."""
+"""Docker's timestamps: RFC 3339 in UTC, with nanoseconds and without trailing zeros."""
 
 import re
 from datetime import UTC, datetime, timedelta

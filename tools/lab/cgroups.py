@@ -1,4 +1,4 @@
-"""Where a host's containers are counted: a control group of its own, which ends with the host."""
+"""Gives each host a control group for its containers, and removes it with the host."""
 
 import contextlib
 import os

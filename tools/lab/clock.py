@@ -1,7 +1,7 @@
 """A wall clock that one process has to itself, set from outside while it runs; the machine's stays.
 
-Debian's `faketime` answers for the C library.  Monotonic clocks, and so all timers, are the machine's.
-What is known of it: under it `time.sleep` of Python fails, which the daemon never calls.
+Debian's `faketime` intercepts the C library's calls.  Monotonic clocks, and so all timers, are not
+affected.  Python's `time.sleep` fails under it, but the daemon never calls that.
 """
 
 from collections.abc import Mapping
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tools.lab.shell import LabError
 
-#: The process may see a step so much later, in seconds.
+#: The process may see a clock change this many seconds late.
 SEEN_S = 1
 #: The library's folder has the processor's name in it.
 _LIBRARIES = "lib/*/faketime/libfaketimeMT.so.1"

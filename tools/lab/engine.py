@@ -1,4 +1,4 @@
-"""A host's dockerd, from outside: is it there, does it answer, import an image, stop it."""
+"""Controls a host's dockerd from outside: checks it, imports an image, stops it."""
 
 import signal
 import time

@@ -1,4 +1,4 @@
-"""What becomes a host: builds its namespaces and mounts, then stays as its PID 1.
+"""Builds a host's namespaces and mounts, then runs as its PID 1.
 
 Two programs, both started by `lab` and `engine` through `shell.program`: `main` builds the host,
 forks its init and leaves `init.json` in the host's folder; `start_engine`, run inside a host, starts

@@ -1,4 +1,4 @@
-"""The lab as Python sees it: hosts made, run in, cut, powered off, removed.
+"""The lab's Python API: creates, disconnects, powers off and removes hosts; runs commands.
 
     lab = Lab("demo")
     lab.create(3, engine=EngineOptions(program="/usr/sbin/dockerd"))

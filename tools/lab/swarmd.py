@@ -1,4 +1,4 @@
-"""A host's swarmd, from outside: start it beside the host's engine, ask it, end it, crash it.
+"""Controls a host's swarmd from outside: starts, queries, stops and kills it.
 
 It lives in the host and not in the process that started it: only `end`, a power failure or the end
 of the lab ends it.  Its state is on the host's disk and survives a power failure.

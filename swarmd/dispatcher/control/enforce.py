@@ -35,7 +35,7 @@ from swarmd.store.usage import NodeUsage, reservations
 from swarmd.store.view import View
 
 ORPHAN_AFTER = 24 * 3600 * SECOND
-#: A node that leaves removes its containers after it said so.
+#: Time that a node gets to remove its containers after it announced that it leaves.
 LEAVING = 60 * SECOND
 
 

@@ -43,7 +43,7 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutService, PutTask
 from swarmd.store.view import View
 
-#: A due time at which no manager led, or the run before went on, is made up for within this.
+#: A run that was missed (no leader, or the previous run was active) may start this much later.
 LATE = 300 * SECOND
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 

@@ -1,9 +1,9 @@
 """Revisions of secrets and configs: services follow a name to its newest data.
 
-A spec names a secret or config by the id of one revision.  When new data comes under the name, the
-services that have an older revision get a new version of their spec, which names the new one; the
-update of their tasks is an update like any other, and the spec before it stays the previous one.
-If a client's update is under way, or is paused, it is the client's that the new one may take back.
+A spec refers to one revision of a secret or config by id.  When the name gets new data, each
+service with an older revision gets a new spec version that refers to the new one.  That starts a
+normal rolling update, and the old spec becomes the previous one.  If a client's update is running
+or paused, a rollback undoes that update too.
 
 `docker stack deploy` changes configs first and services after, so the leader gives clients some
 time to do it themselves: then there is one update, not two.  What the leader does here never makes
@@ -30,9 +30,9 @@ from swarmd.store.find import find_newest
 from swarmd.store.rows import ROW_OF, spec_key
 from swarmd.store.view import View
 
-#: So long clients may take to update the services themselves, counted from the newest revision …
+#: Time for clients to update the services themselves, counted from the newest revision.
 GRACE = 10 * SECOND
-#: … and from the first that no service has yet, when new ones keep coming.
+#: Upper limit if revisions keep coming, counted from the first that no service has yet.
 LONGEST_GRACE = 60 * SECOND
 
 

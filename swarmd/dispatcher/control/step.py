@@ -16,7 +16,7 @@ from swarmd.model.spec import SECOND, RestartPolicy, ServiceSpec, UpdateConfig
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 
-#: A slot's new task waits so long for the old one to stop, or the old one's grace and this margin.
+#: A new task waits this long for the old one to stop, or its stop grace plus the margin if longer.
 OLD_TASK_WAIT = 60 * SECOND
 STOP_MARGIN = 10 * SECOND
 
@@ -25,7 +25,7 @@ DEFAULT_UPDATE = UpdateConfig(parallelism=UPDATE_PARALLELISM, max_failure_ratio=
 
 Wake: TypeAlias = Timestamp | None
 
-#: Tasks that one pass touches in one round: with what the store makes of them about 20 ms.
+#: Tasks that one pass may change in one round: about 20 ms, including the store's work.
 CHANGE_TASKS = 256
 
 

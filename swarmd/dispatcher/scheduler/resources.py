@@ -1,7 +1,7 @@
 """Generic resources: units that an operator declares on a node and tasks claim by kind.
 
-A kind is discrete (a count) or named (a set of values).  A request is a count, of whichever are free,
-or names the unit that it is after; a claim says which.
+A kind is discrete (a count) or named (a set of values).  A task requests a number of any free
+units, or a unit by name.  Its claim records which units it got.
 """
 
 from collections import defaultdict

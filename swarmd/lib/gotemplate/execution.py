@@ -1,4 +1,4 @@
-"""Tree and data → text."""
+"""Executes a parsed template on data."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -144,7 +144,7 @@ class Include:
 
 Node: TypeAlias = str | Action | Branches | Range | Leave | Include
 Body: TypeAlias = tuple[Node, ...]
-#: What a complaint can point at.
+#: The nodes that an error can refer to.
 Place: TypeAlias = Operand | Command | Include
 
 

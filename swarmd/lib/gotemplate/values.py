@@ -1,4 +1,4 @@
-"""What Python's values are in Go: their types, and which of them are true."""
+"""Maps Python values to Go's types and truth values."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ class Struct(dict[str, object]):
 
     def __init__(self, type_name: str, members: Mapping[str, object]) -> None:
         super().__init__(members)
-        #: as Go names it in a complaint: `swarm.Node`
+        #: as Go names it in errors: `swarm.Node`
         self.type_name = type_name
 
 
