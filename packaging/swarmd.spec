@@ -16,8 +16,11 @@ analysis = Analysis(
         "setuptools",
         "uvloop._testbase",
     ],
-    # The licences of all that is inside.
-    datas=copy_metadata("swarmd", recursive=True),
+    # The licences of all that is inside, and the console's files.
+    datas=[
+        *copy_metadata("swarmd", recursive=True),
+        ("../swarmd/console/static", "swarmd/console/static"),
+    ],
     runtime_hooks=[f"{SPECPATH}/environment.py"],
     # As source text: swarmd/raft/pinned.py reads it at every start, here as in a checkout.
     module_collection_mode={"pysyncobj": "py"},

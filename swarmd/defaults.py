@@ -3,6 +3,10 @@
 API_HOST = "unix:///run/swarmd.sock"
 ENGINE_HOST = "unix:///var/run/docker.sock"
 
+#: Names the user on whose behalf a client acts, and the variable from which `swarmd` fills it.
+USER_HEADER = "x-swarmd-user"
+USER_VARIABLE = "SWARMD_USER"
+
 #: Where a node takes the calls of other nodes.
 NODE_PORT = 2377
 LISTEN_ADDRESS = f"0.0.0.0:{NODE_PORT}"

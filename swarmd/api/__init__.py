@@ -39,6 +39,8 @@ Endpoints beyond Docker's:
     history               past events and past states
     stacks                revisions of stacks, with `decide_rollback` and `decide_cleanup`
     saved_plans           saves plans, and applies each as one `transaction`
+    state_index           tells pollers whether anything has changed
+    users                 accounts of the web console
     leadership            transfers leadership
     backup                exports and restores the swarm's state
 """

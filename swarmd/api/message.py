@@ -9,11 +9,10 @@ from typing import TypeAlias
 
 import msgspec
 
+from swarmd.defaults import USER_HEADER
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import BadRequestError
 
-#: Names the user on whose behalf a client acts.
-USER_HEADER = "x-swarmd-user"
 _USER_CHARS = 128
 #: What Go's httputils.BoolValue takes for false.
 _FALSE = frozenset({"", "0", "no", "false", "none"})

@@ -12,8 +12,10 @@ from swarmd.api import (
     nodes,
     services,
     stacks,
+    state_index,
     swarm,
     tasks,
+    users,
 )
 from swarmd.api.cluster import CallHandler, Cluster
 from swarmd.api.events import EventLog
@@ -34,6 +36,8 @@ _ROUTED: Mapping[str, CallHandler] = {
     **logs.HANDLERS,
     **explaining.HANDLERS,
     **history.HANDLERS,
+    **state_index.HANDLERS,
+    **users.HANDLERS,
     **stacks.HANDLERS,
 }
 

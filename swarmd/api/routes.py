@@ -98,6 +98,11 @@ _OURS = """
     POST   /swarmd/stacks/{id}/plan      stack_plan
     POST   /swarmd/stacks/{id}/apply     stack_apply
     POST   /swarmd/transfer-leadership  transfer_leadership
+    GET    /swarmd/index              state_index
+    GET    /swarmd/users              user_list
+    POST   /swarmd/users/create       user_create
+    POST   /swarmd/users/{id}/update  user_update
+    DELETE /swarmd/users/{id}         user_remove
     POST   /swarmd/backup             backup
     POST   /swarmd/restore            restore
 """

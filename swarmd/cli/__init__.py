@@ -13,6 +13,7 @@
     backup_client     answers `whatif` from a backup file
     explain whatif    why a service does not run · where tasks would be after changes
     planned dry_run differences    what a command would do, asked with writes that are only planned
+    console console_run user    the web console, and its accounts
     leadership  transfers leadership
     service_run runs a job now
     passed      commands that the docker command carries out on swarmd's socket

@@ -26,6 +26,8 @@ _GROUPS = {
     "config": ("swarmd.cli.main:config", "Manage Swarm configs"),
     "network": ("swarmd.cli.main:network", "Manage networks"),
     "task": ("swarmd.cli.main:task", "Examine Swarm tasks"),
+    "user": ("swarmd.cli.main:user", "Manage users of the web console"),
+    "console": ("swarmd.cli.console:console", "Show the swarm in a web browser"),
     "exec": ("swarmd.cli.passed:exec_", "Run a command in a task on any node"),
     "cp": ("swarmd.cli.passed:cp", "Copy files from or to a task"),
     "stats": ("swarmd.cli.passed:stats", "Show live resource usage of tasks"),
@@ -212,6 +214,19 @@ task = LazyGroup(
     "task",
     {"explain": ("swarmd.cli.explain:task", "Show why a task is on its node, and its history")},
     "Examine Swarm tasks",
+)
+
+user = LazyGroup(
+    "user",
+    {
+        "create": ("swarmd.cli.user:create", "Create a user of the web console"),
+        "list": ("swarmd.cli.user:ls", ""),
+        "ls": ("swarmd.cli.user:ls", "List the users of the web console"),
+        "remove": ("swarmd.cli.user:rm", ""),
+        "rm": ("swarmd.cli.user:rm", "Remove a user"),
+        "update": ("swarmd.cli.user:update", "Change a user's role or password"),
+    },
+    "Manage users of the web console",
 )
 
 front = LazyGroup(

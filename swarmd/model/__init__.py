@@ -18,6 +18,7 @@ The other packages share these types.
     grants        which of those a node allows
     schedule      cron schedules of jobs
     cluster       settings, root CA, keys
+    user          accounts of the web console
     node          a node's spec, description and status
     features      what older nodes cannot do
     service       a spec and its state

@@ -1,0 +1,110 @@
+"""The running `swarmd console`: what it prints, the browser that it opens, and its signals."""
+
+import asyncio
+import contextlib
+import logging
+import os
+import pwd
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+
+import click
+
+from swarmd.console.main import bind, serving, tls_context
+from swarmd.console.sessions import LINK_S
+
+
+def for_owner(host: str, listen: tuple[str, int], *, opens_browser: bool) -> None:
+    """Serve on the loopback, with one-time links."""
+    listener = bind(*listen)
+    address, port = _address(listener), listener.getsockname()[1]
+
+    async def serve() -> None:
+        async with serving(host, listener, owner=_owner()) as access:
+
+            def link() -> str:
+                return f"http://{address}/#login={access.new_link()}"
+
+            click.echo(
+                f"This link logs you in once, within {LINK_S // 60} minutes:\n\n    {link()}\n"
+            )
+            click.echo(
+                f"From another machine, first run: ssh -L {port}:{address} {socket.gethostname()}"
+            )
+            if sys.stdin.isatty():
+                click.echo("Press Enter for a new link, Ctrl-C to stop.")
+                _on_enter(lambda: click.echo(f"    {link()}"))
+            with _browser(link) if opens_browser else contextlib.nullcontext():
+                await _until_stopped()
+
+    asyncio.run(serve())
+
+
+def for_users(host: str, listen: tuple[str, int], certificate: str, key: str) -> None:
+    """Serve over TLS, with passwords."""
+    tls, listener = tls_context(certificate, key), bind(*listen)
+
+    async def serve() -> None:
+        async with serving(host, listener, owner=None, tls=tls):
+            click.echo(f"The console listens on https://{_address(listener)}/")
+            click.echo("To add a user, run: swarmd user create --role ROLE NAME")
+            await _until_stopped()
+
+    asyncio.run(serve())
+
+
+def _address(listener: socket.socket) -> str:
+    host, port = listener.getsockname()[:2]
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def _owner() -> str:
+    try:
+        return os.environ.get("SUDO_USER") or pwd.getpwuid(os.getuid()).pw_name
+    except KeyError:
+        return str(os.getuid())
+
+
+def _on_enter(call: Callable[[], None]) -> None:
+    loop = asyncio.get_running_loop()
+    # In the background, reading then fails instead of stopping the process.
+    signal.signal(signal.SIGTTIN, signal.SIG_IGN)
+
+    def read() -> None:
+        with contextlib.suppress(OSError):
+            if sys.stdin.readline():
+                call()
+                return
+        loop.remove_reader(sys.stdin)
+
+    loop.add_reader(sys.stdin, read)
+
+
+@contextlib.contextmanager
+def _browser(link: Callable[[], str]) -> Iterator[None]:
+    """Open a link through a private file, because every user can read a browser's command line."""
+    opener = shutil.which("xdg-open")
+    if opener is None or not (os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY")):
+        yield
+        return
+    with tempfile.NamedTemporaryFile("w", prefix="swarmd-console-", suffix=".html") as file:
+        file.write(f'<!doctype html><meta http-equiv="refresh" content="0;url={link()}">')
+        file.flush()
+        null = subprocess.DEVNULL
+        subprocess.Popen(
+            [opener, file.name], stdin=null, stdout=null, stderr=null, start_new_session=True
+        )
+        yield
+
+
+async def _until_stopped() -> None:
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    stopped = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, stopped.set)
+    await stopped.wait()

@@ -1,0 +1,15 @@
+"""The web console: a process of its own that sees only the daemon's HTTP API.
+
+The browser never reaches that API.  It gets the few calls of `server`, each with a required role.
+
+    main       binds the port and runs until it is stopped
+    server     the table of routes, with the guards in front of them
+    assets     the files in `static/`, which are ES modules without a build step
+    client     calls the daemon
+    access     authenticates, using the pure `sessions` and `passwords`
+    feed       keeps one copy of the swarm's state for all pages, in the form that `summary` gives it
+    details    what a page loads on demand
+    actions    scale, update, restart, roll back and drain, each with its plan
+    stacks     plans and deploys uploaded Compose files
+    logs terminal    the two streams from containers
+"""

@@ -1,0 +1,116 @@
+"""Changes of services and nodes.  The console builds each request, so a role limits what it can say.
+
+Planning returns the object's version, and applying requires it.  So the daemon refuses a plan that
+somebody else's change has made stale.
+"""
+
+import logging
+from typing import Annotated, Literal, TypeAlias
+
+import msgspec
+
+from swarmd.console.access import require
+from swarmd.console.client import Client, HttpError, Json
+from swarmd.model.user import User, UserRole
+
+log = logging.getLogger(__name__)
+
+#: An id, which is safe in a path.
+ID = "[A-Za-z0-9][A-Za-z0-9_-]*"
+
+
+class _Action(msgspec.Struct, kw_only=True, tag_field="action", tag=str.lower):
+    id: Annotated[str, msgspec.Meta(pattern=rf"\A{ID}\Z")]
+    version: int | None = None
+
+
+class Scale(_Action):
+    """Set a service's number of replicas."""
+
+    replicas: Annotated[int, msgspec.Meta(ge=0)]
+
+
+class Restart(_Action):
+    """Replace a service's tasks by a rolling update."""
+
+
+class Rollback(_Action):
+    """Restore a service's previous spec."""
+
+
+class Update(_Action):
+    """Replace a service's spec.  That can run anything as root on any node."""
+
+    spec: Json
+
+
+class Availability(_Action):
+    """Drain, pause or activate a node."""
+
+    availability: Literal["active", "pause", "drain"]
+
+
+Action: TypeAlias = Scale | Restart | Rollback | Update | Availability
+
+
+async def plan(client: Client, user: User, action: Action) -> Json:
+    """What the action would change."""
+    request = await _request(client, user, action)
+    planned = await client.post("/swarmd/plan", {"Requests": [request]})
+    (answer,) = planned["Answers"]
+    if answer["Status"] >= 400:
+        raise _explained(HttpError(answer["Status"], answer["Body"]["message"]))
+    return {
+        "differences": planned["Differences"],
+        "notes": "" if planned["IsExact"] else "Some tasks may start on other nodes than shown.",
+        "version": int(request["Query"]["version"]),
+    }
+
+
+async def apply(client: Client, user: User, action: Action) -> None:
+    """Carry out an action that was planned."""
+    request = await _request(client, user, action)
+    if action.version is None:
+        raise HttpError(400, "Plan the change first, and send the plan's version.")
+    try:
+        await client.post(request["Path"], request["Body"], request["Query"], user.name)
+    except HttpError as error:
+        raise _explained(error) from None
+    log.info("%s applied %s to %s", user.name, type(action).__name__.lower(), action.id)
+
+
+def _explained(error: HttpError) -> HttpError:
+    if "out of sequence" in str(error):
+        return HttpError(409, "Somebody else has changed this meanwhile. Cancel and start again.")
+    return error
+
+
+async def _request(client: Client, user: User, action: Action) -> Json:
+    require(user, UserRole.ADMINISTER if isinstance(action, Update) else UserRole.OPERATE)
+    path = f"/{'nodes' if isinstance(action, Availability) else 'services'}/{action.id}"
+    found = await client.get(path)
+    query = {
+        "version": str(found["Version"]["Index"] if action.version is None else action.version)
+    }
+    if isinstance(action, Rollback):
+        query["rollback"] = "previous"
+    body = _changed(found["Spec"], action)
+    return {"Method": "POST", "Path": f"{path}/update", "Query": query, "Body": body}
+
+
+def _changed(spec: Json, action: Action) -> Json:
+    match action:
+        case Scale():
+            if "Replicated" not in spec["Mode"]:
+                raise HttpError(400, "Only a replicated service can be scaled.")
+            return {**spec, "Mode": {"Replicated": {"Replicas": action.replicas}}}
+        case Restart():
+            template = spec["TaskTemplate"]
+            forced = template.get("ForceUpdate", 0) + 1
+            return {**spec, "TaskTemplate": {**template, "ForceUpdate": forced}}
+        case Rollback():
+            return spec
+        case Update():
+            return action.spec
+        case Availability():
+            return {**spec, "Availability": action.availability}

@@ -1,0 +1,121 @@
+"""An asynchronous client for the daemon's API."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Mapping
+from typing import Any, TypeAlias
+from urllib.parse import urlsplit
+
+import aiohttp
+import msgspec
+
+from swarmd.defaults import USER_HEADER
+from swarmd.errors import SwarmError
+
+Json: TypeAlias = dict[str, Any]
+
+#: Longer than the daemon waits for a leader, so that its own error arrives first.
+_TIMEOUT = aiohttp.ClientTimeout(total=60)
+_NO_TIMEOUT = aiohttp.ClientTimeout()
+
+
+class HttpError(SwarmError):
+    """An error for the browser, with its HTTP status."""
+
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class Client:
+    """Calls the daemon at `host`.  Every failure raises HttpError."""
+
+    def __init__(self, host: str) -> None:
+        self.host = host
+        self._address = urlsplit(host)
+        self._is_unix = self._address.scheme == "unix"
+        self._path = host.removeprefix("unix://")
+        self._session = aiohttp.ClientSession(
+            "http://localhost" if self._is_unix else f"http://{self._address.netloc}",
+            connector=aiohttp.UnixConnector(self._path, limit=0)
+            if self._is_unix
+            else aiohttp.TCPConnector(limit=0),
+            timeout=_TIMEOUT,
+        )
+
+    async def aclose(self) -> None:
+        """Close all connections."""
+        await self._session.close()
+
+    async def get(self, path: str, query: Mapping[str, str] = {}, kind: Any = Any) -> Any:
+        """The JSON at `path`, decoded as `kind`."""
+        async with self._request("GET", path, params=query) as response:
+            return msgspec.json.decode(await response.read(), type=kind)
+
+    async def post(
+        self, path: str, body: object = None, query: Mapping[str, str] = {}, user: str = ""
+    ) -> Any:
+        """Post JSON, in the history as `user`.  Returns the response, or None if it is empty."""
+        headers = {USER_HEADER: user}
+        async with self._request(
+            "POST", path, params=query, json=body, headers=headers
+        ) as response:
+            data = await response.read()
+        return msgspec.json.decode(data) if data.strip() else None
+
+    def stream(
+        self, path: str, query: Mapping[str, str]
+    ) -> contextlib.AbstractAsyncContextManager[aiohttp.ClientResponse]:
+        """A response that may never end."""
+        return self._request("GET", path, params=query, timeout=_NO_TIMEOUT)
+
+    @contextlib.asynccontextmanager
+    async def hijack(
+        self, path: str, body: object
+    ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
+        """Post JSON, then use the connection as a raw stream, which aiohttp's client cannot."""
+        data = msgspec.json.encode(body)
+        head = (
+            f"POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
+            f"Content-Type: application/json\r\nContent-Length: {len(data)}\r\n\r\n"
+        )
+        try:
+            reader, writer = await (
+                asyncio.open_unix_connection(self._path)
+                if self._is_unix
+                else asyncio.open_connection(self._address.hostname, self._address.port)
+            )
+            with contextlib.closing(writer):
+                writer.write(head.encode() + data)
+                status = int((await reader.readuntil(b"\r\n\r\n")).split()[1])
+                if status >= 400:
+                    raise _refusal(status, await reader.read(4096))
+                yield reader, writer
+        except (OSError, EOFError) as error:
+            raise self._unreachable() from error
+
+    @contextlib.asynccontextmanager
+    async def _request(
+        self, method: str, path: str, **options: Any
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
+        try:
+            async with self._session.request(
+                method, path, allow_redirects=False, **options
+            ) as response:
+                if response.status >= 300:
+                    raise _refusal(response.status, await response.read())
+                yield response
+        except (aiohttp.ClientError, TimeoutError) as error:
+            raise self._unreachable() from error
+
+    def _unreachable(self) -> HttpError:
+        return HttpError(503, f"The swarmd daemon at {self.host} does not answer.")
+
+
+def _refusal(status: int, body: bytes) -> HttpError:
+    try:
+        message = str(msgspec.json.decode(body)["message"])
+    except (msgspec.DecodeError, KeyError, TypeError):
+        message = body.decode(errors="replace").strip()
+    # To the browser, 401 means that its own session has ended.
+    return HttpError(502 if status == 401 or status < 400 else status, message)

@@ -1,0 +1,55 @@
+"""What a page loads on demand, because it is too large or too confidential for the feed."""
+
+import json
+from collections.abc import Mapping
+
+from swarmd.console.client import Client, Json
+from swarmd.console.summary import Task, task_row
+from swarmd.model.user import User, UserRole
+
+_EVENTS_PER_PAGE = 30
+
+
+async def tasks(client: Client, service: str) -> list[Json]:
+    """A service's tasks, including those that have ended."""
+
+    async def listed(filters: Json) -> list[Task]:
+        query = {"filters": json.dumps({"service": [service], **filters})}
+        found: list[Task] = await client.get("/tasks", query, list[Task])
+        return found
+
+    everything = await listed({})
+    current = {task.id for task in await listed({"_up-to-date": ["true"]})}
+    return [
+        {
+            **task_row(task),
+            "id": task.id,
+            "image": task.spec.container_spec.image.partition("@")[0],
+            "created": task.created_at,
+            "since": task.status.timestamp,
+            "updated": task.updated_at,
+            "ended": task.status.state.is_terminal,
+            "error": task.status.err,
+            "upToDate": task.id in current,
+        }
+        for task in everything
+    ]
+
+
+async def specs(client: Client, service: str) -> Json:
+    """A service's spec, and the one that a rollback restores."""
+    found = await client.get(f"/services/{service}")
+    return {
+        "version": found["Version"]["Index"],
+        "current": found["Spec"],
+        "previous": found.get("PreviousSpec"),
+    }
+
+
+async def history(client: Client, user: User, query: Mapping[str, str]) -> Json:
+    """A page of events.  The changed fields are parts of specs, which need the role operate."""
+    asked = {key: query.get(key, "") for key in ("object", "node", "kind", "before")}
+    page: Json = await client.get("/swarmd/history", {**asked, "limit": str(_EVENTS_PER_PAGE)})
+    if not user.role.includes(UserRole.OPERATE):
+        page["Events"] = [{**event, "Fields": []} for event in page["Events"]]
+    return page

@@ -1,0 +1,240 @@
+"""The console's routes.  Each names the role that it needs; only files and the login need none."""
+
+import asyncio
+import contextlib
+import re
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from typing import Any, TypeAlias
+
+import msgspec
+from aiohttp import WSMsgType, web
+from aiohttp.typedefs import Handler
+
+from swarmd.console import actions, assets, details, logs, stacks, terminal
+from swarmd.console.access import Access
+from swarmd.console.client import Client, HttpError
+from swarmd.console.feed import Feed
+from swarmd.lib.decoding import UNREADABLE
+from swarmd.model.user import User, UserRole
+
+_Call: TypeAlias = Callable[[web.Request, User], Awaitable[object]]
+_Stream: TypeAlias = Callable[[web.Request, User, web.WebSocketResponse], Awaitable[None]]
+
+_MAX_BODY_BYTES = 8 << 20
+_MAX_LOGIN_BYTES = 4096
+_MAX_MESSAGE_BYTES = 64 << 10
+#: How long a client may take to send its credentials.
+_LOGIN_S = 10
+#: How often an open stream checks that its session still exists.
+_RECHECK_S = 2
+#: With any port, for `ssh -L`.
+_LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:\d+)?")
+_ID = f"{{id:{actions.ID}}}"
+#: Endpoints below `/swarmd` that every user may read.
+_FORWARDED = (
+    "/usage",
+    f"/services/{_ID}/usage",
+    f"/services/{_ID}/explain",
+    f"/tasks/{_ID}/explain",
+)
+
+
+class _Login(msgspec.Struct, frozen=True):
+    code: str = ""
+    name: str = ""
+    password: str = ""
+
+
+class Console:
+    """Builds the web application."""
+
+    def __init__(self, client: Client, access: Access, feed: Feed) -> None:
+        self._client, self._access, self._feed = client, access, feed
+        self._headers = assets.security_headers()
+
+    def application(self) -> web.Application:
+        """All routes behind the guards."""
+        read, operate, administer = UserRole
+        calls: list[tuple[str, str, UserRole, _Call]] = [
+            ("GET", "/session", read, self._session),
+            ("POST", "/logout", read, self._log_out),
+            ("GET", "/history", read, self._history),
+            *(("GET", path, read, self._forward) for path in _FORWARDED),
+            ("GET", f"/services/{_ID}/tasks", read, self._detail(details.tasks)),
+            ("GET", f"/services/{_ID}/specs", operate, self._detail(details.specs)),
+            ("POST", "/actions/plan", operate, self._change(actions.plan, actions.Action)),
+            ("POST", "/actions/apply", operate, self._change(actions.apply, actions.Action)),
+            ("POST", "/stacks/plan", administer, self._change(stacks.plan, stacks.Upload)),
+            ("POST", "/stacks/apply", administer, self._change(stacks.deploy, stacks.Upload)),
+        ]
+        streams: list[tuple[str, UserRole, _Stream]] = [
+            ("/state", read, self._state),
+            (f"/services/{_ID}/logs", read, self._logs),
+            (f"/tasks/{_ID}/terminal", administer, self._terminal),
+        ]
+        app = web.Application(middlewares=[self._guard], client_max_size=_MAX_BODY_BYTES)
+        app.on_response_prepare.append(self._add_headers)
+        for path, asset in assets.load().items():
+            app.router.add_get(path, asset.serve)
+        app.router.add_post("/login", self._log_in)
+        for method, path, role, call in calls:
+            app.router.add_route(method, f"/api{path}", self._authorized(role, call))
+        for path, role, stream in streams:
+            app.router.add_route("GET", f"/stream{path}", self._upgraded(role, stream))
+        return app
+
+    # ---- guards
+
+    @web.middleware
+    async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        try:
+            _check_origin(request)
+            return await handler(request)
+        except HttpError as error:
+            return _json({"message": str(error)}, error.status)
+
+    async def _add_headers(self, _request: web.Request, response: web.StreamResponse) -> None:
+        for name, value in self._headers.items():
+            response.headers.setdefault(name, value)
+
+    def _authorized(self, role: UserRole, call: _Call) -> Handler:
+        async def handle(request: web.Request) -> web.Response:
+            return _json(await call(request, await self._access.authorize(_token(request), role)))
+
+        return handle
+
+    def _upgraded(self, role: UserRole, stream: _Stream) -> Handler:
+        """A browser cannot set a WebSocket's headers, so the first message is the token."""
+
+        async def handle(request: web.Request) -> web.WebSocketResponse:
+            page = web.WebSocketResponse(heartbeat=30, max_msg_size=_MAX_MESSAGE_BYTES)
+            await page.prepare(request)
+            try:
+                async with asyncio.timeout(_LOGIN_S):
+                    first = await page.receive()
+                token = first.data if first.type is WSMsgType.TEXT else ""
+                user = await self._access.authorize(token, role)
+                async with asyncio.TaskGroup() as group:
+                    watch = group.create_task(self._watch_session(token, role))
+                    await stream(request, user, page)
+                    watch.cancel()
+            except* HttpError as errors:
+                await _report(page, errors)
+            except* (ConnectionError, TimeoutError, msgspec.DecodeError):
+                pass  # the client has gone, or is not the page
+            await page.close()
+            return page
+
+        return handle
+
+    async def _watch_session(self, token: str, role: UserRole) -> None:
+        """Raises HttpError when the session ends.  An election does not end it."""
+        while True:
+            await asyncio.sleep(_RECHECK_S)
+            try:
+                await self._access.authorize(token, role)
+            except HttpError as error:
+                if error.status < 500:
+                    raise
+
+    # ---- calls
+
+    async def _log_in(self, request: web.Request) -> web.Response:
+        async with asyncio.timeout(_LOGIN_S):
+            login = await _body(request.clone(client_max_size=_MAX_LOGIN_BYTES), _Login)
+        if self._access.uses_passwords:
+            token = await self._access.log_in(login.name, login.password, request.remote or "")
+        else:
+            token = self._access.log_in_by_link(login.code)
+        return _json({"token": token})
+
+    async def _session(self, _request: web.Request, user: User) -> object:
+        roles = [role for role in UserRole if user.role.includes(role)]
+        return {"name": user.name, "roles": roles}
+
+    async def _log_out(self, request: web.Request, _user: User) -> None:
+        self._access.log_out(_token(request))
+
+    async def _forward(self, request: web.Request, _user: User) -> object:
+        return await self._client.get(
+            "/swarmd" + request.path.removeprefix("/api"), kind=msgspec.Raw
+        )
+
+    async def _history(self, request: web.Request, user: User) -> object:
+        return await details.history(self._client, user, request.query)
+
+    def _detail(self, load: Callable[[Client, str], Awaitable[object]]) -> _Call:
+        return lambda request, _user: load(self._client, request.match_info["id"])
+
+    def _change(self, change: Callable[[Client, User, Any], Awaitable[object]], kind: Any) -> _Call:
+        async def call(request: web.Request, user: User) -> object:
+            return await change(self._client, user, await _body(request, kind))
+
+        return call
+
+    # ---- streams
+
+    async def _state(self, _request: web.Request, _user: User, page: web.WebSocketResponse) -> None:
+        await _send_all(self._feed.messages(), page)
+
+    async def _logs(self, request: web.Request, _user: User, page: web.WebSocketResponse) -> None:
+        await _send_all(logs.messages(self._client, request.match_info["id"]), page)
+
+    async def _terminal(
+        self, request: web.Request, user: User, page: web.WebSocketResponse
+    ) -> None:
+        await terminal.run(self._client, user, request.match_info["id"], page)
+
+
+def _check_origin(request: web.Request) -> None:
+    """Refuse other sites' pages, also those that point a name of their own at the loopback."""
+    host = request.headers.get("Host", "")
+    if not request.secure and not _LOOPBACK.fullmatch(host):
+        raise HttpError(403, "Open the console as 127.0.0.1 or localhost.")
+    own = f"{request.scheme}://{host}"
+    if request.headers.get("Origin", own) != own:
+        raise HttpError(403, "Pages of other sites may not use the console.")
+
+
+def _token(request: web.Request) -> str:
+    return request.headers.get("Authorization", "").removeprefix("Bearer ")
+
+
+async def _body(request: web.Request, kind: Any) -> Any:
+    try:
+        return msgspec.json.decode(await request.read(), type=kind)
+    except web.HTTPRequestEntityTooLarge:
+        raise HttpError(413, f"The request exceeds {request.client_max_size >> 10} KiB.") from None
+    except UNREADABLE as error:
+        raise HttpError(400, f"The request is not valid: {error}") from error
+
+
+def _json(value: object, status: int = 200) -> web.Response:
+    return web.Response(
+        body=msgspec.json.encode(value), status=status, content_type="application/json"
+    )
+
+
+async def _report(
+    page: web.WebSocketResponse, error: HttpError | ExceptionGroup[HttpError]
+) -> None:
+    while isinstance(error, ExceptionGroup):
+        error = error.exceptions[0]
+    with contextlib.suppress(ConnectionError):
+        await page.send_json({"status": error.status, "error": str(error)})
+
+
+async def _send_all(messages: AsyncGenerator[str, None], page: web.WebSocketResponse) -> None:
+    """Send until the messages end or the page closes, which only reading reveals."""
+
+    async def send() -> None:
+        async with contextlib.aclosing(messages):
+            async for message in messages:
+                await page.send_str(message)
+        await page.close()
+
+    async with asyncio.TaskGroup() as group:
+        sending = group.create_task(send())
+        async for _ in page:
+            pass
+        sending.cancel()

@@ -1,0 +1,71 @@
+// Deploys a Compose file that was dropped on the page or chosen, with the files that it names.
+import { Change } from "./plan.js";
+import { html } from "./ui.js";
+
+const MAX_FILES = 200;
+const MAX_BYTES = 5 << 20;
+const USUAL_NAME = /^(docker-)?(compose|stack)\.ya?ml$/;
+
+const named = (files) => [...files].map((file) => ({ path: file.name, file }));
+
+async function collect(entry, found) {
+  if (entry.name === ".git" || found.length > MAX_FILES) return;
+  if (entry.isFile) {
+    const file = await new Promise((resolve, reject) => entry.file(resolve, reject));
+    found.push({ path: entry.fullPath.slice(1), file });
+    return;
+  }
+  const reader = entry.createReader();
+  const next = () => new Promise((resolve, reject) => reader.readEntries(resolve, reject));
+  for (let batch = await next(); batch.length; batch = await next()) {
+    for (const child of batch) await collect(child, found);
+  }
+}
+
+/** The files of a drop as `{path, file}`, including those in directories. */
+export async function dropped(transfer) {
+  const entries = [...transfer.items].map((item) => item.webkitGetAsEntry()).filter(Boolean);
+  if (!entries.some((entry) => entry.isDirectory)) return named(transfer.files);
+  const found = [];
+  for (const entry of entries) await collect(entry, found);
+  return found;
+}
+
+async function base64({ path, file }) {
+  const data = await file.arrayBuffer().catch(() => {
+    throw new Error(`${path} has changed or cannot be read. Drop it again.`);
+  });
+  return btoa(Array.from(new Uint8Array(data), (byte) => String.fromCharCode(byte)).join(""));
+}
+
+function suggestedName({ path, file }) {
+  return USUAL_NAME.test(file.name) ? (path.split("/").at(-2) ?? "") : file.name.split(".")[0];
+}
+
+export function Deploy({ files, onFiles, onClose }) {
+  const candidates = files
+    .filter(({ path }) => /\.ya?ml$/.test(path))
+    .sort((a, b) => USUAL_NAME.test(b.file.name) - USUAL_NAME.test(a.file.name));
+  async function build({ stack, main, prune }) {
+    if (!main) throw new Error("Choose a Compose file. Its name must end in .yml or .yaml.");
+    if (files.length > MAX_FILES || files.reduce((sum, { file }) => sum + file.size, 0) > MAX_BYTES) {
+      throw new Error(`An upload has at most ${MAX_FILES} files and ${MAX_BYTES >> 20} MiB.`);
+    }
+    const contents = await Promise.all(files.map(async (one) => [one.path, await base64(one)]));
+    return { stack, main, prune: Boolean(prune), files: Object.fromEntries(contents) };
+  }
+  return html`<${Change} title="Deploy a stack" verb="Deploy" endpoint="/api/stacks" build=${build} onClose=${onClose}>
+    <label class="empty dropzone">
+      <b>${files.slice(0, 8).map(({ path }) => path).join(", ") || "Drop a Compose file here, or click to choose"}
+        ${files.length > 8 && ", …"}</b>
+      Include the files that it needs, such as .env, or drop their directory.
+      <input type="file" multiple onChange=${(event) => onFiles(named(event.target.files))} />
+    </label>
+    ${candidates.length > 0 && html`
+      <label hidden=${candidates.length < 2}>Compose file
+        <select name="main">${candidates.map(({ path }) => html`<option value=${path}>${path}</option>`)}</select>
+      </label>
+      <label>Stack name<input name="stack" required autofocus defaultValue=${suggestedName(candidates[0])} /></label>
+      <label class="row"><input type="checkbox" name="prune" />Remove the stack's services that are not in the file</label>`}
+  <//>`;
+}

@@ -1,0 +1,97 @@
+// The lists of objects, each with the services that use it.
+import { History, OBJECTS } from "./history.js";
+import { cores, NodeState } from "./node.js";
+import {
+  byName, bytes, count, Heading, href, html, includes, Missing, NodeLink, Replicas, Search,
+  ServiceLink, Table, time, useFirst, useState,
+} from "./ui.js";
+
+function List({ noun, rows, columns }) {
+  const [search, setSearch] = useState("");
+  return html`<${Heading} title="${noun[0].toUpperCase()}${noun.slice(1)}s" facts=${[count(rows.length, noun)]}>
+      <${Search} label="Filter by name" value=${search} onChange=${setSearch} />
+    <//>
+    <${Table} rows=${rows.filter((row) => includes(row.name, search))} columns=${columns}
+      empty=${rows.length ? `No ${noun} matches.` : `The swarm has no ${noun}s.`} />`;
+}
+
+function ServiceLinks({ services }) {
+  const [shown, more] = useFirst(services, 6);
+  if (!services.length) return html`<span class="muted">no service</span>`;
+  return html`<div class="links">${shown.map((one) => html`<${ServiceLink} service=${one} />`)}${more}</div>`;
+}
+
+export const stackLink = ({ stack }) => stack && html`<a href=${href("stacks", stack)}>${stack}</a>`;
+
+const usedBy = (swarm, table, key) => (row) =>
+  html`<${ServiceLinks} services=${swarm.services.filter((one) => one[table].includes(row[key]))} />`;
+
+const serviceColumns = {
+  Name: (one) => html`<${ServiceLink} service=${one} />`,
+  Tasks: (one) => html`<${Replicas} service=${one} />`,
+  Mode: (one) => one.mode,
+  Image: (one) => html`<code>${one.image}</code>`,
+  Ports: (one) => one.ports.join(", "),
+};
+
+const networkColumns = (swarm) => ({
+  Name: (one) => one.name,
+  Type: (one) => [one.driver, ...one.flags].join(", "),
+  Subnets: (one) => html`<code>${one.subnets.join(", ")}</code>`,
+  "Used by": usedBy(swarm, "networks", "id"),
+});
+
+const payloadColumns = (swarm, table) => ({
+  Name: (one) => one.name,
+  Updated: (one) => time(one.updated),
+  "Used by": usedBy(swarm, table, "name"),
+});
+
+const withStack = (noun, rows, columns) =>
+  html`<${List} noun=${noun} rows=${rows} columns=${{ ...columns, Stack: stackLink }} />`;
+
+export const Services = ({ swarm }) => withStack("service", swarm.services, serviceColumns);
+export const Networks = ({ swarm }) => withStack("network", swarm.networks, networkColumns(swarm));
+export const Secrets = ({ swarm }) => withStack("secret", swarm.secrets, payloadColumns(swarm, "secrets"));
+export const Configs = ({ swarm }) => withStack("config", swarm.configs, payloadColumns(swarm, "configs"));
+
+export const Nodes = ({ swarm }) => html`<${List} noun="node" rows=${swarm.nodes} columns=${{
+  Name: (node) => html`<${NodeLink} node=${node} />`,
+  State: (node) => html`<${NodeState} node=${node} />`,
+  Role: (node) => node.role,
+  Address: (node) => html`<code>${node.address}</code>`,
+  Tasks: (node) => String(node.tasks.length),
+  "CPUs reserved": (node) => `${cores(node.reservedCpus)} / ${cores(node.cpus)}`,
+  "Memory reserved": (node) => `${bytes(node.reservedMemory)} / ${bytes(node.memory)}`,
+}} />`;
+
+function totals(services) {
+  const lasting = services.filter((one) => !one.mode.endsWith("job"));
+  const sum = (key) => lasting.reduce((total, one) => total + one[key], 0);
+  return html`<${Replicas} service=${{ mode: "", running: sum("running"), desired: sum("desired") }} />`;
+}
+
+export function Stacks({ swarm }) {
+  const groups = Map.groupBy(swarm.services.filter((one) => one.stack), (one) => one.stack);
+  const rows = [...groups].map(([name, services]) => ({ id: name, name, services })).sort(byName);
+  return html`<${List} noun="stack" rows=${rows} columns=${{
+    Name: (one) => stackLink({ stack: one.name }),
+    Tasks: (one) => totals(one.services),
+    Services: (one) => html`<${ServiceLinks} services=${one.services} />`,
+  }} />`;
+}
+
+export function Stack({ swarm, id }) {
+  const own = (rows) => rows.filter((row) => encodeURIComponent(row.stack) === id);
+  const services = own(swarm.services);
+  if (!services.length) return html`<${Missing} kind="stack" />`;
+  const name = services[0].stack;
+  const section = (title, rows, columns) =>
+    rows.length > 0 && html`<section><h2>${title}</h2><${Table} rows=${rows} columns=${columns} /></section>`;
+  return html`<${Heading} title=${name} badge=${totals(services)} facts=${["stack", count(services.length, "service")]} />
+    ${section("Services", services, serviceColumns)}
+    ${section("Networks", own(swarm.networks), networkColumns(swarm))}
+    ${section("Secrets", own(swarm.secrets), payloadColumns(swarm, "secrets"))}
+    ${section("Configs", own(swarm.configs), payloadColumns(swarm, "configs"))}
+    <section><h2>History</h2><${History} query=${{ object: name, kind: OBJECTS }} /></section>`;
+}

@@ -1,0 +1,72 @@
+// A node: its resources, what runs on it, what else would fit, and its events.
+import { useLoaded } from "./api.js";
+import { History } from "./history.js";
+import { Action } from "./plan.js";
+import { Alert, Badge, bytes, count, Heading, html, Missing, number, ServiceLink, Table } from "./ui.js";
+
+export function nodeState(node) {
+  if (node.state !== "ready") return node.state;
+  if (node.unreachable) return "unreachable";
+  return { active: "ready", drain: "drained", pause: "paused" }[node.availability];
+}
+
+export const NodeState = ({ node }) => html`<${Badge} text=${nodeState(node)} />`;
+export const cores = (value) => number(+value.toFixed(2));
+
+function Meter({ name, used, reserved = 0, total, format }) {
+  const width = (value) => `width:${total ? Math.min(100, (100 * value) / total) : 0}%`;
+  const label = `${format(reserved)} reserved`;
+  return html`<span class="muted">${name}</span>
+    <div class="meter" role="img" aria-label=${label} title=${label}>
+      <i class="reserved" style=${width(reserved)} />
+      <i class="used ${used > 0.9 * total ? "full" : ""}" style=${width(used ?? 0)} />
+    </div>
+    <span>${total && used !== undefined ? format(used) : "–"}
+      <span class="muted">${total ? ` / ${format(total)}` : ""}</span></span>`;
+}
+
+export const Meters = ({ node, usage }) => html`<div class="meters">
+  <${Meter} name="CPU" used=${usage?.Cores} reserved=${node.reservedCpus} total=${node.cpus} format=${cores} />
+  <${Meter} name="Memory" used=${usage?.MemoryBytes} reserved=${node.reservedMemory} total=${node.memory} format=${bytes} />
+  <${Meter} name="Disk" used=${usage?.DiskBytes} total=${usage?.DiskTotalBytes} format=${bytes} />
+</div>`;
+
+function Room({ node, services }) {
+  const cpus = Math.max(0, node.cpus - node.reservedCpus);
+  const memory = Math.max(0, node.memory - node.reservedMemory);
+  const times = (free, needed) => (needed ? Math.floor(free / needed + 1e-9) : Infinity);
+  const fitting = (one) => Math.min(times(cpus, one.reservedCpus), times(memory, one.reservedMemory));
+  if (node.state !== "ready" || node.availability !== "active") {
+    return html`<p class="muted">Nothing: a node that is ${nodeState(node)} gets no new tasks.</p>`;
+  }
+  return html`<${Table} rows=${services.filter((one) => one.reservedCpus || one.reservedMemory)}
+      empty="No service reserves CPU or memory." columns=${{
+        Service: (one) => html`<${ServiceLink} service=${one} />`,
+        "Room for": (one) => count(fitting(one), "more task"),
+      }} />
+    <p class="muted">Not reserved: ${cores(cpus)} CPUs and ${bytes(memory)}. Constraints may allow fewer tasks.</p>`;
+}
+
+export function Node({ swarm, may, id }) {
+  const node = swarm.nodes.find((one) => one.id === id);
+  const { data, error } = useLoaded("/usage", { everyMs: 5000 });
+  if (!node) return html`<${Missing} kind="node" />`;
+  const labels = Object.entries(node.labels).map((pair) => pair.join("="));
+  const verbs = Object.entries({ active: "Activate", pause: "Pause", drain: "Drain" });
+  return html`<${Heading} title=${node.name} badge=${html`<${NodeState} node=${node} />`}
+      facts=${[node.role, node.address, node.engine && `engine ${node.engine}`, ...labels]}>
+      ${may("operate") && verbs.map(([availability, verb]) => availability !== node.availability && html`
+        <${Action} key=${verb} verb=${verb} target=${node} request=${{ action: "availability", availability }} />`)}
+    <//>
+    <${Alert} text=${(node.state === "down" || node.unreachable) &&
+      `This node does not answer the leader. Check that its host and its swarmd run, then run "swarmd doctor" there.`} />
+    <div class="card"><${Meters} node=${node} usage=${error ? null : data?.Nodes[id]} /></div>
+    <div class="halves">
+      <section><h2>Tasks</h2><${Table} rows=${node.tasks} empty="No task runs here." columns=${{
+        Task: (task) => html`<${ServiceLink} service=${task.service} text=${task.name} />`,
+        State: (task) => html`<${Badge} text=${task.state} />`,
+      }} /></section>
+      <section><h2>What fits</h2><${Room} node=${node} services=${swarm.services} /></section>
+    </div>
+    <section><h2>Events</h2><${History} query=${{ node: id }} /></section>`;
+}

@@ -1,0 +1,87 @@
+// Every change goes through one dialog: a form, then the plan, then the button that applies it.
+import { call } from "./api.js";
+import { Alert, Badge, count, Dialog, Empty, html, useEffect, useFirst, useState } from "./ui.js";
+
+export function Fields({ fields }) {
+  const [shown, more] = useFirst(fields, 30);
+  return html`<dl class="fields">${shown.map(({ Field, Before, After }) => html`
+    <dt>${Field}</dt>
+    <dd>${Before != null && html`<del>${Before}</del>`}${Before != null && After != null && " → "}
+      ${After != null && html`<ins>${After}</ins>`}</dd>`)}
+  </dl>${more}`;
+}
+
+function move({ Task, Before, After }) {
+  if (!Before) return `${Task} starts on ${After}`;
+  if (!After) return `${Task} stops on ${Before}`;
+  return Before === After ? `${Task} is replaced on ${After}` : `${Task} moves from ${Before} to ${After}`;
+}
+
+function Difference({ one }) {
+  const [tasks, more] = useFirst(one.Tasks, 8);
+  const warnings = [
+    one.Waiting && `${count(one.Waiting, "task")} would find no node: ${one.Reason}`,
+    one.Outdated && `${count(one.Outdated, "task")} would stay as before, because the update stops.`,
+    one.HasGap && "For a moment, none of its tasks would run.",
+    one.LeftVolumes.length && `These volumes stay on the old node: ${one.LeftVolumes.join(", ")}`,
+  ];
+  return html`<section class="card">
+    <h3 class="row">
+      ${one.Action && html`<${Badge} text=${one.Action} tone=${{ create: "good", remove: "bad" }[one.Action]} />`}
+      ${one.Kind} ${one.Name}
+    </h3>
+    <${Fields} fields=${one.Fields} />
+    <ul>${tasks.map((task) => html`<li>${move(task)}</li>`)}</ul>${more}
+    ${warnings.filter(Boolean).map((text) => html`<p class="alert warn">${text}</p>`)}
+    ${one.Remedy && html`<pre>${one.Remedy}</pre>`}
+  </section>`;
+}
+
+/** `build` makes the request from the form's values. Without a form the plan is loaded at once. */
+export function Change({ title, verb, endpoint, build, onClose, children }) {
+  const [{ plan, request, error, isBusy }, setState] = useState({});
+  async function attempt(work) {
+    setState({ plan, request, isBusy: true });
+    await work().catch((failure) => setState({ plan, request, error: failure.message }));
+  }
+  const makePlan = (values) => attempt(async () => {
+    const built = await build(values);
+    setState({ request: built, plan: await call(`${endpoint}/plan`, built) });
+  });
+  function submit(event) {
+    event.preventDefault();
+    if (isBusy) return;
+    if (!plan) makePlan(Object.fromEntries(new FormData(event.target)));
+    else attempt(() => call(`${endpoint}/apply`, { ...request, version: plan.version }).then(onClose));
+  }
+  useEffect(() => void (children || makePlan({})), []);
+  // A double click must not apply the plan that its first click loaded.
+  const ignoreDouble = (event) => event.detail > 1 && event.preventDefault();
+  return html`<${Dialog} title=${title} onClose=${onClose}><form onSubmit=${submit}>
+    <section hidden=${Boolean(plan)}>${children}</section>
+    <section aria-live="polite">${plan && html`
+      <p class="muted">This is the plan. Nothing has changed yet.</p>
+      ${plan.notes && html`<p class="alert warn">${plan.notes}</p>`}
+      ${plan.differences.map((one) => html`<${Difference} one=${one} />`)}
+      ${!plan.differences.length && html`<${Empty}>Nothing would change.<//>`}`}
+    </section>
+    <footer class="row">
+      <${Alert} text=${error} />
+      <button type="button" onClick=${onClose}>Cancel</button>
+      ${plan && children && html`<button type="button" onClick=${() => setState({})}>Back</button>`}
+      <button class="primary" aria-disabled=${Boolean(isBusy)} onClick=${ignoreDouble}
+        disabled=${plan && !plan.differences.length}>
+        ${isBusy ? "Working…" : plan ? verb : "Show plan"}
+      </button>
+    </footer>
+  </form><//>`;
+}
+
+/** A button that changes a service or node. `request` is an object, or a function of the form's values. */
+export function Action({ verb, target, request, children }) {
+  const [isOpen, setOpen] = useState(false);
+  const build = (values) => ({ id: target.id, ...(children ? request(values) : request) });
+  return html`<button onClick=${() => setOpen(true)}>${verb}</button>
+    ${isOpen && html`<${Change} title="${verb} ${target.name}" verb=${verb} endpoint="/api/actions"
+      build=${build} onClose=${() => setOpen(false)} children=${children} />`}`;
+}

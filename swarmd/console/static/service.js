@@ -1,0 +1,120 @@
+// A service: its actions, why it does not run, and tabs for tasks, logs, spec, history and terminal.
+import { useLoaded } from "./api.js";
+import { Usage } from "./charts.js";
+import { History } from "./history.js";
+import { stackLink } from "./lists.js";
+import { Logs } from "./logs.js";
+import { Action, Fields } from "./plan.js";
+import { taskName } from "./swarm.js";
+import { Terminal } from "./terminal.js";
+import { Timeline } from "./timeline.js";
+import { byName, Heading, href, html, Loading, Missing, Replicas, useFirst, useRef } from "./ui.js";
+
+function Why({ service, problem }) {
+  const { data } = useLoaded(`/services/${service.id}/explain`, { stamp: service.stamp });
+  const [lines, more] = useFirst(data ? [
+    ...data.Nodes.flatMap((node) => node.Refusals.map((one) => `${node.Hostname}: ${one.Text}`)),
+    ...data.Failures.map((one) => `${one.Count} × ${one.Text}${one.Hostname && `, last on ${one.Hostname}`}`),
+  ] : [], 6);
+  return html`<section class="card why" aria-label="Why">
+    <h2>${problem.text}</h2>
+    <ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>${more}
+    ${data?.Remedy && html`<p class="muted">This would help:</p><pre>${data.Remedy}</pre>`}
+  </section>`;
+}
+
+function UpdateForm({ service }) {
+  // Keeps the version that the user started from, so that a concurrent change is refused.
+  const first = useRef();
+  const { data, error } = useLoaded(`/services/${service.id}/specs`);
+  first.current ??= data;
+  if (!first.current) return html`<${Loading} error=${error} />`;
+  const { current, version } = first.current;
+  return html`<input type="hidden" name="version" value=${version} />
+    <label>New image<input name="image" placeholder=${service.image} spellcheck=${false} /></label>
+    <details><summary>Edit the whole spec</summary>
+      <textarea name="spec" aria-label="Spec" rows="18" spellcheck=${false} defaultValue=${JSON.stringify(current, null, 2)} />
+    </details>`;
+}
+
+function updateRequest({ spec: text, image, version }) {
+  if (!version) throw new Error("The spec has not loaded yet.");
+  const spec = JSON.parse(text);
+  if (image.trim()) spec.TaskTemplate.ContainerSpec.Image = image.trim();
+  return { action: "update", spec, version: Number(version) };
+}
+
+const Actions = ({ service, may }) => html`
+  ${service.mode === "replicated" && html`<${Action} verb="Scale" target=${service}
+    request=${({ replicas }) => ({ action: "scale", replicas: Number(replicas) })}>
+    <label>Replicas<input name="replicas" type="number" min="0" required defaultValue=${service.desired} /></label>
+  <//>`}
+  ${may("administer") && html`<${Action} verb="Update" target=${service} request=${updateRequest}>
+    <${UpdateForm} service=${service} />
+  <//>`}
+  <${Action} verb="Restart" target=${service} request=${{ action: "restart" }} />
+  ${service.canRollBack && html`<${Action} verb="Roll back" target=${service} request=${{ action: "rollback" }} />`}`;
+
+function flattened(value, path) {
+  if (value === null || typeof value !== "object") return [[path, String(value)]];
+  return Object.entries(value).flatMap(([key, part]) => flattened(part, path ? `${path}.${key}` : key));
+}
+
+function differences(previous, current) {
+  const [before, after] = [previous, current].map((spec) => new Map(flattened(spec)));
+  return [...new Set([...after.keys(), ...before.keys()])]
+    .map((Field) => ({ Field, Before: before.get(Field), After: after.get(Field) }))
+    .filter((one) => one.Before !== one.After);
+}
+
+function Spec({ service }) {
+  const { data, error } = useLoaded(`/services/${service.id}/specs`, { stamp: service.stamp[0] });
+  if (!data) return html`<${Loading} error=${error} />`;
+  const changed = data.previous ? differences(data.previous, data.current) : [];
+  return html`${changed.length > 0 && html`<section class="card">
+      <h2>Changes since the previous spec</h2>
+      <${Fields} fields=${changed} />
+      <a href=${href("services", service.id, "history")}>Earlier changes</a>
+    </section>`}
+    <section class="card"><h2>Current spec</h2><pre>${JSON.stringify(data.current, null, 2)}</pre></section>`;
+}
+
+const Tasks = (props) => html`<${Usage} service=${props.service} /><${Timeline} ...${props} />`;
+const Changes = ({ service }) => html`<${History} query=${{ object: service.id, kind: "service" }} />`;
+
+const TABS = [
+  { path: "tasks", title: "Tasks", role: "read", View: Tasks },
+  { path: "logs", title: "Logs", role: "read", View: Logs },
+  { path: "spec", title: "Spec", role: "operate", View: Spec },
+  { path: "history", title: "Changes", role: "read", View: Changes },
+  { path: "terminal", title: "Terminal", role: "administer", View: Terminal },
+];
+
+function Tabs({ swarm, service, may, tab }) {
+  const { data, error } = useLoaded(`/services/${service.id}/tasks`, { stamp: service.stamp });
+  const tabs = TABS.filter((one) => may(one.role));
+  const current = tabs.find((one) => one.path === tab) ?? tabs[0];
+  const tasks = data?.map((task) => {
+    const node = swarm.byId.get(task.node);
+    const name = task.slot ? taskName(service, task) : `${service.name}.${node?.name ?? task.node}`;
+    const isLost = !task.ended && node?.state === "down";
+    return { ...task, node, name, ...(isLost && { state: "lost", ended: true, since: task.updated }) };
+  }).sort(byName);
+  return html`<nav class="tabs" aria-label="Service">${tabs.map((one) => html`
+      <a href=${href("services", service.id, one.path)} aria-current=${one === current && "page"}>${one.title}</a>`)}
+    </nav>
+    ${tasks ? html`<${current.View} ...${{ service, tasks }} />` : html`<${Loading} error=${error} />`}`;
+}
+
+export function Service(props) {
+  const { swarm, may, id } = props;
+  const service = swarm.services.find((one) => one.id === id);
+  if (!service) return html`<${Missing} kind="service" />`;
+  const problem = swarm.problems.find((one) => one.id === id);
+  const facts = [service.image, service.mode, ...service.ports, service.stack && ["stack ", stackLink(service)]];
+  return html`<${Heading} title=${service.name} badge=${html`<${Replicas} service=${service} />`} facts=${facts}>
+      ${may("operate") && html`<${Actions} service=${service} may=${may} />`}
+    <//>
+    ${problem && html`<${Why} service=${service} problem=${problem} />`}
+    <${Tabs} ...${props} service=${service} />`;
+}

@@ -1,0 +1,83 @@
+// The tasks of each slot along one time axis, and the progress of an update.
+import { useLoaded, useVisibleEffect } from "./api.js";
+import { Badge, Dialog, Empty, html, Loading, NodeLink, Table, time, useFirst, useState } from "./ui.js";
+
+function Explanation({ task, onClose }) {
+  const { data, error } = useLoaded(`/tasks/${task.id}/explain`);
+  return html`<${Dialog} title=${task.name} onClose=${onClose}><form method="dialog">
+    <p class="facts"><span><code>${task.id}</code></span><span>${task.image}</span><span>${task.state}</span></p>
+    ${data ? html`<ul>${data.Placement.map((line) => html`<li>${line}</li>`)}</ul>
+      <${Table} rows=${data.Events} empty="No events are recorded." columns=${{
+        Time: (event) => html`<time class="muted">${time(event.Time)}</time>`,
+        Task: (event) => html`<code class="id">${event.Task.slice(0, 12)}</code>`,
+        Event: (event) => event.Text,
+      }} />` : html`<${Loading} error=${error} />`}
+    <footer class="row"><button>Close</button></footer>
+  </form><//>`;
+}
+
+function Progress({ update, slots }) {
+  const newest = slots.map((tasks) => tasks.findLast((task) => !task.ended)).filter(Boolean);
+  const phase = (task) => (!task.upToDate ? "old" : task.state === "running" ? "new" : "changing");
+  const done = newest.filter((task) => phase(task) === "new").length;
+  return html`<section class="card">
+    <div class="row">
+      <h2 class="grow sentence">${update.Message}</h2>
+      <span class="muted">${done} of ${newest.length} up to date · started ${time(update.StartedAt)}</span>
+    </div>
+    <div class="squares large" aria-hidden="true">
+      ${newest.map((task) => html`<i class=${phase(task)} title="${task.name}: ${phase(task)}" />`)}
+    </div>
+  </section>`;
+}
+
+function barKind(task) {
+  if (["failed", "rejected", "orphaned", "lost"].includes(task.state)) return "failed";
+  return task.ended ? "old" : task.state === "running" ? "" : "changing";
+}
+
+function Slot({ tasks, percent, onChoose }) {
+  const last = tasks.findLast((task) => !task.ended) ?? tasks.at(-1);
+  const failure = tasks.findLast((task) => task.error || task.state === "lost");
+  return html`<div class="slot">
+    <b>${last.name}</b>
+    <span><${NodeLink} node=${last.node} /></span>
+    <span><${Badge} text=${last.state} tone=${last.state === "ready" ? "warn" : null} /></span>
+    <div class="track">${tasks.map((task) => {
+      const [left, right] = [percent(task.created), task.ended ? percent(task.since) : 100];
+      const label = `${task.name} on ${task.node?.name ?? "no node"}: ${task.state} since ${time(task.since)}`;
+      return html`<button key=${task.id} class=${barKind(task)} title=${label} aria-label=${label}
+        style="left:${left}%;width:${Math.max(0, right - left)}%" onClick=${() => onChoose(task)} />`;
+    })}</div>
+    ${failure && html`<small class="muted">${time(failure.since)} ${failure.error || `${failure.node.name} went down`}</small>`}
+  </div>`;
+}
+
+export function Timeline({ service, tasks }) {
+  const [chosen, setChosen] = useState();
+  const [, tick] = useState();
+  useVisibleEffect(() => {
+    const timer = setInterval(() => tick({}), 5000);
+    return () => clearInterval(timer);
+  }, []);
+  const slots = [...Map.groupBy(tasks, (task) => task.name).values()];
+  for (const slot of slots) slot.sort((a, b) => Date.parse(a.created) - Date.parse(b.created));
+  const [shown, more] = useFirst(slots, 50);
+  if (!tasks.length) return html`<${Empty}>This service has no tasks.<//>`;
+  const start = tasks.reduce((least, task) => Math.min(least, Date.parse(task.created)), Infinity);
+  // The browser's clock may be behind the swarm's.
+  const end = tasks.reduce((most, task) => Math.max(most, Date.parse(task.since) + 1000), Date.now());
+  const percent = (at) => (100 * (Date.parse(at) - start)) / (end - start);
+  return html`<section style=${service.colour}>
+    ${service.update && html`<${Progress} update=${service.update} slots=${slots} />`}
+    <div class="card timeline">
+      <div class="slot"><h2>Timeline</h2>
+        <div class="track axis"><span>${time(start)}</span><span>${time((start + end) / 2)}</span><span>now</span></div>
+      </div>
+      ${shown.map((slot) => html`<${Slot} key=${slot[0].name} tasks=${slot} percent=${percent} onChoose=${setChosen} />`)}
+    </div>
+    ${more}
+    <p class="muted">Each bar is a task. Select one to see why it started there, and why it ended.</p>
+    ${chosen && html`<${Explanation} task=${chosen} onClose=${() => setChosen()} />`}
+  </section>`;
+}

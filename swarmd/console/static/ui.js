@@ -1,0 +1,114 @@
+// Small components and formats that all pages share. Text reaches the DOM only as text nodes.
+import { h } from "preact";
+import { useLayoutEffect, useRef, useState } from "./vendor/hooks.module.js";
+import htm from "./vendor/htm.module.js";
+
+export * from "./vendor/hooks.module.js";
+export const html = htm.bind(h);
+
+const collator = new Intl.Collator("en", { numeric: true });
+export const byName = (a, b) => collator.compare(a.name, b.name);
+export const number = (value) => String(value >= 100 ? Math.round(value) : +value.toPrecision(2));
+export const count = (n, noun) => `${n.toLocaleString("en")} ${noun}${n === 1 ? "" : "s"}`;
+export const href = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`;
+
+export function bytes(value) {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));
+  return `${number(value / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+const clock = new Intl.DateTimeFormat("en", { timeStyle: "medium", hourCycle: "h23" });
+const calendar = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
+
+/** The time of day, with the date unless that is today. */
+export function time(value) {
+  const date = new Date(value);
+  const isToday = date.toDateString() === new Date().toDateString();
+  return `${isToday ? "" : `${calendar.format(date)}, `}${clock.format(date)}`;
+}
+
+// No red, which means failure.
+const HUES = [255, 175, 75, 310, 135, 215, 350, 105, 285, 52];
+export const colour = (index) => `--hue:${HUES[index % HUES.length]}`;
+
+const TONES = {
+  good: ["running", "ready", "complete"],
+  bad: ["down", "failed", "rejected", "unreachable", "orphaned"],
+  plain: ["shutdown", "remove"],
+};
+
+export function Badge({ text, tone }) {
+  tone ??= Object.keys(TONES).find((key) => TONES[key].includes(text)) ?? "warn";
+  return html`<span class="badge ${tone}">${text}</span>`;
+}
+
+export const Alert = ({ text }) => (text ? html`<p class="alert" role="alert">${text}</p>` : null);
+export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
+export const Loading = ({ error }) =>
+  error ? html`<${Alert} text=${error} />` : html`<${Empty}>Loading…<//>`;
+
+export const Heading = ({ title, badge, facts = [], children }) => html`<div class="heading">
+  <div>
+    <div class="row"><h1>${title}</h1>${badge}</div>
+    <p class="facts">${facts.filter(Boolean).map((fact) => html`<span>${fact}</span>`)}</p>
+  </div>
+  <div class="row">${children}</div>
+</div>`;
+
+export const Missing = ({ kind }) => html`<${Heading} title="Not found" />
+  <${Empty}>This ${kind} does not exist, or was removed. <a href="#/">Go to the overview.</a><//>`;
+
+export const Search = ({ label, value, onChange }) => html`<input
+  type="search" aria-label=${label} placeholder=${label} value=${value}
+  onInput=${(event) => onChange(event.target.value)} />`;
+
+export const includes = (text, search) => text.toLowerCase().includes(search.trim().toLowerCase());
+
+export const ServiceLink = ({ service, text = service.name }) =>
+  html`<a class="service" style=${service.colour} href=${href("services", service.id)}>${text}</a>`;
+
+export const NodeLink = ({ node }) =>
+  node ? html`<a href=${href("nodes", node.id)}>${node.name}</a>` : "no node";
+
+export function Replicas({ service: { mode, running, desired, completed } }) {
+  if (mode.endsWith("job")) {
+    return html`<${Badge} tone="plain" text="${running} running, ${completed} completed" />`;
+  }
+  const tone = !desired ? "plain" : running >= desired ? "good" : running ? "warn" : "bad";
+  return html`<${Badge} tone=${tone} text="${running}/${desired} running" />`;
+}
+
+/** The first items of a long list, and a button that shows more. */
+export function useFirst(items, first) {
+  const [limit, setLimit] = useState(first);
+  const more = items.length > limit && html`<button
+    type="button" class="link" onClick=${() => setLimit(limit * 4)}>
+    Show more (${(items.length - limit).toLocaleString("en")} left)
+  </button>`;
+  return [items.slice(0, limit), more];
+}
+
+/** `columns` maps each title to a function from a row to its cell. */
+export function Table({ rows, columns, empty }) {
+  const [shown, more] = useFirst(rows, 50);
+  if (!rows.length) return html`<${Empty}>${empty}<//>`;
+  const entries = Object.entries(columns);
+  return html`<div class="card flush"><table>
+    <thead><tr>${entries.map(([title]) => html`<th scope="col">${title}</th>`)}</tr></thead>
+    <tbody>${shown.map((row) => html`<tr key=${row.id}>
+      ${entries.map(([title, cell]) => html`<td data-title=${title}>${cell(row) || null}</td>`)}
+    </tr>`)}</tbody>
+  </table></div>${more}`;
+}
+
+export function Dialog({ title, onClose, children }) {
+  const dialog = useRef();
+  useLayoutEffect(() => {
+    const element = dialog.current;
+    element.showModal();
+    return () => element.close(); // returns the focus
+  }, []);
+  return html`<dialog ref=${dialog} aria-label=${title} onClose=${onClose}>
+    <h2>${title}</h2>${children}
+  </dialog>`;
+}

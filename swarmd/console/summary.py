@@ -1,0 +1,237 @@
+"""Reduces the API's lists to the rows that pages show, and finds what is wrong in them.
+
+Every role sees these rows.  They hold no variables, commands, or data of configs.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TypeAlias
+
+import msgspec
+
+from swarmd.console.client import Json
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.task import TaskState
+
+#: table → id → row
+Tables: TypeAlias = dict[str, dict[str, Json]]
+
+_MODES = {"ReplicatedJob": "replicated job", "GlobalJob": "global job"}
+
+
+class _Part(msgspec.Struct, frozen=True, rename="pascal", gc=False):
+    """Tasks are many, so only the fields that are shown get decoded."""
+
+
+class _Amounts(_Part, frozen=True):
+    nano_cpus: int = msgspec.field(name="NanoCPUs", default=0)
+    memory_bytes: int = 0
+
+
+class _Resources(_Part, frozen=True):
+    reservations: _Amounts = _Amounts()
+
+
+class _Container(_Part, frozen=True):
+    image: str = ""
+
+
+class _Spec(_Part, frozen=True):
+    container_spec: _Container = _Container()
+    resources: _Resources = _Resources()
+
+
+class _Status(_Part, frozen=True):
+    state: TaskState
+    timestamp: str
+    err: str = ""
+
+
+class _Version(_Part, frozen=True):
+    index: int
+
+
+class Task(_Part, frozen=True, kw_only=True):
+    """A task in the API's JSON."""
+
+    id: str = msgspec.field(name="ID")
+    service_id: str = msgspec.field(name="ServiceID")
+    node_id: str = msgspec.field(name="NodeID", default="")
+    slot: int = 0
+    version: _Version
+    created_at: str
+    updated_at: str
+    spec: _Spec
+    status: _Status
+    desired_state: TaskState
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether the swarm has not asked it to stop."""
+        return self.desired_state.rank < TaskState.SHUTDOWN.rank
+
+
+def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[Task]) -> Tables:
+    """The tables for the API's lists of nodes, services, networks, secrets and configs."""
+    by_service, by_node = defaultdict(list), defaultdict(list)
+    down = {node["ID"] for node in lists["nodes"] if node["Status"]["State"] == "down"}
+    for task in tasks:
+        by_service[task.service_id].append(task)
+        # A node that is down never reports that its tasks have ended.
+        if not task.status.state.is_terminal and task.node_id not in down:
+            by_node[task.node_id].append(task)
+    nodes = {one["ID"]: _node(one, by_node[one["ID"]]) for one in lists["nodes"]}
+    services = {one["ID"]: _service(one, by_service[one["ID"]]) for one in lists["services"]}
+    return {
+        "nodes": nodes,
+        "services": services,
+        "tasks": {
+            task.id: task_row(task)
+            for placed in by_node.values()
+            for task in placed
+            if task.service_id in services
+        },
+        "networks": {n["Id"]: _network(n) for n in lists["networks"] if n["Scope"] == "swarm"},
+        "secrets": {one["ID"]: _payload(one) for one in lists["secrets"]},
+        "configs": {one["ID"]: _payload(one) for one in lists["configs"]},
+        "problems": dict(_problems(nodes, services, by_service)),
+    }
+
+
+def delta(before: Tables, after: Tables) -> dict[str, dict[str, Json | None]]:
+    """The rows that differ, by table.  A removed row is None."""
+    changes = {}
+    for name, rows in after.items():
+        old = before.get(name, {})
+        changed: dict[str, Json | None] = dict.fromkeys(old.keys() - rows.keys())
+        changed.update((key, row) for key, row in rows.items() if old.get(key) != row)
+        if changed:
+            changes[name] = changed
+    return changes
+
+
+def task_row(task: Task) -> Json:
+    """What every page knows of a task."""
+    is_stopping = not (task.is_wanted or task.status.state.is_terminal)
+    return {
+        "service": task.service_id,
+        "node": task.node_id,
+        "slot": task.slot,
+        "state": "stopping" if is_stopping else task.status.state.value,
+    }
+
+
+def _node(node: Json, tasks: Sequence[Task]) -> Json:
+    description, manager = node.get("Description", {}), node.get("ManagerStatus", {})
+    resources = description.get("Resources", {})
+    reserved = [task.spec.resources.reservations for task in tasks]
+    return {
+        "name": description.get("Hostname") or node["ID"],
+        "role": "leader" if manager.get("Leader") else node["Spec"]["Role"],
+        "state": node["Status"]["State"],
+        "unreachable": manager.get("Reachability") == "unreachable",
+        "availability": node["Spec"]["Availability"],
+        "address": node["Status"].get("Addr", ""),
+        "engine": description.get("Engine", {}).get("EngineVersion", ""),
+        "labels": node["Spec"].get("Labels") or {},
+        "cpus": resources.get("NanoCPUs", 0) / 1e9,
+        "memory": resources.get("MemoryBytes", 0),
+        "reservedCpus": sum(one.nano_cpus for one in reserved) / 1e9,
+        "reservedMemory": sum(one.memory_bytes for one in reserved),
+    }
+
+
+def _service(service: Json, tasks: Sequence[Task]) -> Json:
+    spec, counts = service["Spec"], service["ServiceStatus"]
+    template, mode = spec["TaskTemplate"], next(iter(spec["Mode"]))
+    container, endpoint = template["ContainerSpec"], service.get("Endpoint", {})
+    reserved = template.get("Resources", {}).get("Reservations", {})
+    networks = {one["Target"] for one in template.get("Networks", ())}
+    networks.update(one["NetworkID"] for one in endpoint.get("VirtualIPs", ()))
+    return {
+        **_named(spec),
+        "created": service["CreatedAt"],
+        "image": container["Image"].partition("@")[0],
+        "mode": _MODES.get(mode, mode.lower()),
+        "running": counts["RunningTasks"],
+        "desired": counts["DesiredTasks"],
+        "completed": counts.get("CompletedTasks", 0),
+        "update": service.get("UpdateStatus"),
+        "canRollBack": "PreviousSpec" in service,
+        "ports": [
+            f"{port.get('PublishedPort', '*')}→{port.get('TargetPort', '')}/{port['Protocol']}"
+            for port in endpoint.get("Ports", ())
+        ],
+        "reservedCpus": reserved.get("NanoCPUs", 0) / 1e9,
+        "reservedMemory": reserved.get("MemoryBytes", 0),
+        "networks": sorted(networks),
+        "secrets": [one["SecretName"] for one in container.get("Secrets", ())],
+        "configs": [one["ConfigName"] for one in container.get("Configs", ())],
+        # Tells the service's page when to reload its details.
+        "stamp": [service["Version"]["Index"], sum(task.version.index for task in tasks)],
+    }
+
+
+def _named(spec: Json) -> Json:
+    return {"name": spec["Name"], "stack": (spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")}
+
+
+def _network(network: Json) -> Json:
+    flags = [key.lower() for key in ("Ingress", "Internal", "Attachable") if network.get(key)]
+    return {
+        **_named(network),
+        "driver": network["Driver"],
+        "subnets": [one.get("Subnet", "") for one in network["IPAM"].get("Config") or ()],
+        "flags": flags + ["encrypted"] * ("encrypted" in (network.get("Options") or {})),
+    }
+
+
+def _payload(payload: Json) -> Json:
+    return {**_named(payload["Spec"]), "updated": payload["UpdatedAt"]}
+
+
+def _problems(
+    nodes: Mapping[str, Json], services: Mapping[str, Json], tasks: Mapping[str, Sequence[Task]]
+) -> Iterator[tuple[str, Json]]:
+    """At most one line for each node and service."""
+    for key, node in nodes.items():
+        if node["state"] == "down":
+            yield key, {"page": "nodes", "text": f"{node['name']} is down"}
+        elif node["unreachable"]:
+            yield key, {"page": "nodes", "text": f"the manager {node['name']} is unreachable"}
+    for key, service in services.items():
+        if text := _problem(service, tasks[key]):
+            yield key, {"page": "services", "text": text}
+
+
+def _problem(service: Json, tasks: Sequence[Task]) -> str:
+    """Tasks that are merely starting are no problem."""
+
+    def name(task: Task) -> str:
+        return f"{service['name']}.{task.slot}" if task.slot else str(service["name"])
+
+    troubled = [task for task in tasks if task.status.err]
+    waiting = [t for t in troubled if t.is_wanted and t.status.state is TaskState.PENDING]
+    if waiting:
+        first = min(waiting, key=lambda task: task.slot)
+        verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
+        return f"{name(first)} {verb}: {first.status.err}"
+    update = service["update"] or {}
+    if update.get("State", "").endswith("paused"):
+        return f"{service['name']}: {update.get('Message', 'update paused')}"
+    if service["running"] < service["desired"] and (failed := _last_failure(tasks)):
+        return f"{name(failed)} failed: {failed.status.err}"
+    return ""
+
+
+def _last_failure(tasks: Sequence[Task]) -> Task | None:
+    """The newest failed task whose slot has run nothing since."""
+    latest = {
+        task.slot or task.node_id: task
+        for task in sorted(tasks, key=lambda task: task.created_at)
+        if task.status.state.rank >= TaskState.RUNNING.rank
+    }
+    failed = [
+        t for t in latest.values() if t.status.state in (TaskState.FAILED, TaskState.REJECTED)
+    ]
+    return max(failed, key=lambda task: task.created_at, default=None)

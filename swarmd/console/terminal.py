@@ -1,0 +1,87 @@
+"""A shell in a task's container, on any node.
+
+Binary messages carry the terminal's bytes.  The page sends its size as text: `[columns, rows]`.
+"""
+
+import asyncio
+import contextlib
+import logging
+import re
+
+import msgspec
+from aiohttp import WSMsgType, web
+
+from swarmd.console.actions import ID
+from swarmd.console.client import Client, HttpError
+from swarmd.model.user import User
+
+log = logging.getLogger(__name__)
+
+#: Prints its pid first: the engine leaves a shell running when its client disconnects.
+_SHELL = "echo $$; command -v bash >/dev/null && exec bash; exec sh"
+_HANG_UP_S = 3
+
+
+async def run(client: Client, user: User, task_id: str, page: web.WebSocketResponse) -> None:
+    """Connect the page to a new shell until either ends."""
+    status = (await client.get(f"/tasks/{task_id}"))["Status"]
+    if status["State"] != "running":
+        raise HttpError(409, "This task is not running.")
+    container = _checked(status["ContainerStatus"]["ContainerID"])
+    attached = dict.fromkeys(("AttachStdin", "AttachStdout", "AttachStderr", "Tty"), True)
+    path = await _create(client, container, _SHELL, Env=["TERM=xterm-256color"], **attached)
+    log.info("%s opened a terminal in the task %s", user.name, task_id)
+    async with client.hijack(f"{path}/start", {"Tty": True}) as (reader, writer):
+        pid = (await reader.readline()).strip()
+        if not pid.isdigit():
+            raise HttpError(409, f"Cannot start sh here: {pid.decode(errors='replace')}")
+        try:
+            async with asyncio.TaskGroup() as group:
+                output = group.create_task(_output(reader, page))
+                await _input(client, path, page, writer)
+                output.cancel()
+        finally:
+            if not reader.at_eof():
+                await _hang_up(client, container, int(pid))
+
+
+def _checked(identity: str) -> str:
+    """Ids of containers and commands come from a worker, and become part of a path."""
+    if not re.fullmatch(ID, identity):
+        raise HttpError(502, "The task's node reported an invalid id.")
+    return identity
+
+
+async def _create(client: Client, container: str, script: str, **options: object) -> str:
+    made = await client.post(
+        f"/containers/{container}/exec", {"Cmd": ["sh", "-c", script], **options}
+    )
+    return f"/exec/{_checked(made['Id'])}"
+
+
+async def _output(reader: asyncio.StreamReader, page: web.WebSocketResponse) -> None:
+    while data := await reader.read(65536):
+        await page.send_bytes(data)
+    await page.close()
+
+
+async def _input(
+    client: Client, path: str, page: web.WebSocketResponse, writer: asyncio.StreamWriter
+) -> None:
+    async for message in page:
+        if message.type is WSMsgType.BINARY:
+            writer.write(message.data)
+            await writer.drain()
+        elif message.type is WSMsgType.TEXT:
+            columns, rows = msgspec.json.decode(message.data, type=tuple[int, int])
+            with contextlib.suppress(HttpError):  # the shell may just have exited
+                await client.post(f"{path}/resize", query={"w": str(columns), "h": str(rows)})
+
+
+async def _hang_up(client: Client, container: str, pid: int) -> None:
+    try:
+        async with asyncio.timeout(_HANG_UP_S):
+            path = await _create(client, container, f"kill -HUP {pid}")
+            await client.post(f"{path}/start", {"Detach": True})
+    except (HttpError, TimeoutError) as error:
+        log.warning("could not end the shell in the container %.12s: %r", container, error)

@@ -1,0 +1,1 @@
+"""The web console, in front of the real handlers of the API."""

@@ -1,0 +1,102 @@
+"""The API's real handlers on a socket, and a client that behaves like the console's page."""
+
+import contextlib
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+from aiohttp import web
+
+from swarmd.api import respond, routes
+from swarmd.api.message import Request, Response
+from swarmd.engine.version import NEWEST_API
+from tests.unit.api_nouns.parts import Api, FakeCluster, body_of
+
+#: What needs an engine or real nodes.
+_CANNED = {
+    "info": {"Swarm": {"ControlAvailable": True}},
+    "version": {"Components": [{"Name": "swarmd"}]},
+    "usage": {"Nodes": {}, "Missing": []},
+    "service_usage": {"StepSeconds": 60, "Missing": []},
+}
+
+
+class Daemon:
+    """A manager without Raft and engine."""
+
+    def __init__(self, folder: Path) -> None:
+        self.cluster = FakeCluster()
+        self.api = Api(self.cluster)
+        self.host = f"unix://{folder}/api.sock"
+        self.requests: list[Request] = []
+
+    @contextlib.asynccontextmanager
+    async def serving(self) -> AsyncIterator["Daemon"]:
+        await self.cluster.found()
+        runner = web.ServerRunner(web.Server(self._serve))
+        await runner.setup()
+        try:
+            await web.UnixSite(runner, self.host.removeprefix("unix://")).start()
+            yield self
+        finally:
+            await runner.cleanup()
+
+    async def _serve(self, raw: web.BaseRequest) -> web.Response:
+        match = routes.find(raw.method, raw.path)
+        request = Request(
+            method=raw.method,
+            target=raw.raw_path,
+            params=match.params,
+            version=NEWEST_API,
+            query=dict(raw.query),
+            headers={name.lower(): value for name, value in raw.headers.items()},
+            body=await raw.read(),
+            principal="uid=0",
+            origin="unix",
+        )
+        self.requests.append(request)
+        answer = await self._answer(match.name, request)
+        return web.Response(
+            status=answer.status, headers=answer.headers, body=await body_of(answer)
+        )
+
+    async def _answer(self, name: str, request: Request) -> Response:
+        if not name:
+            return respond.error(404, "page not found")
+        if name in _CANNED:
+            return respond.json(_CANNED[name])
+        if name.startswith("network_"):
+            return await self.api.nouns.forwarder.run(f"cluster_{name}", request)
+        return await self.api.front.answer(name, request)
+
+
+class Page:
+    """Calls one console with one session."""
+
+    def __init__(self, http: aiohttp.ClientSession) -> None:
+        self.http = http
+        self.token = ""
+
+    async def call(self, path: str, body: object = None, **headers: str) -> tuple[int, Any]:
+        method = "GET" if body is None else "POST"
+        headers["Authorization"] = f"Bearer {self.token}"
+        async with self.http.request(method, path, json=body, headers=headers) as response:
+            return response.status, await response.json()
+
+    async def status(self, path: str, body: object = None, **headers: str) -> int:
+        return (await self.call(path, body, **headers))[0]
+
+    async def ok(self, path: str, body: object = None) -> Any:
+        status, found = await self.call(path, body)
+        assert status == 200, found
+        return found
+
+    async def log_in(self, **credentials: str) -> None:
+        self.token = (await self.ok("/login", credentials))["token"]
+
+    @contextlib.asynccontextmanager
+    async def stream(self, path: str) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+        async with self.http.ws_connect(f"/stream{path}", compress=15) as socket:
+            await socket.send_str(self.token)
+            yield socket

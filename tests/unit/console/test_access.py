@@ -1,0 +1,153 @@
+import functools
+from types import SimpleNamespace
+
+import aiohttp
+import msgspec
+import pytest
+
+from swarmd.console import passwords
+from swarmd.console.feed import Feed
+from swarmd.console.server import Console
+from swarmd.console.sessions import ATTEMPTS_S, LINK_S, MAX_ATTEMPTS, SESSION_S, Attempts
+from swarmd.store.entry import PutCluster
+from tests.unit.api_nouns.parts import service
+from tests.unit.console.parts import Daemon, Page
+
+PASSWORD = "correct horse battery"
+hashed = functools.cache(passwords.hashed)
+
+
+def account(role: str = "read") -> dict[str, str]:
+    return {"Name": "bob", "Role": role, "PasswordHash": hashed(PASSWORD, bytes(16))}
+
+
+async def logged_in(daemon: Daemon, shared: SimpleNamespace, role: str) -> Page:
+    await daemon.api.ask("user_create", body=account(role))
+    await shared.page.log_in(name="bob", password=PASSWORD)
+    return shared.page
+
+
+async def test_no_route_reaches_the_daemon_without_a_session(
+    daemon: Daemon, local: SimpleNamespace
+) -> None:
+    client, statuses = local.access._client, []
+    for route in Console(client, local.access, Feed(client)).application().router.routes():
+        path = route.resource.canonical.replace("{id}", "x")
+        if path.startswith("/stream/"):
+            async with local.page.stream(path.removeprefix("/stream")) as stream:
+                statuses.append((await stream.receive_json())["status"])
+        elif route.handler.__qualname__ != "Asset.serve":
+            statuses.append(await local.page.status(path, {} if route.method == "POST" else None))
+    assert set(statuses) == {401}
+    assert daemon.requests == []
+
+
+async def test_a_link_works_once_and_expires(local: SimpleNamespace) -> None:
+    used, late = local.access.new_link(), local.access.new_link()
+    assert [await local.page.status("/login", {"code": used}) for _ in "12"] == [200, 401]
+    local.now += LINK_S
+    assert await local.page.status("/login", {"code": late}) == 401
+
+
+async def test_an_old_session_ends_with_its_streams(local: SimpleNamespace, page: Page) -> None:
+    async with page.stream("/state") as stream:
+        assert "tables" in await stream.receive_json()
+        local.now += SESSION_S
+        assert await stream.receive_json() == {"status": 401, "error": "Your session has ended."}
+    assert await page.status("/api/session") == 401
+
+
+async def test_logging_out_invalidates_the_token(page: Page) -> None:
+    await page.ok("/api/logout", {})
+    assert await page.status("/api/session") == 401
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {"Origin": "http://other.test"},
+        {"Origin": "http://127.0.0.1:1"},
+        {"Origin": "null"},
+        {"Host": "localhost.other.test"},
+    ],
+)
+async def test_other_sites_are_refused(page: Page, headers: dict[str, str]) -> None:
+    assert await page.status("/api/session", **headers) == 403
+    with pytest.raises(aiohttp.WSServerHandshakeError, match="403"):
+        await page.http.ws_connect("/stream/state", headers=headers)
+
+
+@pytest.mark.parametrize(
+    ("role", "allowed"),
+    [
+        ("read", "tasks"),
+        ("operate", "tasks specs restart variables"),
+        ("administer", "tasks specs restart variables update deploy terminal"),
+    ],
+)
+async def test_what_each_role_may_do(
+    daemon: Daemon, shared: SimpleNamespace, role: str, allowed: str
+) -> None:
+    spec = service(TaskTemplate={"ContainerSpec": {"Image": "busybox", "Env": ["A=private"]}})
+    web = await daemon.api.create(spec)
+    await daemon.cluster.settle()
+    page = await logged_in(daemon, shared, role)
+    answers = {
+        "tasks": await page.call(f"/api/services/{web}/tasks"),
+        "specs": await page.call(f"/api/services/{web}/specs"),
+        "restart": await page.call("/api/actions/apply", {"action": "restart", "id": web}),
+        "update": await page.call(
+            "/api/actions/apply", {"action": "update", "id": web, "spec": {}}
+        ),
+        "deploy": await page.call("/api/stacks/apply", {}),
+    }
+    async with page.stream("/tasks/x/terminal") as terminal, page.stream("/state") as state:
+        answers["terminal"] = ((await terminal.receive_json())["status"], None)
+        seen = f"{answers}{await state.receive_str()}{await page.ok('/api/history')}"
+    found = {name for name, (status, _) in answers.items() if status != 403}
+    assert found | ({"variables"} if "private" in seen else set()) == set(allowed.split())
+
+
+@pytest.mark.parametrize("change", ["user_update", "user_remove"])
+async def test_a_changed_account_loses_its_sessions(
+    daemon: Daemon, shared: SimpleNamespace, change: str
+) -> None:
+    page = await logged_in(daemon, shared, "administer")
+    await daemon.api.ask(change, id="bob", body={"Role": "read"})
+    assert await page.status("/api/session") == 401
+
+
+async def test_guessing_is_limited(daemon: Daemon, shared: SimpleNamespace) -> None:
+    page, right = await logged_in(daemon, shared, "read"), {"name": "bob", "password": PASSWORD}
+    for guess in [{"name": "eve"}, *[{"password": "x"}] * (MAX_ATTEMPTS - 1)]:
+        assert await page.status("/login", right | guess) == 401
+    assert await page.status("/login", right) == 429
+    shared.now += ATTEMPTS_S
+    assert await page.status("/login", right) == 200
+
+
+def test_an_ipv6_network_is_one_client() -> None:
+    attempts = Attempts()
+    assert sum(attempts.admit(f"2001:db8::{n}", 0) for n in range(9)) == MAX_ATTEMPTS
+    assert attempts.admit("2001:db8:1::1", 0)
+
+
+@pytest.mark.parametrize(("body", "status"), [([], 400), ({"code": "x" * 5000}, 413)])
+async def test_bad_logins(page: Page, body: object, status: int) -> None:
+    assert await page.status("/login", body) == status
+
+
+@pytest.mark.parametrize(
+    ("change", "status"),
+    [({}, 409), ({"Name": "a b"}, 400), ({"Role": "root"}, 400), ({"PasswordHash": "plain"}, 400)],
+)
+async def test_bad_accounts(daemon: Daemon, change: dict[str, str], status: int) -> None:
+    await daemon.api.ask("user_create", body=account())
+    assert (await daemon.api.refused("user_create", body=account() | change))[0] == status
+    assert await daemon.api.get("user_list") == [account()]
+
+
+async def test_users_need_upgraded_managers(daemon: Daemon) -> None:
+    old = msgspec.structs.replace(daemon.cluster.view().cluster, feature_level=5)
+    await daemon.cluster.commit(PutCluster(record=old))
+    assert "too old for users" in (await daemon.api.refused("user_create", body=account()))[1]

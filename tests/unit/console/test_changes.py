@@ -1,0 +1,87 @@
+import base64
+
+import pytest
+
+from tests.unit.api_nouns.parts import service
+from tests.unit.console.parts import Daemon, Page
+
+WEB = "services:\n  web:\n    image: busybox\n"
+
+
+def upload(text: str, others: dict[str, str] | None = None) -> dict[str, object]:
+    files = {"app/compose.yml": text, **(others or {})}
+    encoded = {name: base64.b64encode(data.encode()).decode() for name, data in files.items()}
+    return {"stack": "shop", "main": "app/compose.yml", "files": encoded}
+
+
+async def last_principal(page: Page) -> str:
+    return (await page.ok("/api/history?kind=service,node"))["Events"][-1]["Principal"]
+
+
+@pytest.mark.parametrize(
+    ("action", "moves"),
+    [
+        ({"action": "scale", "id": "web", "replicas": 5}, 3),
+        ({"action": "restart", "id": "web"}, 2),
+        ({"action": "update", "id": "web", "spec": service(replicas=1)}, 1),
+        ({"action": "availability", "id": "n1", "availability": "pause"}, 0),
+    ],
+)
+async def test_an_action_is_planned_then_applied_once(
+    daemon: Daemon, page: Page, action: dict[str, object], moves: int
+) -> None:
+    await daemon.api.create(service())
+    await daemon.cluster.settle()
+    index = daemon.cluster.view().index
+    plan = await page.ok("/api/actions/plan", action)
+    assert [len(one["Tasks"]) for one in plan["differences"]] == [moves]
+    assert await page.status("/api/actions/apply", action) == 400
+    assert daemon.cluster.view().index == index
+
+    agreed = action | {"version": plan["version"]}
+    await page.ok("/api/actions/apply", agreed)
+    assert (await last_principal(page)).startswith("ada via ")
+    assert await page.status("/api/actions/apply", agreed) == 409
+
+
+@pytest.mark.parametrize(
+    ("action", "words"),
+    [
+        ({"action": "scale", "id": "web", "replicas": 1}, "Only a replicated service"),
+        ({"action": "rollback", "id": "web"}, "previous spec"),
+        ({"action": "restart", "id": "../swarm"}, "not valid"),
+        ({"action": "restart", "id": "gone"}, "not found"),
+    ],
+)
+async def test_bad_actions(daemon: Daemon, page: Page, action: object, words: str) -> None:
+    await daemon.api.create(service(replicas=None))
+    assert words in (await page.call("/api/actions/plan", action))[1]["message"]
+
+
+async def test_an_upload_sees_its_own_variables_only(
+    daemon: Daemon, page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("WHO", "console")
+    files = upload(WEB + "    hostname: ${WHO}\n", {"app/.env": "WHO=upload"})
+    agreed = files | {"version": (await page.ok("/api/stacks/plan", files))["version"]}
+    assert not daemon.cluster.view().services()
+    await page.ok("/api/stacks/apply", agreed)
+    spec = (await page.ok("/api/services/shop_web/specs"))["current"]
+    assert spec["TaskTemplate"]["ContainerSpec"]["Hostname"] == "upload"
+    assert (await last_principal(page)).startswith("ada via ")
+    assert await page.status("/api/stacks/apply", agreed) == 409
+
+
+@pytest.mark.parametrize(
+    ("files", "words"),
+    [
+        (upload(WEB + "    imagee: x\n"), "app/compose.yml:4"),
+        (upload(WEB + "    volumes: ['./data:/data']\n"), "relative path"),
+        (upload(WEB, {"app/../x": ""}), "not a path below"),
+        (upload(WEB, {"app": ""}), "Cannot store app"),
+    ],
+)
+async def test_bad_uploads(page: Page, files: object, words: str) -> None:
+    status, answer = await page.call("/api/stacks/plan", files)
+    assert status == 400
+    assert words in answer["message"]

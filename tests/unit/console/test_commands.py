@@ -1,0 +1,48 @@
+import asyncio
+import io
+
+import pytest
+
+from swarmd.cli.main import run
+from swarmd.console import passwords
+from tests.unit.console.parts import Daemon
+
+
+async def swarmd(daemon: Daemon, line: str) -> int:
+    return await asyncio.to_thread(run, ["--host", daemon.host, *line.split()])
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("console --listen :9000", "without TLS the console listens only on 127.0.0.1"),
+        ("console --listen 9000", "expected IP:PORT"),
+        ("console --tls-cert a", "give both"),
+        ("console --tls-cert a --tls-key b", "cannot load a and b"),
+        ("user create bob", "use --password-stdin"),
+        ("user create --password-stdin bob", "at least 12 characters"),
+        ("user update bob", "name a change"),
+        ("user rm bob", "user bob not found"),
+    ],
+)
+async def test_mistakes(
+    daemon: Daemon,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    line: str,
+    words: str,
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.StringIO("short\n"))
+    assert await swarmd(daemon, line) != 0
+    assert words in capsys.readouterr().err
+
+
+async def test_a_new_role_keeps_the_password(
+    daemon: Daemon, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.StringIO("long enough now\n"))
+    for line in ("create --password-stdin bob", "update --role operate bob", "ls"):
+        assert await swarmd(daemon, f"user {line}") == 0
+    assert capsys.readouterr().out == "bob\nbob\nNAME   ROLE\nbob    operate\n"
+    (user,) = daemon.cluster.view().cluster.users
+    assert passwords.matches("long enough now", user.password_hash)

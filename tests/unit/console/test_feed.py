@@ -1,0 +1,71 @@
+import asyncio
+import contextlib
+
+import pytest
+
+from swarmd.console.logs import Decoder
+from swarmd.model.task import TaskState, TaskStatus
+from swarmd.store.entry import PatchTask
+from swarmd.wire.logs import frame
+from swarmd.wire.swarm import Standing
+from tests.unit.api_nouns.parts import service
+from tests.unit.console.parts import Daemon, Page
+
+
+async def tables(page: Page) -> dict[str, dict]:
+    async with page.stream("/state") as stream:
+        return (await stream.receive_json())["tables"]
+
+
+async def test_a_page_gets_the_state_and_then_only_changes(daemon: Daemon, page: Page) -> None:
+    web = await daemon.api.create(service(replicas=0))
+    async with page.stream("/state") as stream:
+        assert (await stream.receive_json())["tables"]["services"][web]["name"] == "web"
+        await daemon.api.ask("service_remove", id=web)
+        assert await stream.receive_json() == {"changes": {"services": {web: None}}, "error": ""}
+
+
+async def test_pages_share_one_listing_of_a_quiet_swarm(daemon: Daemon, page: Page) -> None:
+    assert daemon.requests == []
+    async with contextlib.AsyncExitStack() as stack:
+        for _ in range(5):
+            stream = await stack.enter_async_context(page.stream("/state"))
+            assert "tables" in await stream.receive_json()
+            await asyncio.sleep(0.02)
+    assert [request.path for request in daemon.requests].count("/tasks") == 1
+
+
+async def test_a_node_that_is_no_manager_says_so_until_it_is(daemon: Daemon, page: Page) -> None:
+    manager, daemon.cluster.said = daemon.cluster.said, Standing()
+    async with page.stream("/state") as stream:
+        assert "not a swarm manager" in (await stream.receive_json())["error"]
+        daemon.cluster.said = manager
+        message = await stream.receive_json()
+    assert (message["error"], list(message["tables"]["nodes"])) == ("", ["n1"])
+
+
+async def test_waiting_tasks_are_one_problem(daemon: Daemon, page: Page) -> None:
+    spec = service(replicas=4)
+    spec["TaskTemplate"]["Resources"] = {"Reservations": {"MemoryBytes": 3 << 30}}
+    web = await daemon.api.create(spec)
+    await daemon.cluster.settle()
+    found = await tables(page)
+    assert "and 1 more wait: no suitable node" in found["problems"][web]["text"]
+    assert found["nodes"]["n1"]["reservedMemory"] == 6 << 30
+
+
+async def test_a_failed_task_is_a_problem(daemon: Daemon, page: Page) -> None:
+    web = await daemon.api.create(service(replicas=1))
+    await daemon.cluster.settle()
+    (task,) = daemon.cluster.view().tasks()
+    failed = TaskStatus(state=TaskState.FAILED, timestamp=daemon.cluster.now, err="exit 3")
+    await daemon.cluster.commit(PatchTask(id=task.id, status=failed))
+    assert (await tables(page))["problems"][web]["text"] == "web.1 failed: exit 3"
+
+
+@pytest.mark.parametrize("has_frames", [True, False])
+def test_log_lines_survive_any_split(has_frames: bool) -> None:
+    line = "T com.docker.swarm.task.id=t1,z=1 grüß  dich\r\n".encode()
+    data, decoder = (frame(1, line) if has_frames else line) * 2, Decoder(has_frames=has_frames)
+    found = [one for byte in data for one in decoder.feed(bytes([byte]))]
+    assert found == [{"time": "T", "task": "t1", "text": "grüß  dich"}] * 2
