@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from swarmd.api import decide_network, respond
-from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.cluster import DEPLOYMENT_HEADER, Call, CallHandler
 from swarmd.api.leader import Forwarder
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
@@ -101,7 +101,8 @@ class ForwardedNetworks:
 
 def _without_body(request: Request) -> Request:
     """Asked on behalf of another request, possibly several times: neither its body nor its id."""
-    return msgspec.structs.replace(request, body=b"", headers={})
+    kept = {name: value for name, value in request.headers.items() if name == DEPLOYMENT_HEADER}
+    return msgspec.structs.replace(request, body=b"", headers=kept)
 
 
 def as_told(network: PlaneNetwork) -> Network:

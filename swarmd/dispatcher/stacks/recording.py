@@ -28,7 +28,7 @@ from swarmd.dispatcher.stacks.outcome import outcome
 from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.payload import payload_ids
-from swarmd.model.spec import SECOND, ServiceSpec
+from swarmd.model.spec import SECOND, ServiceMode, ServiceSpec
 from swarmd.model.stack import StackFile, StackObject, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.store.entry import (
@@ -194,8 +194,8 @@ def catch_up(view: View, stack: str) -> list[Change]:
 
 
 def _bare(spec: ServiceSpec) -> ServiceSpec:
-    """The spec without the ids of its secrets and configs."""
-    return with_ids(spec, dict.fromkeys(payload_ids(spec), ""))
+    """The spec without its replica count and the ids of its secrets and configs."""
+    return with_ids(replace(spec, mode=ServiceMode()), dict.fromkeys(payload_ids(spec), ""))
 
 
 def _adopted(view: View, stack: str) -> list[Change]:

@@ -144,7 +144,7 @@ class Shop:
             case "network_create":
                 return await nouns.networks.create(request)
             case "network_remove":
-                return await nouns.forwarder.run("cluster_network_remove", request)
+                return await nouns.networks.remove(request.params["id"], request)
             case _:
                 return await nouns.handlers()[name](request)
 
