@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.cli.output import parse_time
 from tests.real.swarm import COMMAND_S, SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
@@ -191,6 +192,10 @@ def test_a_service_that_waits_is_explained_and_runs_after_the_command_that_is_ad
     assert re.search(r"uid=0@unix +service picky +created", swarmd(swarm, "history", "picky"))
     # No other node has the label.
     assert "picky: 1 → 0 tasks" in swarmd(swarm, "whatif", "--drain", advice[-1])
+    assert "new-1 0 → 1" in swarmd(swarm, "whatif", "--down", advice[-1], "--add", advice[-1])
+    created = json.loads(swarmd(swarm, "history", "--json", "picky"))["Events"][0]["Time"]
+    later = f"{parse_time(created) + 0.001:.6f}"
+    assert re.search(r"picky +replicated +0 +1 ", swarmd(swarm, "history", "--at", later))
     assert swarmd(swarm, "whatif", "--scale", "picky=1").startswith("Every task would stay")
     drained = ran(swarm, "node", "update", "--dry-run", "--availability", "drain", advice[-1])
     assert drained.returncode == 2

@@ -101,7 +101,7 @@ def _cores(nano_cpus: int) -> str:
 
 def _shortage(name: str, need: int, free: int, total: int, text: Callable[[int], str]) -> Gap:
     have = text(max(0, free))
-    change = f"free {text(need - free)}" if need <= total else f"reserve at most {have}"
+    change = f"free {text(need - free)}" if need <= total else f"reserve less than {have}"
     cost = min(1.0, (need - free) / max(1, need))
     return Gap(f"free {name}", text(need), have, f"{change} of {name}", cost)
 
