@@ -13,7 +13,7 @@ import pytest
 from swarmd.api import message, respond, routes
 from swarmd.cli.client import ApiError, Client, Response
 from swarmd.cli.main import run
-from swarmd.cli.planned import _Told
+from swarmd.cli.planned import JsonResponse
 from swarmd.errors import SwarmError
 from swarmd.model.spec import ServiceSpec
 from swarmd.sim.client import answer
@@ -125,7 +125,7 @@ class Shop:
         found = json.loads(response.body or b"null")
         if response.status >= 400:
             raise ApiError(response.status, found["message"])
-        return _Told({"Status": response.status, "Body": found})
+        return JsonResponse({"Status": response.status, "Body": found})
 
     async def _answer(self, name: str, request: message.Request) -> message.Response:
         machine = self.swarm.second
