@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from swarmd.sim.faults import Faults
 from swarmd.sim.many import run_each
 from swarmd.sim.outcome import Mix, Outcome
 from swarmd.sim.run import run
@@ -19,14 +20,29 @@ from swarmd.sim.world import World
 
 
 @click.command()
-@click.option("--seed", type=int, default=0, help="run this seed")
-@click.option("--seeds", type=int, help="run so many, from --seed on")
-@click.option("--jobs", type=int, default=1, help="run so many at once, each on a processor")
-@click.option("--story", metavar="NAME|ID", help="tell what happens to a service, task or host")
-@click.option("--managers", type=int, default=Mix().managers, help="nodes that begin as managers")
-@click.option("--workers", type=int, default=Mix().workers, help="nodes that begin as workers")
-@click.option("--only-managers", is_flag=True, help="their records alone, which is much faster")
-@click.option("--fault", "faults", multiple=True, help="of this kind only; may be repeated")
+@click.option("--seed", type=int, default=0, help="Seed to run (default 0)")
+@click.option(
+    "--seeds", type=click.IntRange(min=1), help="Number of seeds to run, starting at --seed"
+)
+@click.option("--jobs", type=click.IntRange(min=1), default=1, help="Number of parallel processes")
+@click.option("--story", metavar="NAME|ID", help="Print the events of a service, task or host")
+@click.option(
+    "--managers",
+    type=click.IntRange(min=1),
+    default=Mix().managers,
+    help="Initial number of managers",
+)
+@click.option(
+    "--workers", type=click.IntRange(min=0), default=Mix().workers, help="Initial number of workers"
+)
+@click.option("--only-managers", is_flag=True, help="Run only Raft and the store (faster)")
+@click.option(
+    "--fault",
+    "faults",
+    type=click.Choice([name for name, _, _ in Faults.KINDS]),
+    multiple=True,
+    help="Inject only this kind of fault (can be repeated)",
+)
 def main(seed: int, seeds: int | None, jobs: int, story: str | None, **mix: Any) -> None:
     """Boot the real daemons on simulated ports, break them, heal them, check the invariants."""
     chosen = Mix(**mix)

@@ -135,7 +135,7 @@ class Agreement:
         shown = [_as_read(_without_key(record)) for record in records]
         digest = hashlib.sha256(msgspec.msgpack.encode(shown)).digest()
         if self._states.setdefault((what, view.index), digest) != digest:
-            self._violate(f"{name} has another {what} at index {view.index}")
+            self._violate(f"{name} disagrees with another manager on {what} at index {view.index}")
 
 
 def _as_read(record: msgspec.Struct) -> msgspec.Struct:

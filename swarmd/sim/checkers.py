@@ -108,7 +108,7 @@ class Checkers:
             return
         quiet = self._world.loop.now - machine.undisturbed_since
         if machine.engine.is_up and quiet > QUIET_S:
-            self._world.violate(f"{machine.name} was held to be down, and was not disturbed")
+            self._world.violate(f"{machine.name} was marked down although it had no fault")
 
     def _fits(self, view: View, node: Node) -> None:
         """Reservations stay within what the node has."""

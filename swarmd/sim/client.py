@@ -134,7 +134,7 @@ class Client:
             self._world.violate(f"a retry of the acknowledged {what} was refused: {error}")
             return
         if again.body != first:
-            self._world.violate(f"a retry of the acknowledged {what} was answered otherwise")
+            self._world.violate(f"a retry of the acknowledged {what} got a different response")
 
     async def _ask(
         self, handler: str, request: Request, manager: Machine | None = None

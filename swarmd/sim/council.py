@@ -153,7 +153,7 @@ class Council(World):
             replica = self.replicas.get(machine.name)
             if replica is not None and replica.raft_id == raft_id:
                 return Address(f"{machine.host.address}:{PORT}")
-        raise ConnectionError(f"raft member {raft_id} is nowhere")
+        raise ConnectionError(f"no host has raft member {raft_id}")
 
 
 def _credentials(crypto: SimCrypto, name: str) -> Credentials:

@@ -29,7 +29,7 @@ def unwell(view: View, wishes: Wishes, machines: Sequence[Machine]) -> str:
             return problem
     for name, is_there in wishes.networks.items():
         if is_there is not None and (view.id_by_name("network", name) is not None) != is_there:
-            return f"network {name} was {'made' if is_there else 'removed'}, and is not so"
+            return f"network {name} was {'created but is missing' if is_there else 'removed but exists'}"
     for machine in machines:
         if problem := _containers(view, machine):
             return problem
@@ -55,7 +55,9 @@ def _node(view: View, machine: Machine, wish: NodeWish | None) -> str:
     is_member = node.member is not None and not node.member.is_learner
     standing = machine.daemon.standing()
     if node.role is not node.spec.role or {is_member, standing.is_manager} != {is_manager}:
-        return f"{machine.name} is to be a {node.spec.role}: {node.role}, {node.member}, {standing}"
+        return (
+            f"{machine.name} should be a {node.spec.role}: {node.role}, {node.member}, {standing}"
+        )
     if wish is None:
         return ""
     spec = node.spec
@@ -75,7 +77,7 @@ def _service(view: View, name: str, wish: ServiceWish, nodes: Sequence[Node]) ->
     if wish.is_removed or service_id is None:
         if wish.is_removed == (service_id is None):
             return ""
-        return f"{name} was {'removed' if wish.is_removed else 'acknowledged'}, and is not so"
+        return f"{name} was {'removed but exists' if wish.is_removed else 'created but is missing'}"
     service = view.services()[ServiceID(service_id)]
     problem = _differs(view, service, wish) or _runs_not(view, service, wish, nodes)
     return f"{name}: {problem}" if problem else ""

@@ -1,7 +1,7 @@
 """Injects faults: crashes, partitions, packet loss, failing engines and disks, wrong clocks."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from random import Random
 
 from swarmd.sim.world import Machine, World
@@ -22,30 +22,7 @@ class Faults:
         self._chance = Random(f"faults {world.seed}")
         #: what is cut at the moment, cut by cut
         self._cuts: list[set[tuple[str, str]]] = []
-        #: name, fault, weight
-        kinds: tuple[tuple[str, Callable[[Machine], Awaitable[None]], int], ...] = (
-            ("kill", self._kill, 4),
-            ("power", self._power, 3),
-            ("blackout", self._blackout, 1),
-            ("cut", self._cut, 3),
-            ("cut-one-way", self._cut_one_way, 2),
-            ("noise", self._noise, 2),
-            ("engine-away", self._engine_away, 2),
-            ("engine-hangs", self._engine_hangs, 1),
-            ("engine-refuses", self._engine_refuses, 1),
-            ("registry-fails", self._registry_fails, 2),
-            ("image-pushed", self._image_pushed, 1),
-            ("container-dies", self._container_dies, 2),
-            ("container-lost", self._container_lost, 1),
-            ("prune", self._prune, 1),
-            ("disk-full", self._disk_full, 1),
-            ("disk-hangs", self._disk_hangs, 2),
-            ("memory-full", self._memory_full, 1),
-            ("drift", self._drift, 1),
-            ("wall", self._wall, 1),
-            ("stall", self._stall, 2),
-        )
-        self._kinds = [kind for kind in kinds if kind[0] in names or not names]
+        self._kinds = [kind for kind in self.KINDS if kind[0] in names or not names]
 
     async def once(self) -> None:
         """Inject one random fault and wait until it ends."""
@@ -53,7 +30,7 @@ class Faults:
         weights = [weight for _, _, weight in self._kinds]
         name, fault, _ = self._chance.choices(self._kinds, weights)[0]
         self._world.trace("fault", name, machine.name)
-        await fault(machine)
+        await fault(self, machine)
 
     async def _spell(self) -> None:
         await asyncio.sleep(self._chance.choice(SPELLS_S))
@@ -196,3 +173,27 @@ class Faults:
         """Somebody removed a container at the engine's own socket."""
         if machine.engine.containers:
             machine.engine.lose(self._chance.choice(list(machine.engine.containers)))
+
+    #: name, fault, weight
+    KINDS = (
+        ("kill", _kill, 4),
+        ("power", _power, 3),
+        ("blackout", _blackout, 1),
+        ("cut", _cut, 3),
+        ("cut-one-way", _cut_one_way, 2),
+        ("noise", _noise, 2),
+        ("engine-away", _engine_away, 2),
+        ("engine-hangs", _engine_hangs, 1),
+        ("engine-refuses", _engine_refuses, 1),
+        ("registry-fails", _registry_fails, 2),
+        ("image-pushed", _image_pushed, 1),
+        ("container-dies", _container_dies, 2),
+        ("container-lost", _container_lost, 1),
+        ("prune", _prune, 1),
+        ("disk-full", _disk_full, 1),
+        ("disk-hangs", _disk_hangs, 2),
+        ("memory-full", _memory_full, 1),
+        ("drift", _drift, 1),
+        ("wall", _wall, 1),
+        ("stall", _stall, 2),
+    )

@@ -94,7 +94,7 @@ def unfinished(view: View, wishes: Wishes) -> str:
             continue
         service = view.service(view.id_by_name("service", name) or "")
         if (service is None) != wish.is_removed:
-            return f"{name} was {'removed' if wish.is_removed else 'acknowledged'}, and is not so"
+            return f"{name} was {'removed but exists' if wish.is_removed else 'created but is missing'}"
         if service is not None and (problem := _lacks(view, service, wish)):
             return f"{name}: {problem}"
     return ""
@@ -108,7 +108,7 @@ def _lacks(view: View, service: Service, wish: JobWish) -> str:
     for node in view.nodes().values():
         is_open = node.spec.availability is Availability.ACTIVE
         if is_open and node.status.state is NodeState.READY and node.id not in places:
-            return f"{node.hostname} has not done it"
+            return f"{node.hostname} has not completed its task"
     return ""
 
 

@@ -104,7 +104,7 @@ class KernelState:
             case "rule", "del":
                 self.rules.pop(line[9:], None)
             case _:
-                raise OSError(f"{line}: what is that?")
+                raise OSError(f"{line}: not simulated; add it to sim/kernel.py")
 
     def _add_vxlan(self, name: str, words: Sequence[str]) -> None:
         if name in self.links:
@@ -133,7 +133,7 @@ class KernelState:
                 self.link(bridge)
                 facts.update(master=bridge, flags=["UP"])
             case _:
-                raise OSError(f"link set {' '.join(words)}: what is that?")
+                raise OSError(f"link set {' '.join(words)}: not simulated; add it to sim/kernel.py")
 
     def _entry(self, words: Sequence[str]) -> None:
         table = self.neighbours if words[0] == "neigh" else self.forwarding
@@ -176,7 +176,7 @@ class KernelState:
             case "ip", "addr" | "address", *_:
                 return self._rows()
             case _:
-                raise OSError(f"{' '.join(argv)}: what is that?")
+                raise OSError(f"{' '.join(argv)}: not simulated; add it to sim/kernel.py")
 
     def _rows(self) -> list[Row]:
         return [{"ifname": name, **facts} for name, facts in self.links.items()]

@@ -71,7 +71,7 @@ class _NeverWaits(selectors.BaseSelector):
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         """Let the time pass until the next timer."""
         if timeout is None:
-            raise DeadlockError("nothing is scheduled: everybody waits for ever")
+            raise DeadlockError("deadlock: all tasks wait and nothing is scheduled")
         if timeout > 0:
             assert self.loop is not None
             self.loop.now += timeout

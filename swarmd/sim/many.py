@@ -39,7 +39,7 @@ def run_each(one: Run, seeds: Sequence[int], jobs: int, mix: Mix) -> bool:
     finally:
         click.echo(summary(done, failed), err=True)
         if left := len(seeds) - done:
-            click.echo(f"to go on: {mix.command(seeds[done])} --seeds {left}", err=True)
+            click.echo(f"to resume: {mix.command(seeds[done])} --seeds {left}", err=True)
     return not failed
 
 

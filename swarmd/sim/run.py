@@ -53,7 +53,7 @@ def run(
             one = _Run(world, mix)
         loop.run_until_complete(one.all())
         for error in loop.unhandled:
-            world.violate(f"an exception nobody handled: {error!r}")
+            world.violate(f"unhandled exception: {error!r}")
         return Outcome(
             digest=world.trace.digest,
             violation=world.violations[0] if world.violations else "",
@@ -158,7 +158,9 @@ class _Run:
             is_well = await world.until(lambda: not self._unwell(), LIVENESS_S)
             if not is_well and not world.violations:
                 problem = self._unwell()
-                world.violate(f"not well {LIVENESS_S:g} s after everything was healed: {problem}")
+                world.violate(
+                    f"not converged {LIVENESS_S:g} s after everything was healed: {problem}"
+                )
             mending.cancel()
         await self._rivals.look()
         self._rivals.judge()
@@ -166,5 +168,5 @@ class _Run:
     def _unwell(self) -> str:
         view = self._checkers.newest
         if view is None:
-            return "nobody has a state"
+            return "no manager has a state"
         return unwell(view, self._wishes, self._world.machines)

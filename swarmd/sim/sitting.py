@@ -56,7 +56,7 @@ class Sitting:
             for machine in council.machines:
                 council.start(machine)
             if not await council.until(self._members.is_whole, LIVENESS_S):
-                council.violate("the managers do not come together")
+                council.violate("the managers did not form a cluster")
             await self._break()
             self._writers.judge()
             await self._heal()
@@ -113,7 +113,7 @@ class Sitting:
             council.revive(machine)
         if not await council.until(self._is_well, LIVENESS_S) and not council.violations:
             told = {name: r.store.glance().index for name, r in council.replicas.items()}
-            council.violate(f"not well {LIVENESS_S:g} s after everything was healed: {told}")
+            council.violate(f"not converged {LIVENESS_S:g} s after everything was healed: {told}")
         await self._writers.look()
 
     def _is_well(self) -> bool:

@@ -165,7 +165,7 @@ class Writers:
             self._council.violate(f"a retry of the acknowledged {what} was refused: {error}")
             return
         if again != index:
-            self._council.violate(f"a retry of the acknowledged {what} was answered otherwise")
+            self._council.violate(f"a retry of the acknowledged {what} got a different response")
 
     async def _ask(self, work: Callable[[Replica], Awaitable[T]]) -> T:
         """Somebody who takes himself for the leader, if there is one."""

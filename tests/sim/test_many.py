@@ -50,7 +50,7 @@ def test_an_interruption_ends_with_the_list_and_the_way_on(
         run_each(interrupted, range(1, 6), 1, MANAGERS)
     first, _, last = capfd.readouterr().err.splitlines()
     assert first == "2 seeds, 1 with a violation"
-    assert last == "to go on: python -m swarmd.sim --seed 3 --only-managers --seeds 3"
+    assert last == "to resume: python -m swarmd.sim --seed 3 --only-managers --seeds 3"
 
 
 def test_progress_says_how_long_it_will_take() -> None:

@@ -22,7 +22,7 @@ def test_a_violation_is_told_with_the_command_that_shows_it_again() -> None:
     report = outcome(f"39.364 s: h4 removed the running container of task {task}").report
     again = "to see it again: python -m swarmd.sim --seed 7 --story"
     assert report.splitlines()[1] == f"{again} {task}"
-    report = outcome("185.296 s: not well 120 s after everything was healed: h5: what?").report
+    report = outcome("185.296 s: not converged 120 s after everything was healed: h5: what?").report
     assert report.splitlines()[1] == f"{again} h5"
 
 
@@ -59,3 +59,19 @@ def test_a_violation_is_printed_and_ends_the_command_with_one(
     assert again.startswith("to see it again: python -m swarmd.sim --seed 0")
     assert digest.startswith("digest: ")
     assert ran.exit_code == 1
+
+
+@pytest.mark.parametrize(
+    ("flag", "value", "hint"),
+    [
+        ("--fault", "kil", "'kill', 'power'"),
+        ("--seeds", "-1", ">=1"),
+        ("--jobs", "0", ">=1"),
+        ("--managers", "0", ">=1"),
+        ("--workers", "-1", ">=0"),
+    ],
+)
+def test_an_invalid_flag_is_refused_with_the_valid_values(flag: str, value: str, hint: str) -> None:
+    ran = CliRunner().invoke(main, [flag, value])
+    assert ran.exit_code == 2
+    assert hint in ran.output

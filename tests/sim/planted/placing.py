@@ -33,7 +33,7 @@ def a_node_forgotten_by_its_task(patch: pytest.MonkeyPatch) -> None:
 @breaks(
     "a leader that stalled reads what came before it judges by silence",
     Seed(4, Mix(managers=1, workers=4, faults=("stall",))),
-    "was held to be down, and was not disturbed",
+    "was marked down although it had no fault",
 )
 def its_own_silence_taken_for_that_of_nodes(patch: pytest.MonkeyPatch) -> None:
     """One manager: where there are others, they have elected one of them long before."""
