@@ -23,6 +23,7 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID, ObjectIdentifier
 
 from swarmd.ca import own_root
+from swarmd.ca.issue import BACK_DATE
 from swarmd.errors import InvalidArgumentError, WireError
 from swarmd.ports import SINCE, CertificateFacts, Timestamp
 
@@ -30,8 +31,6 @@ ROOT_NAME = "swarm-ca"
 MANAGER_UNIT = "swarm-manager"
 #: 20 years, as swarmkit's roots.
 ROOT_LIFE = timedelta(days=20 * 365)
-#: Clocks of joining nodes may be behind by this much (swarmkit's CertBackdate).
-BACK_DATE = timedelta(hours=1)
 
 _SECOND = 1_000_000_000
 
@@ -50,7 +49,7 @@ class X509Crypto:
             .issuer_name(name)
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(_datetime(now) - BACK_DATE)
+            .not_valid_before(_datetime(now - BACK_DATE))
             .not_valid_after(_datetime(now) + ROOT_LIFE)
             # One level below it: a rotation cross-signs the next root as an intermediate.
             .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
@@ -156,7 +155,7 @@ class X509Crypto:
             .issuer_name(issuer.subject)
             .public_key(subject.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(_datetime(now) - BACK_DATE)
+            .not_valid_before(_datetime(now - BACK_DATE))
             .not_valid_after(issuer.not_valid_after_utc)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(_key_usage(signs_certificates=True), critical=True)
