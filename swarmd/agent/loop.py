@@ -76,7 +76,7 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     #: called when the engine becomes reachable; its state may have changed
     on_engine: Callable[[], None]
     #: called when a plain container is created, removed, started or stopped
-    on_plain: Callable[[], None] = lambda: None
+    on_plain: Callable[[], None]
 
 
 class Agent:

@@ -68,6 +68,7 @@ class World:
                 on_session=self.sessions.append,
                 on_local=self._on_local,
                 on_engine=self._on_engine,
+                on_plain=lambda: None,
             ),
             self.config,
             node_id=NODE,
