@@ -1,4 +1,4 @@
-# `make demo` shows a swarm of three hosts on this machine; `make test` installs what it needs and passes all tests.
+# `make demo` shows a swarm of three hosts on this machine; `make test` installs what it needs and runs all tests.
 
 PYTHON ?= python3
 VENV ?= .venv
@@ -9,7 +9,7 @@ BIN = $(VENV)/bin
 demo: setup
 	@$(BIN)/python -m tools.demo up
 
-# Needs nothing but Python: who removes wants nothing installed.
+# Needs nothing but Python: removing the demo must not install anything.
 demo-down:
 	@$(if $(wildcard $(BIN)/python),$(BIN)/python,$(PYTHON)) -m tools.demo down
 
@@ -21,7 +21,7 @@ dist/built: $(VENV)/installed tools/package $(shell find swarmd packaging -type 
 	tools/package $(VENV) dist
 	@touch $@
 
-# ALSO=PYTHON: what needs no engine with that Python as well.
+# ALSO=PYTHON: also run the tests that need no engine with that Python.
 test: setup package .engine/bin/dockerd .firewalls/fetched
 	@tools/system test
 	$(BIN)/python -m tools.suite $(if $(ALSO),--also $(ALSO))

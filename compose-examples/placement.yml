@@ -6,9 +6,9 @@
 #   swarmd stack deploy -c compose-examples/placement.yml places
 #   swarmd stack ps places
 #
-# `front` has four copies: two in the zone with one node, two in the zone with two.  Nodes without
+# `front` has four replicas: two in the zone with one node, two in the zone with two.  Nodes without
 # the label count as one more zone.
-# `control` runs on a manager.  `single` allows one copy on each node: with fewer nodes than copies
+# `control` runs on a manager.  `single` allows one replica on each node: with fewer nodes than replicas
 # the rest stay pending, and `swarmd service ps places_single --no-trunc` says why.
 # `nowhere` stays pending until a node gets the label: `swarmd node update --label-add disk=ssd NODE1`.
 

@@ -5,8 +5,8 @@
 #   wget -qO- http://guest:sesame@127.0.0.1:8082/    # the page; curl takes the same address
 #   swarmd config ls                                 # site_page; `swarmd secret ls` has site_accounts
 #
-# Change site/index.html and deploy again: the copies are replaced one by one and show the new page.
-# Only the hosts that run a copy get the files, and the secret is on none of their disks.
+# Change site/index.html and deploy again: the replicas are replaced one by one and show the new page.
+# Only the hosts that run a replica get the files, and the secret is on none of their disks.
 
 version: "3.8"
 

@@ -1,11 +1,11 @@
-# Two services: the web one asks the backend by its name, wherever its copies run.
+# Two services: the web one asks the backend by its name, wherever its replicas run.
 #
 #   swarmd stack deploy -c compose-examples/web-backend.yml shop
 #   swarmd stack ps shop
 #   wget -qO- http://127.0.0.1:8081/   # "web <id> asked backend <id>", with changing ids
 #
-# Both are in the network `shop_default`, which the stack gets of itself; there `backend` resolves
-# to one virtual address, behind which the connections are spread over the backend's copies.
+# Both are in the network `shop_default`, which the stack gets by default; there `backend` resolves
+# to one virtual address, behind which the connections are spread over the backend's replicas.
 # Nothing is published for the backend, so nobody outside reaches it.
 
 version: "3.8"

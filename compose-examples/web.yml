@@ -1,10 +1,10 @@
-# A web service in three copies behind one published port.
+# A web service in three replicas behind one published port.
 #
 #   swarmd stack deploy -c compose-examples/web.yml web
 #   swarmd stack services web          # REPLICAS 3/3, PORTS *:8080->80/tcp
-#   swarmd service ps web_web          # the copies, spread over the nodes
-#   wget -qO- http://127.0.0.1:8080/   # on any node, a few times: each copy answers in turn
-#   swarmd service logs web_web        # what the copies say
+#   swarmd service ps web_web          # the replicas, spread over the nodes
+#   wget -qO- http://127.0.0.1:8080/   # on any node, a few times: each replica answers in turn
+#   swarmd service logs web_web        # the output of all replicas
 #
 # Each answers with its own host name, which is its container's id.  PORT=9000 before `swarmd`
 # publishes another port.  `$$` in this file is a dollar sign for the shell in the container.

@@ -46,7 +46,7 @@ def main() -> int:
     verbs = {"up": up, "down": down}
     parser = argparse.ArgumentParser(prog="demo", description="a swarm of three hosts")
     parser.add_argument("verb", choices=verbs)
-    parser.add_argument("--prefix", default="demo", help="the hosts' name (default: demo)")
+    parser.add_argument("--prefix", default="demo", help="prefix of the host names (default: demo)")
     arguments = parser.parse_args()
     if os.geteuid():
         print("demo: must be root, to make network namespaces", file=sys.stderr)
@@ -263,7 +263,7 @@ def _print_what_next(lab: Lab, seconds: float) -> None:
     swarmd = command.relative_to(ROOT) if command.is_relative_to(ROOT) else command
     python = swarmd.with_name("python")
     print(f"""
-The swarm is up after {seconds:.0f} s, and stays up.  To play with it:
+The swarm is up after {seconds:.0f} s, and stays up.  Commands to try:
 
   . ./{_environment_file(lab).name}                                   # SWARMD_HOST is the first host's socket
   {swarmd} service scale {SERVICE}=6

@@ -13,7 +13,9 @@ _TAKEN = pytest.StashKey[dict[Path, bool]]()
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """The folder is the runs' own, and empty at first."""
-    parser.addoption("--share", metavar="FOLDER", type=Path, help="where the runs note their files")
+    parser.addoption(
+        "--share", metavar="FOLDER", type=Path, help="directory in which runs claim test files"
+    )
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -37,7 +37,9 @@ Command = Sequence[str]
 def main() -> int:
     """Run everything; 0 if all of it passed."""
     parser = argparse.ArgumentParser(prog="suite", description="the whole test suite")
-    parser.add_argument("--also", metavar="PYTHON", help="try this Python, too, without engines")
+    parser.add_argument(
+        "--also", metavar="PYTHON", help="also run the tests that need no engine with this Python"
+    )
     also = parser.parse_args().also
     pytest = (sys.executable, "-m", "pytest")
     # A prefix of its own for the hosts of the second row.
@@ -65,7 +67,7 @@ class Suite:
         for number in _INTERRUPTIONS:
             asyncio.get_running_loop().add_signal_handler(number, self._interrupt)
         with tempfile.TemporaryFile() as told, tempfile.TemporaryFile() as computed:
-            _tell("three rows at once; this one is shown as it runs, the others at their end")
+            _tell("running three groups in parallel; the first group's output follows")
             async with asyncio.TaskGroup() as group:
                 parts = [
                     group.create_task(self._run(foreground)),
@@ -74,7 +76,7 @@ class Suite:
                 ]
                 await parts[0]
                 if not all(part.done() for part in parts):
-                    _tell("the others go on; what they say is shown at their end")
+                    _tell("waiting for the other groups; their output follows when they finish")
             for said in (told, computed):
                 said.seek(0)
                 shutil.copyfileobj(said, sys.stdout.buffer)

@@ -159,7 +159,9 @@ def _parser() -> argparse.ArgumentParser:
     )
     prefix = os.environ.get("LAB_PREFIX", "lab")
     parser.add_argument("--prefix", default=prefix, help="name of the lab (or $LAB_PREFIX)")
-    parser.add_argument("--dir", default=os.environ.get("LAB_DIR"), help="its state folder")
+    parser.add_argument(
+        "--dir", default=os.environ.get("LAB_DIR"), help="state directory (or $LAB_DIR)"
+    )
     commands = parser.add_subparsers(required=True)
     _add_create(commands.add_parser("create"))
     listing = commands.add_parser("list")
@@ -187,14 +189,18 @@ def _parser() -> argparse.ArgumentParser:
 
 def _add_create(create: argparse.ArgumentParser) -> None:
     create.add_argument("count", type=int)
-    create.add_argument("--dockerd", action="store_true", help="an engine in each new host")
-    create.add_argument("--dockerd-bin", metavar="PATH", help="another dockerd and its tools")
+    create.add_argument("--dockerd", action="store_true", help="start an engine on each new host")
+    create.add_argument(
+        "--dockerd-bin", metavar="PATH", help="use this dockerd and the tools beside it"
+    )
     create.add_argument("--dockerd-arg", action="append", default=[], metavar="ARG")
-    create.add_argument("--subnet", default=DEFAULT_SUBNET, help="of the underlay (%(default)s)")
+    create.add_argument("--subnet", default=DEFAULT_SUBNET, help="the hosts' subnet (%(default)s)")
     create.add_argument("--mtu", type=int, default=1500)
     create.add_argument("--uplink", action="store_true", help="give this machine the address .1")
-    create.add_argument("--image", default="busybox", help="imported image; '' for none")
-    create.add_argument("--wait", type=float, default=60.0, help="longest start of an engine, s")
+    create.add_argument(
+        "--image", default="busybox", help="name of the imported image; '' for none"
+    )
+    create.add_argument("--wait", type=float, default=60.0, help="seconds to wait for an engine")
     create.add_argument("--json", action="store_true")
     create.set_defaults(run=_create)
 

@@ -220,7 +220,7 @@ class Lab:
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise LabError(f"{host}: {' '.join(argv)}: no end after {longest_s} s") from error
+            raise LabError(f"{host}: {' '.join(argv)}: timed out after {longest_s} s") from error
         if is_checked and done.returncode:
             words = (done.stderr or done.stdout).strip()
             raise LabError(f"{host}: {' '.join(argv)}: status {done.returncode}: {words}")
