@@ -7,12 +7,12 @@ ENGINE_HOST = "unix:///var/run/docker.sock"
 USER_HEADER = "x-swarmd-user"
 USER_VARIABLE = "SWARMD_USER"
 
-#: Where a node takes the calls of other nodes.
+#: TCP port for calls between nodes.
 NODE_PORT = 2377
 LISTEN_ADDRESS = f"0.0.0.0:{NODE_PORT}"
-#: Where it takes the frames of overlay networks.
+#: UDP port of overlay networks.
 VXLAN_PORT = 4789
-#: Where it takes those of encrypted networks.
+#: UDP port of encrypted overlay networks.
 TUNNEL_PORT = 51820
 
 # ---- Docker's defaults for a service; durations in nanoseconds (swarmkit api/defaults/service.go)

@@ -67,7 +67,7 @@ HANDLERS: Mapping[str, CallHandler] = {
     "cluster_network_remove": remove,
 }
 
-#: By the names of the routes that `merged_networks` serves: of a plan, which asks no engine.
+#: Handlers for dry runs, which call no engine; keyed by the route names of `merged_networks`.
 PLANNED: Mapping[str, CallHandler] = {"network_create": create}
 
 

@@ -1,8 +1,8 @@
 """The one table of paths: ours, merged, hijacked; whatever is not in it is passed to the engine.
 
-A route is found segment by segment in a tree, so a lookup costs the depth of the path and not the
-number of routes.  Below the nouns of the cluster every unknown path and method is Docker's 404;
-below all others it is the engine's business.
+Routes form a tree of path segments, so a lookup does not depend on their number.  Under the paths
+of cluster objects, an unknown path or method gets Docker's 404.  All other unknown requests go to
+the engine.
 """
 
 import enum

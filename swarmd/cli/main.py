@@ -1,7 +1,7 @@
 """The `swarmd` command: groups that are imported when they are used, and one place for failures.
 
-What a user waits for is mostly imports, so each table names its commands without importing them,
-and nothing on a command's way imports asyncio, aiohttp, msgspec or the docker SDK.
+Imports dominate start-up time.  So each table names its commands without importing them, and no
+client command imports asyncio, aiohttp, msgspec or the docker SDK.
 """
 
 import gc

@@ -55,7 +55,7 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: service | network | secret | config | node
     kind: str
     name: str
-    #: create | update | remove; empty if only its tasks are others
+    #: create | update | remove; empty if only its tasks change
     action: str = ""
     fields: tuple[FieldChange, ...] = ()
     tasks: tuple[TaskChange, ...] = ()
@@ -90,7 +90,7 @@ class _Kind(msgspec.Struct, frozen=True, kw_only=True):
     """How objects of a kind are compared."""
 
     name: str
-    #: key → object as it stands; what has one key is one thing to people
+    #: key → current object; users see records with the same key as one object
     records: Callable[[View], Mapping[Any, Any]]
     title: Callable[[Any], str]
     fields: Callable[[Any], Fields]

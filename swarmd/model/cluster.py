@@ -115,7 +115,7 @@ class Demoted(Record, frozen=True, kw_only=True):
     node_id: NodeID
     #: certificates issued until then are a worker's
     at: Timestamp
-    #: when the last of them ends
+    #: when the last of those certificates expires
     until: Timestamp
 
 
@@ -150,9 +150,9 @@ class Cluster(Record, frozen=True, kw_only=True):
     feature_level: int = 1
     #: since when the newest gossip key has been the newest; 0 = since the cluster was founded
     gossip_keys_since: Timestamp = 0
-    #: those removed since are among them: whoever is removed was demoted before
+    #: includes removed managers, since a manager is demoted before it is removed
     demoted: tuple[Demoted, ...] = ()
-    #: when it was last begun anew from what one manager had; 0 = never.  The later one counts.
+    #: time of the last recovery or restore; 0 = never.  The later one wins.
     begun_at: Timestamp = 0
     #: from `model.features.LOCK_LEVEL` on
     lock: Lock = Lock()

@@ -50,7 +50,7 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     passes: Callable[[Candidate], bool]
     #: the reason for `n` nodes
     explain: Callable[[int], str]
-    #: and for one, in full
+    #: the detailed reason for one node
     tell: Callable[[Candidate], Refusal]
     #: told of each node that gets a task, if that changes the verdict on other nodes
     on_placed: Callable[[Node], None] | None = None
