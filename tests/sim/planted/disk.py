@@ -15,7 +15,7 @@ from tests.sim.planted.bug import Seed, breaks
 from tests.sim.planted.store import managers
 
 
-@breaks("what was acknowledged outlives a power failure", Seed(0, managers("blackout")))
+@breaks("acknowledged writes survive a power failure", Seed(0, managers("blackout")))
 def an_fsync_that_is_skipped(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SimFile, "sync", lambda _file: None)
 
@@ -44,7 +44,7 @@ def a_journal_read_but_for_its_end(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(JournalFile, "open", shorter)
 
 
-@breaks("an emptied disk is somebody new (D13)", Seed(2))
+@breaks("a wiped disk gets a new Raft id (D13)", Seed(2))
 def an_emptied_disk_under_its_old_id(patch: pytest.MonkeyPatch) -> None:
     new_id = identity.new_id
     ids: dict[int, RaftID] = {}

@@ -31,7 +31,7 @@ def a_node_forgotten_by_its_task(patch: pytest.MonkeyPatch) -> None:
 
 
 @breaks(
-    "a leader that stalled reads what came before it judges by silence",
+    "a stalled leader reads pending heartbeats before it marks nodes down",
     Seed(4, Mix(managers=1, workers=4, faults=("stall",))),
     "was marked down although it had no fault",
 )

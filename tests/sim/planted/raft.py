@@ -21,7 +21,7 @@ from tests.unit.raft import transcripts as t
 # ---- what is on disk ------------------------------------------------------------------------------
 
 
-@breaks("promises leave after the sync (D1)", Schedule(3, 13, "crash reads"))
+@breaks("votes and acknowledgements are sent after the sync (D1)", Schedule(3, 13, "crash reads"))
 def promises_before_the_sync(patch: pytest.MonkeyPatch) -> None:
     """And the disk is slow, so that there is something to lose."""
     early, sync = Guard.take_early, World.sync
@@ -38,7 +38,7 @@ def promises_before_the_sync(patch: pytest.MonkeyPatch) -> None:
 
 
 @breaks(
-    "a vote is on disk before it leaves (D2)",
+    "a vote is on disk before it is sent (D2)",
     Transcript(t.a_member_votes_once_in_a_term_also_after_a_restart),
 )
 def a_vote_forgotten(patch: pytest.MonkeyPatch) -> None:
@@ -51,7 +51,7 @@ def a_vote_forgotten(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Log, "setCurrentTerm", without_vote)
 
 
-@breaks("a snapshot is on disk before the log in front of it goes", Schedule(3, 0, "crash compact"))
+@breaks("a snapshot is on disk before the log is trimmed", Schedule(3, 0, "crash compact"))
 def a_snapshot_not_written(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Transfers, "take_unsaved", lambda _transfers: None)
     patch.setattr(SimDisk, "store_own", lambda _disk, _head, _parts: None)
@@ -75,7 +75,7 @@ def entries_counted_before_the_sync(patch: pytest.MonkeyPatch) -> None:
 
 
 @breaks(
-    "a vote counts once, and members' only (D8)",
+    "only members' votes count, each once (D8)",
     Transcript(t.a_vote_that_arrives_twice_counts_once),
 )
 def a_vote_counted_twice(patch: pytest.MonkeyPatch) -> None:
@@ -86,7 +86,7 @@ def a_vote_counted_twice(patch: pytest.MonkeyPatch) -> None:
 
 
 @breaks(
-    "a campaign begins with a question (D10)",
+    "an election begins with a pre-vote (D10)",
     Transcript(t.a_member_that_is_cut_off_does_not_raise_its_term),
 )
 def campaigns_without_a_question(patch: pytest.MonkeyPatch) -> None:
@@ -94,7 +94,7 @@ def campaigns_without_a_question(patch: pytest.MonkeyPatch) -> None:
 
 
 @breaks(
-    "nobody campaigns whom its own log does not name (D13)",
+    "only a member named in its own log starts an election (D13)",
     Transcript(t.a_joiner_with_an_empty_log_does_not_campaign),
 )
 def a_joiner_that_campaigns(patch: pytest.MonkeyPatch) -> None:
@@ -134,7 +134,7 @@ def an_old_acknowledgement_counted(patch: pytest.MonkeyPatch) -> None:
 
 
 @breaks(
-    "only entries of the own term are committed by counting (paper §5.4.2)",
+    "only entries of the current term are committed by counting (paper §5.4.2)",
     Transcript(t.an_entry_of_an_earlier_term_is_not_committed_by_counting),
 )
 def an_earlier_term_committed_by_counting(patch: pytest.MonkeyPatch) -> None:
@@ -187,7 +187,8 @@ def a_snapshot_over_a_newer_log(patch: pytest.MonkeyPatch) -> None:
 
 
 @breaks(
-    "a snapshot's piece commits nothing of the own tail (D5)", Schedule(5, 7, "crash compact reads")
+    "a snapshot chunk commits none of the follower's entries (D5)",
+    Schedule(5, 7, "crash compact reads"),
 )
 def a_snapshot_that_commits_the_tail(patch: pytest.MonkeyPatch) -> None:
     deliver, receive = Translator.deliver_piece, Guard._on_chunk
@@ -207,7 +208,7 @@ def a_snapshot_that_commits_the_tail(patch: pytest.MonkeyPatch) -> None:
 
 
 @breaks(
-    "what a peer acknowledged it holds: no late reset, and no snapshot, takes it away (D6)",
+    "no late reset or snapshot removes acknowledged entries (D6)",
     Transcript(t.a_snapshot_does_not_cut_entries_that_were_acknowledged),
 )
 def an_old_reset_and_an_old_snapshot(patch: pytest.MonkeyPatch) -> None:
@@ -250,7 +251,7 @@ def a_change_before_the_first_entry(patch: pytest.MonkeyPatch) -> None:
 
 
 @breaks(
-    "a configuration is in force from the log on, also after a restart (D12)",
+    "a configuration applies once it is in the log, also after a restart (D12)",
     Transcript(t.a_membership_change_in_the_log_is_in_force_after_a_restart),
 )
 def a_configuration_as_applied(patch: pytest.MonkeyPatch) -> None:
@@ -294,7 +295,7 @@ def a_read_before_the_first_entry(patch: pytest.MonkeyPatch) -> None:
 
 
 @breaks(
-    "an outcome that nobody knows is told as unknown (D22)",
+    "an unknown outcome is reported as unknown (D22)",
     Transcript(t.a_proposal_that_a_snapshot_passed_over_is_unknown),
 )
 def an_unknown_outcome_told_as_refused(patch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,7 @@ from tests.sim.planted.placing import CALM
 
 
 @breaks(
-    "an update that fails does not go on",
+    "a failed update stops",
     Seed(4, CALM),
     "was updated to a version that does not work",
 )
@@ -21,13 +21,15 @@ def a_failed_update_that_goes_on(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(update._Update, "_counts_as_failed", lambda *_: False)
 
 
-@breaks("a rollback stays one", Seed(0, CALM), "the rollback of canary became an update")
+@breaks(
+    "a rollback never becomes an update", Seed(0, CALM), "the rollback of canary became an update"
+)
 def a_rollback_taken_for_an_update(patch: pytest.MonkeyPatch) -> None:
     updating = property(lambda state: state is UpdateState.UPDATING)
     patch.setattr(UpdateState, "is_under_way", updating)
 
 
-@breaks("a rollback brings back what was", Seed(0, CALM), "was rolled back to")
+@breaks("a rollback restores the previous spec", Seed(0, CALM), "was rolled back to")
 def a_rollback_to_what_is_there(patch: pytest.MonkeyPatch) -> None:
     """The user is told that it is done, and the tasks are as they were."""
 

@@ -42,7 +42,7 @@ def a_part_of_the_assignments_taken_for_all(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(AssignmentFeed, "next", complete)
 
 
-@breaks("a job runs so many at a time", Seed(2, Mix()), "of 2 at once")
+@breaks("a job keeps to its concurrency limit", Seed(2, Mix()), "of 2 at once")
 def a_busy_slot_left_out_of_the_count(patch: pytest.MonkeyPatch) -> None:
     class OneLess(frozenset[SlotKey]):
         def __len__(self) -> int:
@@ -76,7 +76,11 @@ def newer_data_than_the_spec_names(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(server, "payload_for", newest)
 
 
-@breaks("a secret comes to no disk", Seed(0, CALM), "has a secret's data on its disk, in swap")
+@breaks(
+    "a secret's plain data never reaches a disk",
+    Seed(0, CALM),
+    "has a secret's data on its disk, in swap",
+)
 def a_secret_that_is_swapped_out(patch: pytest.MonkeyPatch) -> None:
     write, init = SimMemoryFiles.write, Host.__init__
     disks: dict[int, DiskState] = {}

@@ -28,7 +28,7 @@ def managers(*faults: str) -> Mix:
 # ---- reads and versions ---------------------------------------------------------------------------
 
 
-@breaks("a read shows all that any client was told", Seed(0, managers("cut", "stall")))
+@breaks("a read reflects every earlier response", Seed(0, managers("cut", "stall")))
 def a_read_from_an_old_leader(patch: pytest.MonkeyPatch) -> None:
     async def at_once(store: Store) -> Version:
         return store.view().index
@@ -62,7 +62,7 @@ def writes_decided_side_by_side(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(stores, "sequence", each_alone)
 
 
-@breaks("a new leader decides on all that was acknowledged", Seed(0))
+@breaks("a new leader first applies all acknowledged writes", Seed(0))
 def a_decision_before_the_barrier(patch: pytest.MonkeyPatch) -> None:
     async def ready(_store: Store, _raft: Log) -> None:
         """Whoever leads may write at once."""
@@ -112,7 +112,7 @@ def a_snapshot_that_lacks_a_record(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(applying, "_puts", but_one)
 
 
-@breaks("all managers make the same of an entry: its time is in it", Seed(0))
+@breaks("managers apply an entry with its time, not their own", Seed(0))
 def a_state_that_follows_the_own_clock(patch: pytest.MonkeyPatch) -> None:
     decode = stores.decode
     clocks: dict[int, int] = {}
