@@ -32,12 +32,14 @@ from swarmd.errors import (
     UnknownCodeError,
     UnsupportedError,
 )
+from swarmd.model.autoscale import policy_of
 from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.features import (
     CONTAINER_OPTIONS_LEVEL,
     JOBS_LEVEL,
     NAMED_UNITS_LEVEL,
     PAYLOADS_LEVEL,
+    SCALING_LEVEL,
     SCHEDULES_LEVEL,
 )
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
@@ -66,7 +68,7 @@ def create(request_id: RequestID, spec: ServiceSpec, registry_auth: str) -> Deci
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         if spec.mode.kind.is_job:
             check_level(view, JOBS_LEVEL, "jobs")
-        _check_schedule(view, spec)
+        _check_label_levels(view, spec)
         named = msgspec.structs.replace(spec, name=spec.name or _free_name(view, request_id))
         resolved = _resolved(view, named)
         identity = service_id(request_id)
@@ -109,8 +111,11 @@ def update(
             raise UnsupportedError("service mode change is not allowed")
         kept_auth, kept_registry = _kept_auth(view, service, auth_from)
         resolved = _resolved(view, spec)
+        stays_autoscaled = policy_of(old) and policy_of(spec)
+        if stays_autoscaled:  # clients send back the autoscaler's number
+            resolved = msgspec.structs.replace(resolved, mode=old.mode)
         _check_ports(view, service.id, (*service.ports, *old.ports), resolved)
-        _check_schedule(view, spec)
+        _check_label_levels(view, spec)
         is_new_run = service.job is not None and is_run_asked(old, resolved)
         if service.job is None or not is_same_work(old, resolved):
             chosen = choose(view, resolved, service, version, now)
@@ -132,6 +137,7 @@ def update(
             else None,
             declined=chosen.declined,
             client_version=None,
+            scaling=service.scaling if stays_autoscaled else None,
             job=next_run(service.job, now) if is_new_run else service.job,
         )
         # Whoever only scales a service gets more of the same.
@@ -143,9 +149,11 @@ def update(
     return decide
 
 
-def _check_schedule(view: View, spec: ServiceSpec) -> None:
+def _check_label_levels(view: View, spec: ServiceSpec) -> None:
     if spec.labels.get(SCHEDULE):
         check_level(view, SCHEDULES_LEVEL, "schedules")
+    if policy_of(spec):
+        check_level(view, SCALING_LEVEL, "autoscaling")
 
 
 def _kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:

@@ -185,7 +185,7 @@ def _of_service(view: View, identity: str) -> Facts | None:
     service = view.service(identity)
     if service is None:
         return None
-    spec = view.spec(service)
+    spec = view.scaled_spec(service)
     container = spec.task_template.container_spec
     changing = {"image": container.image} if container else {}
     if spec.mode.kind is ModeKind.REPLICATED:

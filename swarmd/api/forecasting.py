@@ -16,6 +16,7 @@ from swarmd.dispatcher.hasten import hastened
 from swarmd.errors import BadRequestError
 from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, NodeStatus
+from swarmd.model.settings import autoscaled_hint, is_autoscaled
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.find import find_node, find_service
@@ -109,6 +110,8 @@ def _scaled(view: View, text: str, now: Timestamp) -> Sequence[Change]:
     spec = view.spec(service)
     if spec.mode.replicated is None:
         raise BadRequestError(f"service {service.name} cannot be scaled: it is not replicated")
+    if is_autoscaled(spec.labels):
+        raise BadRequestError(autoscaled_hint(service.name))
     replicated = msgspec.structs.replace(spec.mode.replicated, replicas=int(number))
     mode = msgspec.structs.replace(spec.mode, replicated=replicated)
     scaled = msgspec.structs.replace(spec, mode=mode)

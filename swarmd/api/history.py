@@ -122,7 +122,7 @@ def _details(subject: Subject, summary: Summary, running: Counter[str] | None) -
             return {
                 "Image": spec.image,
                 "Mode": spec.mode.kind,
-                "Replicas": spec.replicas if spec.mode.replicated else None,
+                "Replicas": (summary.scaling or spec).replicas if spec.mode.replicated else None,
                 "Running": None if running is None else running[subject.id],
                 "Update": summary.update or "",
             }

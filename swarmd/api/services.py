@@ -11,10 +11,12 @@ from swarmd.api.message import Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.dispatcher.control.slots import Cleanliness, key_of
 from swarmd.errors import UnclassifiedError
+from swarmd.model.autoscale import policy_of
 from swarmd.model.names import invented_name
 from swarmd.model.node import NodeState
 from swarmd.model.schedule import schedule_of
 from swarmd.model.service import Service
+from swarmd.model.settings import autoscaled_hint
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.model.validate import check_service, normalised
@@ -92,7 +94,18 @@ async def update(call: Call) -> Response:
         )
     )
     await call.write(decide)
-    return respond.json({"Warnings": None})
+    warnings = None if is_rollback else _ignored_replicas(call.view, reference, spec)
+    return respond.json({"Warnings": warnings})
+
+
+def _ignored_replicas(view: View, reference: str, sent: ServiceSpec) -> list[str] | None:
+    """A warning for a client that tried to scale an autoscaled service."""
+    service = view.service(view.id_by_name("service", sent.name) or reference)
+    if service is None or service.scaling is None or policy_of(sent) is None:
+        return None
+    if sent.replicas in (service.scaling.replicas, view.spec(service).replicas):
+        return None
+    return [f"the number of replicas is ignored: {autoscaled_hint(service.name)}"]
 
 
 def _is_rollback(request: Request) -> bool:
@@ -147,7 +160,7 @@ def _encode(
     fill_defaults: bool = False,
     counts: ServiceCounts | None = None,
 ) -> bytes:
-    spec = view.spec(service)
+    spec = view.scaled_spec(service)
     version = service.previous_spec_version
     previous = None if version is None else view.stored_spec(service.id, version)
     return encode(
@@ -184,5 +197,5 @@ def _serving(view: View, service: Service) -> ServiceCounts:
         running += task.is_running
         node = view.node(task.node_id)
         wanted += node is not None and node.status.state is not NodeState.DOWN
-    slots = view.spec(service).slots
+    slots = view.scaled_spec(service).slots
     return ServiceCounts(running_tasks=running, desired_tasks=wanted if slots is None else slots)

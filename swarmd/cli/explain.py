@@ -129,6 +129,12 @@ def _summary(found: Json) -> Iterator[str]:
         yield f"{name}: tasks of this job: {completed} completed, {running} running{rest}."
         if not found["Wanted"]:
             yield f"To run it now: swarmd service run {name}"
+    if auto := found.get("Autoscaling"):
+        why = f" because {auto['Why']}" if auto["Why"] else ""
+        yield f"Autoscaled to {auto['Replicas']}{why}."
+        yield f"Limits: {auto['Min']} to {auto['Max']}. Declared replicas: {auto['Declared']}."
+        if auto["Problem"]:
+            yield f"It is not scaled down while a metric is missing: {auto['Problem']}."
     if found["Update"]:
         yield f"Its update has stopped: {found['Update']}."
     if found.get("IsRolledBack"):

@@ -20,6 +20,7 @@ from swarmd.cli.listing import Row, filter_value, listed, parsed_filters
 from swarmd.cli.output import Json, image_name, natural_key, short_id
 from swarmd.cli.removing import remove_each
 from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.model.settings import MAX, MIN, autoscaled_hint, is_autoscaled
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}"
 _HEADINGS = {
@@ -98,6 +99,8 @@ def _replicas(service: Json, mode: Json) -> str:
         return f"{running}/{desired} ({completed}/{total} completed)"
     if "GlobalJob" in mode:
         return f"{running}/{desired} ({completed}/{desired + completed} completed)"
+    if is_autoscaled(labels := service["Spec"].get("Labels") or {}):
+        return f"{running}/{desired} (auto {labels.get(MIN) or 1}-{labels.get(MAX)})"
     placement = service["Spec"].get("TaskTemplate", {}).get("Placement") or {}
     most = placement.get("MaxReplicas", 0) if "Replicated" in mode else 0
     return f"{running}/{desired} (max {most} per node)" if most else f"{running}/{desired}"
@@ -277,6 +280,8 @@ def _check_scale(arg: str) -> None:
 def _scale(client: Client, reference: str, replicas: int) -> None:
     service = client.get(path("services", reference))
     spec = service["Spec"]
+    if is_autoscaled(spec.get("Labels") or {}):
+        raise InvalidArgumentError(autoscaled_hint(spec["Name"]))
     mode = spec["Mode"]
     if "Replicated" in mode:
         mode = {"Replicated": {**mode["Replicated"], "Replicas": replicas}}

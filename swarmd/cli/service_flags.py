@@ -126,6 +126,18 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ("--prefer", _TEXT, 'Weighted node preferences ("50: node.labels.disk==ssd; 10: …")'),
     ("--strategy", _TEXT, 'How tasks fill nodes ("spread", "binpack") (default "spread")'),
     ("--tolerate", _TEXT, 'Node taints that the service tolerates ("gpu,billing", "*")'),
+    (
+        "--autoscale",
+        _TEXT,
+        'Scale by targets per task ("cpu=60%,memory=200M,connections=50,prometheus=QUERY")',
+    ),
+    ("--min", _UINT, "Fewest replicas when autoscaling; with 0 an idle service stops (default 1)"),
+    ("--max", _UINT, "Most replicas when autoscaling"),
+    ("--timetable", _TEXT, 'Fewest replicas from each cron time on ("0 8 * * *=10; 0 18 * * *=2")'),
+    ("--scale-up-window", _TEXT, "Time that load must stay high before scaling up (default 0s)"),
+    ("--scale-down-window", _TEXT, "Time that load must stay low before scaling down (default 5m)"),
+    ("--scale-tolerance", _TEXT, "Deviation from a target that changes nothing (default 10%)"),
+    ("--prometheus", _TEXT, "URL of the server for --autoscale prometheus=QUERY"),
     ("--schedule", _TEXT, 'When a job runs: cron\'s five fields ("0 3 * * *"), or "@daily"'),
     ("--time-zone", _TEXT, 'Time zone of the schedule, as "Europe/Berlin" (default "UTC")'),
     (

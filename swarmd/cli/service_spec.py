@@ -15,15 +15,23 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import duration_text
 from swarmd.model.capabilities import effective_capabilities
 from swarmd.model.settings import (
+    AUTOSCALE,
     CATCH_UP,
     CONCURRENCY,
     DEPENDS_ON,
+    MAX,
+    MIN,
     MIN_RUNNING,
     PREFER,
     PROGRESS_DEADLINE,
+    PROMETHEUS,
+    SCALE_DOWN_WINDOW,
+    SCALE_TOLERANCE,
+    SCALE_UP_WINDOW,
     SCHEDULE,
     STRATEGY,
     TIME_ZONE,
+    TIMETABLE,
     TOLERATE,
 )
 
@@ -98,6 +106,14 @@ _AS_GIVEN = {
     "prefer": PREFER,
     "strategy": STRATEGY,
     "tolerate": TOLERATE,
+    "autoscale": AUTOSCALE,
+    "min": MIN,
+    "max": MAX,
+    "timetable": TIMETABLE,
+    "scale_up_window": SCALE_UP_WINDOW,
+    "scale_down_window": SCALE_DOWN_WINDOW,
+    "scale_tolerance": SCALE_TOLERANCE,
+    "prometheus": PROMETHEUS,
     "schedule": SCHEDULE,
     "time_zone": TIME_ZONE,
     "concurrency": CONCURRENCY,

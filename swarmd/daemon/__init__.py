@@ -39,6 +39,8 @@ Every node:
     following    chooses the manager that the agent calls
     witness      checks whether another node is alive
     visits       requests to another node's API
+    autoscaling  reads metrics and scales services, on the leader
+    waking       reports connections to services that have scaled to zero
     measuring    samples usage, and collects it from other nodes
 
 Managers:

@@ -18,6 +18,7 @@ from swarmd.daemon.plain import PlainLoop, PlainPorts
 from swarmd.daemon.planestream import PlaneStream
 from swarmd.daemon.ports import Ports
 from swarmd.daemon.serving import Serving
+from swarmd.daemon.waking import Waking
 from swarmd.daemon.withdrawals import TOLD_S, Tell, Withdrawals, Withdrawn
 from swarmd.defaults import VXLAN_PORT
 from swarmd.dns.server import Resolver
@@ -73,6 +74,7 @@ class DataPlanes:
             upkeep=self._upkeep,
         )
         self.connection_counts = self._mesh.connection_counts
+        self._waking = Waking(links, self.connection_counts)
         self.tunnel = self._overlay.tunnel
         self._vips = VipLoop(ports.kernel, upkeep=self._upkeep)
         self._resolver = Resolver(
@@ -125,6 +127,7 @@ class DataPlanes:
                 ("resolver", self._resolver.run),
                 ("plane", self._stream.run),
                 ("withdrawals", self._withdrawals.run),
+                ("waking", self._waking.run),
                 ("links", self._watch_links),
                 ("rules", self._watch_rules),
             ):
@@ -142,6 +145,7 @@ class DataPlanes:
         """The leader's newest."""
         self._serving.take(plane)
         self._ways.follow(plane)
+        self._waking.follow(plane)
         self._is_told.set()
         self._tell()
 
@@ -269,6 +273,7 @@ class DataPlanes:
 
     def on_session(self, leader: str, message: SessionMessage) -> None:
         """Use the agent's current session with `leader` for the data plane too."""
+        self._waking.leader = leader
         session = (leader, message.session_id)
         if self._stream.on_session(session):
             self.plain.on_session(session)

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
+from swarmd.daemon.autoscaling import CollectUsage
 from swarmd.daemon.summoning import Summon
 from swarmd.dispatcher.witness import Witness
 from swarmd.model.assignment import ManagerAddress
@@ -40,6 +41,7 @@ class ManagingHooks(msgspec.Struct, frozen=True, kw_only=True):
     believes: Believes
     #: tells a node where the managers are
     summon: Summon
+    usage: CollectUsage
     #: replaces a key that was on the disk unsealed
     renew_certificate: Callable[[], None]
     on_store: Callable[[Store], None]

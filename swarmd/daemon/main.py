@@ -54,6 +54,7 @@ from swarmd.net.https import HTTPSigners
 from swarmd.net.kernel import LinuxKernel
 from swarmd.net.memory_files import MountedFiles, root_for
 from swarmd.net.meters import LinuxMeters
+from swarmd.net.prometheus import HTTPPrometheus
 from swarmd.net.streams import TLSNetwork
 
 log = logging.getLogger(__name__)
@@ -145,6 +146,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
                 kernel=LinuxKernel(),
                 meters=LinuxMeters(),
                 signers=HTTPSigners(),
+                prometheus=HTTPPrometheus(),
                 resolver_sockets=listen,
                 probe=is_answered,
             )

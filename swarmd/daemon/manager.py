@@ -12,9 +12,10 @@ import msgspec
 from swarmd.daemon import methods
 from swarmd.daemon.anew import first_changes
 from swarmd.daemon.authority import Authority
+from swarmd.daemon.autoscaling import Autoscaling
 from swarmd.daemon.following import Directory
 from swarmd.daemon.gossip_keys import GossipKeys
-from swarmd.daemon.hooks import ManagerHooks
+from swarmd.daemon.hooks import ManagerHooks, ManagingHooks
 from swarmd.daemon.identity import Identity
 from swarmd.daemon.issuing import Issuing
 from swarmd.daemon.links import Links
@@ -23,11 +24,10 @@ from swarmd.daemon.ports import Ports
 from swarmd.daemon.rotating import Rotating
 from swarmd.daemon.secret_keys import SecretKeys
 from swarmd.daemon.stack_cleanup import clean_up
-from swarmd.daemon.summoning import Summon, Summoning
+from swarmd.daemon.summoning import Summoning
 from swarmd.dispatcher.control.loop import ControlLoop
 from swarmd.dispatcher.nodes import left
 from swarmd.dispatcher.server import Dispatcher, DispatcherPorts, managers_of
-from swarmd.dispatcher.witness import Witness
 from swarmd.errors import NoLeaderError, NotFoundError, NotPermittedError, SwarmError
 from swarmd.lib.tasks import supervise
 from swarmd.model.assignment import ManagerAddress
@@ -92,23 +92,18 @@ class Leading:
     """The loops that run during one term in which this manager is the leader."""
 
     def __init__(
-        self,
-        store: Store,
-        raft: RaftDriver,
-        ports: Ports,
-        term: int,
-        witness: Witness,
-        summon: Summon,
+        self, store: Store, raft: RaftDriver, ports: Ports, term: int, node: ManagingHooks
     ) -> None:
         self.term = term
         effects = DispatcherPorts(clock=ports.clock, random=ports.random, crypto=ports.crypto)
-        self.dispatcher = Dispatcher(store, effects, term, witness)
+        self.dispatcher = Dispatcher(store, effects, term, node.witness)
         self._control = ControlLoop(store)
         self._store = store
         self._membership = Membership(store, raft)
         self._gossip_keys = GossipKeys(store, ports.random)
         self._rotating = Rotating(store, ports.random, ports.crypto)
-        self.summoning = Summoning(store, self.dispatcher.has_session, summon)
+        self.summoning = Summoning(store, self.dispatcher.has_session, node.summon)
+        self.autoscaling = Autoscaling(store, node.usage, ports.prometheus)
         self._uniform = ports.random.uniform
 
     async def run(self) -> None:
@@ -122,6 +117,7 @@ class Leading:
                 ("root rotation", self._rotating.run),
                 ("stack cleanup", lambda: clean_up(self._store)),
                 ("summons", self.summoning.run),
+                ("autoscaling", self.autoscaling.run),
             ):
                 group.create_task(supervise(name, run, self._uniform))
 
@@ -188,7 +184,7 @@ class Manager:
         while True:
             term = await self._until_leading()
             node = self._hooks.node
-            leading = Leading(self.store, self.raft, self._ports, term, node.witness, node.summon)
+            leading = Leading(self.store, self.raft, self._ports, term, node)
             log.info("this manager is now the leader", extra={"term": term})
             async with asyncio.TaskGroup() as group:
                 # Everything that earlier leaders acknowledged is here before anything is decided.
@@ -335,6 +331,7 @@ class Manager:
             methods.MANAGERS: self._managers,
             methods.ENLIST: self._enlist,
             methods.RETIRE: self._retire,
+            methods.WAKE: self._wake,
             methods.HEARTBEAT: lambda p, b: self._dispatcher().heartbeat(p, b),
             methods.GOODBYE: lambda p, b: self._dispatcher().goodbye(p, b),
             methods.DESCRIBE: lambda p, b: self._dispatcher().describe(p, b),
@@ -385,6 +382,12 @@ class Manager:
         except NoLeaderError:
             leader = ""
         return pack(Directory(leader=leader, managers=managers_of(self.store.view())))
+
+    async def _wake(self, _peer: Peer, payload: bytes) -> bytes:
+        if self.leading is None:
+            raise NoLeaderError
+        await self.leading.autoscaling.wake(payload.decode("ascii", "replace"))
+        return b""
 
     async def _enlist(self, peer: Peer, payload: bytes) -> bytes:
         if self.leading is None:

@@ -24,6 +24,7 @@ CONTAINERS = "dispatcher.containers"
 LOG_SUBSCRIPTIONS = "dispatcher.log_subscriptions"
 PUBLISH_LOGS = "dispatcher.publish_logs"
 DATA_PLANE = "dispatcher.data_plane"
+WAKE = "autoscaler.wake"
 WITHDRAWN = "node.withdrawn"
 EXAMINE = "node.examine"
 USAGE = "node.usage"
@@ -56,6 +57,7 @@ RULES: Mapping[str, Access] = {
     LOG_SUBSCRIPTIONS: Access.NODES,
     PUBLISH_LOGS: Access.NODES,
     DATA_PLANE: Access.NODES,
+    WAKE: Access.NODES,
     WITHDRAWN: Access.NODES,
     EXAMINE: Access.MANAGERS,
     USAGE: Access.MANAGERS,

@@ -112,6 +112,7 @@ class Node:
                 witness=NodeWitness(ports.network, lambda: self.identity, self._dead),
                 believes=self.trust.believes_member,
                 summon=self._summon,
+                usage=lambda view: self.collector.current(view),  # noqa: PLW0108 - made below
                 renew_certificate=self.renewing.renew_now,
                 on_store=hooks.api.on_store,
                 on_change=hooks.on_change,

@@ -13,6 +13,7 @@ from swarmd.ports import (
     MemoryFiles,
     Meters,
     Network,
+    Prometheus,
     Random,
     Signers,
 )
@@ -30,6 +31,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     engine: Engine
     kernel: Kernel
     meters: Meters
+    prometheus: Prometheus
     signers: Signers
     #: binds the resolver's sockets
     resolver_sockets: Listen

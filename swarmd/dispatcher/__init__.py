@@ -14,6 +14,7 @@ planedigest   computes the expected digest of each node's data plane (pure)
 digesting     sends these digests
 plain         addresses of plain containers (pure)
 logs          passes log lines from agents to readers
+autoscaler    chooses the number of replicas (pure)
 forecast      predicts the effect of changes (pure)
 hasten        shortens long updates in a forecast (pure)
 differences   compares the states before and after, object by object (pure)

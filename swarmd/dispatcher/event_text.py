@@ -29,6 +29,7 @@ from swarmd.wire.times import rfc3339
 REASONS: Mapping[Cause, str] = {
     Cause.MISSING_REPLICA: "the service had too few tasks",
     Cause.SURPLUS_REPLICA: "the service was scaled down",
+    Cause.AUTOSCALED: "{0}",
     Cause.NODE_ELIGIBLE: "the service runs on every eligible node",
     Cause.SERVICE_REMOVED: "the service was removed",
     Cause.TASK_ENDED: "task {0:.12} ended",
@@ -195,6 +196,11 @@ def _service(before: ServiceSummary, after: ServiceSummary) -> Iterator[str]:
         yield after.update_message or after.update
     if before.run != after.run:
         yield f"run {after.run} began"
+    old, new = before.scaling, after.scaling
+    if new and (old is None or old.replicas != new.replicas):
+        yield f"autoscaled to {new.replicas}"
+    if new and new.problem != (old.problem if old else ""):
+        yield f"a metric is missing: {new.problem}" if new.problem else "its metrics are back"
 
 
 def _node(before: NodeSummary, after: NodeSummary) -> Iterator[str]:

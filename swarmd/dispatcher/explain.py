@@ -8,10 +8,12 @@ from collections.abc import Sequence
 
 import msgspec
 
+from swarmd.dispatcher.autoscaler.scaler import current_scaling
 from swarmd.dispatcher.control.slots import Cleanliness, key_of
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Refusal
+from swarmd.model.autoscale import policy_of
 from swarmd.model.container_options import options_of
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.task import Task, TaskState
@@ -52,6 +54,17 @@ class Failure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     hostname: str
 
 
+class Autoscaled(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """The autoscaler's decision (see `Scaling`), beside the numbers in the spec."""
+
+    replicas: int
+    why: str
+    problem: str
+    declared: int
+    min: int
+    max: int
+
+
 class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """Why one service is, or is not, in its desired state."""
 
@@ -75,6 +88,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     changes: tuple[str, ...] = ()
     #: what to fix first; empty if the service has converged, or its tasks are just starting
     cause: str = ""
+    autoscaling: Autoscaled | None = None
 
 
 def explain(view: View, service: Service) -> Explanation:
@@ -97,6 +111,7 @@ def explain(view: View, service: Service) -> Explanation:
         is_rolled_back=state is UpdateState.ROLLBACK_COMPLETED,
         completed=_completed(view, service),
         nodes=nodes,
+        autoscaling=_autoscaled(view, service),
         changes=cheapest_changes(nodes),
         cause=blocked or _cause(view, service),
         failures=_failures(view, troubled),
@@ -136,6 +151,14 @@ def _blocked(view: View, service: Service, waiting: Sequence[Task]) -> str:
     sharing = (task for task in waiting if options_of(view.spec_of(task)).shared)
     since = min(task.created_at for task in waiting)
     return unmet(view, service, since) or next((task.status.err for task in sharing), "")
+
+
+def _autoscaled(view: View, service: Service) -> Autoscaled | None:
+    spec = view.spec(service)
+    if (policy := policy_of(spec)) is None:
+        return None
+    decision = msgspec.structs.asdict(current_scaling(view, service))
+    return Autoscaled(**decision, declared=spec.replicas, min=policy.minimum, max=policy.maximum)
 
 
 def _completed(view: View, service: Service) -> int | None:

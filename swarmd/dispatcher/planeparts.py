@@ -11,6 +11,7 @@ import msgspec
 
 from swarmd.defaults import TUNNEL_PORT
 from swarmd.dispatcher.assignments import is_assigned
+from swarmd.model.autoscale import policy_of
 from swarmd.model.dataplane import (
     Backend,
     Endpoint,
@@ -269,11 +270,13 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
     wanted = list(aliases)
     if any(port.is_ingress for port in spec.ports):
         wanted += [network.id for network in view.networks().values() if network.is_ingress]
+    policy = policy_of(spec)
     ports = tuple(
         PlanePort(
             protocol=port.protocol,
             published_port=port.published_port,
             target_port=port.target_port,
+            wakes=policy is not None and policy.wakes,
         )
         for port in service.ports
         if port.is_ingress and port.published_port

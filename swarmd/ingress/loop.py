@@ -82,8 +82,9 @@ class MeshLoop:
     async def connection_counts(self) -> dict[ServiceID, int]:
         """How many connections have entered through each service's published ports on this node.
 
-        A UDP flow counts as one connection.  A port without backends counts none.  The totals survive
-        restarts of swarmd, but restart at zero if the table is deleted.  Raises OSError.
+        A UDP flow counts as one connection.  A port without backends counts none, unless it wakes its
+        service.  The totals survive restarts of swarmd, but restart at zero if the table is deleted.
+        Raises OSError.
         """
         return {
             ServiceID(name.removeprefix(COUNTER_PREFIX)): packets

@@ -166,7 +166,7 @@ def _wanted(plane: DataPlane) -> Iterator[Port]:
         # A port that is held on all addresses would be taken from the resolver on its own.
         if port.published_port == RESOLVER_PORT:
             continue
-        if port.protocol == "tcp" or (port.protocol == "udp" and backends):
+        if port.protocol == "tcp" or (port.protocol == "udp" and (backends or port.wakes)):
             yield port.protocol, port.published_port
 
 

@@ -14,7 +14,8 @@ mark, which would otherwise route VXLAN's outer packet too.  The first node undo
 Sources that belong to the cluster (nodes, loopback, cluster networks) are hidden behind the entry
 node's ingress address: answers to them would not come back here otherwise.
 
-A port without backends is not in the map: the host itself refuses the connection.
+A port without backends is not in the map: the host itself refuses the connection.  If its service
+scales to zero, first packets are counted and dropped instead, so that the client retries.
 """
 
 import ipaddress
@@ -92,9 +93,9 @@ class HostRules:
 
 def _chain_of(port: PlanePort, counter: str, backends: Collection[Backend]) -> Chain | None:
     addresses = ipv4(address for backend in backends for address in backend.addresses)
-    if not addresses:
-        return None
     name = f"{port.protocol}_{port.published_port}"
+    if not addresses:
+        return Chain(name, (f'counter name "{counter}"', "drop")) if port.wakes else None
     balancing = to_ports(name, port.protocol, addresses, port.target_port)
     # Only the first packet of a connection passes a NAT chain.
     return Chain(name, (f'counter name "{counter}"', *balancing.rules))
@@ -202,7 +203,9 @@ def unserved(plane: DataPlane) -> Iterator[Chain]:
     numbers = [
         str(port.published_port)
         for port, backends in published(plane)
-        if port.protocol == "udp" and not any(ipv4(backend.addresses) for backend in backends)
+        if port.protocol == "udp"
+        and not port.wakes
+        and not any(ipv4(backend.addresses) for backend in backends)
     ]
     if numbers:
         asked = f"fib daddr type local udp dport {{ {', '.join(numbers)} }}"

@@ -40,11 +40,12 @@ def six_table(plane: DataPlane, taken: Taken) -> Table:
 
 
 def served_ports(plane: DataPlane) -> list[Port]:
-    """The published TCP and UDP ports that have an IPv4 backend."""
+    """The published TCP and UDP ports that have an IPv4 backend, or wake their service."""
     return [
         (port.protocol, port.published_port)
         for port, backends in published(plane)
-        if port.protocol in ("tcp", "udp") and any(ipv4(b.addresses) for b in backends)
+        if port.protocol in ("tcp", "udp")
+        and (port.wakes or any(ipv4(b.addresses) for b in backends))
     ]
 
 

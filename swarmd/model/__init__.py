@@ -17,6 +17,7 @@ The other packages share these types.
     container_options  devices, privileges and sharing, stored in container labels
     grants        which of those a node allows
     schedule      cron schedules of jobs
+    autoscale     the autoscaling policy of a service
     cluster       settings, root CA, keys
     user          accounts of the web console
     node          a node's spec, description and status

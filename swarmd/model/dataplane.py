@@ -107,6 +107,8 @@ class PlanePort(Record, frozen=True, kw_only=True, gc=False):
     protocol: str
     published_port: int
     target_port: int
+    #: without a backend, count and drop first packets: the service scales up, and the client retries
+    wakes: bool = False
 
 
 class PlaneService(Record, frozen=True, kw_only=True):

@@ -45,6 +45,8 @@ CONTAINER_OPTIONS_LEVEL = 6
 HISTORY_LEVEL = 6
 #: From which level on stacks have revisions, and plans can be saved.
 STACKS_LEVEL = 6
+#: From which level on services can be autoscaled and rebalanced.
+SCALING_LEVEL = 6
 #: From which level on the cluster's record holds the console's users.
 USERS_LEVEL = 6
 

@@ -11,7 +11,7 @@ from swarmd.model.network import NetworkSpec
 from swarmd.model.node import NodeSpec, NodeState
 from swarmd.model.payload import PayloadSpec
 from swarmd.model.reason import Reason
-from swarmd.model.service import UpdateState
+from swarmd.model.service import Scaling, UpdateState
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
@@ -37,6 +37,7 @@ class ServiceSummary(_Stored, frozen=True, tag="s"):
     update_message: str = ""
     #: of a job
     run: int | None = None
+    scaling: Scaling | None = None
 
 
 class NodeSummary(_Stored, frozen=True, tag="n"):

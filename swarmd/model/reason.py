@@ -15,6 +15,7 @@ class Cause(StrEnum):
     # The number of tasks
     MISSING_REPLICA = "missing-replica"
     SURPLUS_REPLICA = "surplus-replica"
+    AUTOSCALED = "autoscaled"
     NODE_ELIGIBLE = "node-eligible"
     SERVICE_REMOVED = "service-removed"
     # Restarts and moves
@@ -55,5 +56,5 @@ class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Why one change was made."""
 
     cause: Cause
-    #: what caused it: the hostname of a node, or the id of a task; empty if the cause says it all
+    #: what caused it: the hostname of a node, the id of a task, or a measurement; may be empty
     subject: str = ""

@@ -13,7 +13,7 @@ import msgspec
 from cronsim import CronSim, CronSimError
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.settings import CATCH_UP, CONCURRENCY, SCHEDULE, TIME_ZONE
+from swarmd.model.settings import CATCH_UP, CONCURRENCY, SCHEDULE, TIME_ZONE, TIMETABLE
 from swarmd.ports import Timestamp
 
 _SECOND: Timestamp = 10**9
@@ -43,6 +43,15 @@ class Schedule(msgspec.Struct, frozen=True):
             if (at := _timestamp(due)) > moment:
                 return at
         return None
+
+    def last_due(self, moment: Timestamp) -> Timestamp:
+        """The latest due time at or before a moment; 0 if there is none."""
+        earlier = CronSim(self._fields, self._local(moment + _SECOND), reverse=True)
+        last = next((at for due in earlier if (at := _timestamp(due)) <= moment), 0)
+        # In a repeated hour, a later time on the wall clock may have passed already.
+        while (following := self.next_after(last)) is not None and following <= moment:
+            last = following
+        return last
 
     def told(self, moment: Timestamp) -> str:
         """Format a time in the schedule's time zone."""
@@ -115,6 +124,8 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
             )
         read_schedule(labels[SCHEDULE], labels.get(TIME_ZONE, ""))
     for name in (TIME_ZONE, CONCURRENCY, CATCH_UP):
+        if name == TIME_ZONE and TIMETABLE in labels:
+            continue
         if labels.get(name) and not labels.get(SCHEDULE):
             raise InvalidArgumentError(f"label {name} needs a schedule: add label {SCHEDULE}")
     if (wish := labels.get(CONCURRENCY, "")) not in ("", "forbid", "replace"):

@@ -52,6 +52,16 @@ class JobStatus(Record, frozen=True, kw_only=True):
     started_at: Timestamp
 
 
+class Scaling(Record, frozen=True, kw_only=True):
+    """The autoscaler's latest decision."""
+
+    replicas: int
+    #: the cause of the last change, as a clause that can follow "because"
+    why: str = ""
+    #: which metric is missing, and what to do
+    problem: str = ""
+
+
 class VirtualIP(Record, frozen=True, kw_only=True):
     """A service's address in one network, without prefix length."""
 
@@ -87,6 +97,8 @@ class Service(Record, frozen=True, kw_only=True):
     registry: str = ""
     #: the same of the previous spec's
     previous_registry: str = ""
+    #: of an autoscaled service; from `model.features.SCALING_LEVEL` on
+    scaling: Scaling | None = None
 
     def __repr__(self) -> str:
         return discreet(self, "registry_auth", "previous_registry_auth")

@@ -29,6 +29,15 @@ SCHEDULE = "swarmd.schedule"
 TIME_ZONE = "swarmd.time-zone"
 CONCURRENCY = "swarmd.concurrency"
 CATCH_UP = "swarmd.catch-up"
+#: Autoscaling; see `autoscale`.
+AUTOSCALE = "swarmd.autoscale"
+TIMETABLE = "swarmd.timetable"
+MIN = "swarmd.min"
+MAX = "swarmd.max"
+SCALE_UP_WINDOW = "swarmd.scale-up-window"
+SCALE_DOWN_WINDOW = "swarmd.scale-down-window"
+SCALE_TOLERANCE = "swarmd.scale-tolerance"
+PROMETHEUS = "swarmd.prometheus"
 _PERCENT = 100
 _SHARE_DIGITS = 9
 
@@ -68,6 +77,19 @@ def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
         return _share(labels, MIN_RUNNING, replicas)
     except InvalidArgumentError:
         return None  # written before the label had a meaning
+
+
+def is_autoscaled(labels: Mapping[str, str]) -> bool:
+    """Whether the labels turn autoscaling on."""
+    return bool(labels.get(AUTOSCALE) or labels.get(TIMETABLE))
+
+
+def autoscaled_hint(name: str) -> str:
+    """What to tell a user who sets the replicas of an autoscaled service."""
+    return (
+        f"service {name} is autoscaled. Change its limits with "
+        f"`swarmd service update --min N --max N {name}`"
+    )
 
 
 def progress_deadline(labels: Mapping[str, str]) -> int | None:

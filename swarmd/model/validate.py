@@ -13,6 +13,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarmd.errors import BadRequestError, InvalidArgumentError, UnsupportedError
+from swarmd.model.autoscale import read_policy
 from swarmd.model.container_options import check_options
 from swarmd.model.dependencies import parse_dependencies
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
@@ -154,6 +155,8 @@ def check_service(spec: ServiceSpec) -> None:
     parse_dependencies(spec.labels)
     check_options(spec)
     check_schedule(spec.labels, is_job=spec.mode.kind.is_job)
+    if policy := read_policy(spec):
+        _check_count("replicas", policy.maximum)
     _check_task(spec.task_template)
     if spec.mode.kind.is_job and spec.update_config is not None:
         raise InvalidArgumentError("Jobs may not have an update config")

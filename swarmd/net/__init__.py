@@ -9,6 +9,7 @@
     guests      connection limits of the node's port (pure)
     streams     the Network port: TLS streams of frames, datagrams
     datagrams   the Datagrams port: a UDP socket
+    prometheus  the Prometheus port: queries for the autoscaler
     https       the Signers port: requests to external CAs
     disk        the Disk port on a directory
     clock       the Clock and Random ports

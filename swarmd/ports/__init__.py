@@ -5,6 +5,7 @@ crypto   keys and certificates         disk     the node's files
 network  connections between nodes     engine   the local Docker Engine
 kernel   links, routes, rules           memory_files  files kept only in memory
 signers  external CAs                  meters   CPU, memory and disk in use
+prometheus  queries for the autoscaler
 
 A `Daemon` is built from ports and a config.  Production passes the real ones (`net`, `engine`,
 `overlay`, ...), the simulator its own; nothing else differs.  Time inside a process is the event
@@ -40,6 +41,7 @@ from swarmd.ports.network import (
     Network,
     Peer,
 )
+from swarmd.ports.prometheus import Prometheus
 from swarmd.ports.random import Random
 from swarmd.ports.signers import SINCE, Signers
 
@@ -71,6 +73,7 @@ __all__ = [
     "Mount",
     "Network",
     "Peer",
+    "Prometheus",
     "Random",
     "Reading",
     "Seconds",

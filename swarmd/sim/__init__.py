@@ -7,6 +7,7 @@ The simulated environment:
     host            a machine and its daemon's process
     disk            a disk that loses unsynced writes
     memory_files    secrets and configs of tasks
+    prometheus      results of queries
     crypto signers  plain-text certificates, external CAs
     net             streams and datagrams, with network faults
     engine          the calls to an engine

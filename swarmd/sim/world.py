@@ -30,6 +30,7 @@ from swarmd.sim.memory_files import SimMemoryFiles
 from swarmd.sim.meters import IdleMeters
 from swarmd.sim.net import Fabric, SimNetwork
 from swarmd.sim.probes import Probes
+from swarmd.sim.prometheus import SimPrometheus
 from swarmd.sim.signers import SimSigners
 from swarmd.sim.trace import Trace
 from swarmd.store.apply import Touched
@@ -84,6 +85,7 @@ class World:
         #: what was violated, first first
         self.violations: list[str] = []
         self.signers = SimSigners()
+        self.prometheus = SimPrometheus()
         self.fabric = Fabric(loop, Random(f"net {seed}"), self.trace)
         self.registry = Registry()
         self.machines = [self._machine(number) for number in range(1, count + 1)]
@@ -145,6 +147,7 @@ class World:
             kernel=kernel,
             meters=IdleMeters(),
             signers=self.signers,
+            prometheus=self.prometheus,
             resolver_sockets=kernel.listen,
             probe=Probes(self.fabric, host).is_answered,
         )

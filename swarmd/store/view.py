@@ -7,6 +7,7 @@ two levels (service → tasks, node → tasks), so a write copies the outer mapp
 from collections.abc import Callable, Iterator, Mapping
 from typing import TypeVar, cast
 
+from swarmd.model.autoscale import scaled
 from swarmd.model.cluster import Cluster
 from swarmd.model.ids import (
     ConfigID,
@@ -181,6 +182,10 @@ class View:
     def spec(self, service: Service) -> ServiceSpec:
         """The service's current spec."""
         return self._specs[service.id][service.spec_version].spec
+
+    def scaled_spec(self, service: Service) -> ServiceSpec:
+        """The current spec, with the autoscaler's number of replicas if the service has one."""
+        return scaled(service, self.spec(service))
 
     def spec_of(self, task: Task) -> ServiceSpec:
         """The spec that a task was made from."""

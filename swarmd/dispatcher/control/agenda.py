@@ -158,5 +158,5 @@ def _size(view: View, service_id: ServiceID) -> int:
     have = len(view.tasks_of(service_id))
     if service is None:
         return 1 + have
-    slots = view.spec(service).slots
+    slots = view.scaled_spec(service).slots
     return 1 + max(have, len(view.nodes()) if slots is None else slots)

@@ -47,7 +47,7 @@ def drain(view: View, service: Service, now: Timestamp) -> Step:
     slots += [slot for slot in listed.slots.values() if _is_moving(view, service, slot)]
     if not slots:
         return NOTHING
-    spec = view.spec(service)
+    spec = view.scaled_spec(service)
     least = _least(spec, listed)
     order = update_config(spec, is_rollback=False).order
     starts_first = order is UpdateOrder.START_FIRST or 0 < spec.replicas <= least.count

@@ -31,7 +31,7 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
     for slot in listed.slots.values():
         is_filled = slot.wanted or is_given_up(view, service, slot, now)
         (filled if is_filled else dead).append(slot)
-    wanted = view.spec(service).replicas
+    wanted = view.scaled_spec(service).replicas
     missing = wanted - len(filled) - listed.quiet_count
     portion = Portion()
     surplus: Iterable[Slot] = ()

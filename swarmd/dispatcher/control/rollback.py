@@ -13,6 +13,7 @@ from swarmd.dispatcher.control.jobs import is_run_asked, is_same_work, next_run
 from swarmd.dispatcher.control.published import taken_port
 from swarmd.dispatcher.control.revisions import missing, outdated
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
+from swarmd.model.autoscale import policy_of
 from swarmd.model.ids import ID_LENGTH
 from swarmd.model.names import registry_of
 from swarmd.model.service import Service, UpdateState, UpdateStatus
@@ -51,6 +52,7 @@ def rolled_back(
         # A job's tasks are not replaced: they run again, or go on.
         update_status=None if job else status,
         job=job,
+        scaling=service.scaling if policy_of(stored.spec) else None,
         # The older data belongs to what is brought back.
         declined=tuple(dict.fromkeys(new.id for new in outdated(view, stored.spec).values())),
         # What takes back no more than the leader's own change is no conflict either.

@@ -158,7 +158,7 @@ class _Update:
         )
         self._config = update_config(view.spec(service), is_rollback=self._is_rollback)
         self._monitor = _monitor(self._config)
-        spec = view.spec(service)
+        spec = view.scaled_spec(service)
         #: so many slots run on; None: the service does not say
         self._least = (
             None if spec.mode.kind.is_per_node else min_running(spec.labels, spec.replicas)

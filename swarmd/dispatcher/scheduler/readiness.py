@@ -48,7 +48,7 @@ def is_up(view: View, task: Task) -> bool:
 
 
 def _is_met(view: View, other: Service, condition: Condition, since: Timestamp) -> bool:
-    spec, tasks = view.spec(other), view.tasks_of(other.id).values()
+    spec, tasks = view.scaled_spec(other), view.tasks_of(other.id).values()
     if _wants_no_task(view, spec):
         return True
     if condition is Condition.COMPLETED:

@@ -42,6 +42,6 @@ def _problem(view: View, service: Service) -> str:
         return "" if done == len(last) else f"{done}/{len(last)} completed"
     wanted = [task for task in tasks if task.is_wanted]
     running = sum(task.is_running and clean.is_clean(task) for task in wanted)
-    slots = view.spec(service).slots
+    slots = view.scaled_spec(service).slots
     count = len(wanted) if slots is None else slots
     return "" if running >= count else f"{running}/{count} running"

@@ -1,0 +1,66 @@
+"""Seconds from a surge of load to steady answers, and from zero replicas to the first answer.
+
+    python -m benchmarks.surge [--seconds 45]
+
+A task takes 0.3 s for a request and refuses others meanwhile.  The service has one task when eight
+requests per second begin to arrive.  It is steady from the first of ten seconds without a refusal.
+"""
+
+import itertools
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from benchmarks.peers import arguments, dockerd, hosts
+from tests.real.swarm import WEB, RealSwarm
+
+_STEADY_S = 10
+_SERVER = (
+    r"mkdir /var/www/cgi-bin; cd /var/www/cgi-bin; printf '#!/bin/sh\necho\n"
+    rf"flock -n /tmp/lock sleep 0.3 && echo ok\n' >work; chmod +x work; {WEB}"
+)
+#: Prints when each refused request was sent.
+_CLIENT = """
+import socket, sys, threading, time
+def ask(at):
+    try:
+        with socket.create_connection((sys.argv[1], 8080), 2) as link:
+            link.sendall(b"GET /cgi-bin/work HTTP/1.0\\r\\n\\r\\n")
+            if link.makefile().read().endswith("ok\\n"):
+                return
+    except OSError:
+        pass
+    sys.stdout.write(f"{at}\\n")
+began = time.monotonic()
+while (at := time.monotonic() - began) < int(sys.argv[2]):
+    threading.Thread(target=ask, args=(at,)).start()
+    time.sleep(1 / 8)
+"""
+
+
+def main() -> int:
+    """Run and print; status 1 if the answers never became steady."""
+    seconds = arguments(__doc__, seconds=45).seconds
+    with hosts(3) as lab, tempfile.TemporaryDirectory() as folder:
+        swarm = RealSwarm(lab, Path(dockerd()).with_name("docker"), Path(folder))
+        swarm.form(managers=1)
+        labels = (f"--label=swarmd.{one}" for one in ("autoscale=connections=1", "min=0", "max=10"))
+        create = ("service", "create", "--name=web", "--replicas=0", "--publish=8080:80")
+        swarm.docker(1, *create, *labels, "busybox", "sh", "-c", _SERVER)
+        began = time.perf_counter()
+        lab.run(swarm.host(2), ["curl", "-sf", "-m", "30", f"{swarm.ip(3)}:8080"])
+        print(f"from zero to the first answer: {time.perf_counter() - began:.1f} s")
+        said = lab.run(swarm.host(2), [sys.executable, "-c", _CLIENT, swarm.ip(3), str(seconds)])
+        refused = sorted(map(float, said.split()))
+        print(f"{len(refused)} requests refused, {len(swarm.running('web'))} tasks in the end")
+    for last, following in itertools.pairwise([0, *refused, seconds]):
+        if following - last >= _STEADY_S:
+            print(f"from the surge to steady answers: {last:.1f} s")
+            return 0
+    print("the answers never became steady")
+    return 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,67 @@
+"""Tells the leader when a connection arrives for a service that has scaled to zero.
+
+The mesh counts and drops the first packets to such a service.  This loop reads those counters, but
+only while there is such a service.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+
+from swarmd.daemon import methods
+from swarmd.daemon.links import Links
+from swarmd.errors import SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.model.dataplane import DataPlane
+from swarmd.model.ids import ServiceID
+from swarmd.ports import Seconds
+
+log = logging.getLogger(__name__)
+
+POLL_S: Seconds = 0.2
+CALL_S: Seconds = 2.0
+
+
+class Waking:
+    """One node's watch over the services at zero."""
+
+    def __init__(
+        self, links: Links, counts: Callable[[], Awaitable[Mapping[ServiceID, int]]]
+    ) -> None:
+        self._links, self._counts = links, counts
+        #: the address of the manager with which the agent has its session
+        self.leader = ""
+        #: the count of each service at zero when it was last reported; None before the first reading
+        self._reported: dict[ServiceID, int | None] = {}
+        self._bell = Bell()
+
+    def follow(self, plane: DataPlane) -> None:
+        """Take the leader's newest data plane."""
+        before = self._reported
+        self._reported = {
+            service.id: before.get(service.id)
+            for service in plane.services
+            if service.ports
+            and service.ports[0].wakes
+            and not any(part.backends for part in service.networks)
+        }
+        if self._reported.keys() != before.keys():
+            self._bell.ring()
+
+    async def run(self) -> None:
+        """Watch until cancelled."""
+        while True:
+            await self._bell.wait(POLL_S if self._reported else None)
+            try:
+                await self._report()
+            except (OSError, SwarmError) as error:
+                log.debug("could not wake a service, trying again", extra={"reason": str(error)})
+
+    async def _report(self) -> None:
+        counts = await self._counts()
+        for service_id, before in list(self._reported.items()):
+            count = counts.get(service_id, 0)
+            if before is not None and count not in (0, before):
+                payload = service_id.encode()
+                await self._links.call(self.leader, methods.WAKE, payload, timeout_s=CALL_S)
+            if service_id in self._reported:
+                self._reported[service_id] = count

@@ -1,0 +1,216 @@
+"""The autoscaling policy in a service's labels, and the number of replicas that follows from it.
+
+The spec keeps the number that the user declared.  The autoscaler's decision is in `Service.scaling`,
+so it makes no new spec version, and disturbs neither rollbacks nor stack revisions.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from typing import TypeVar
+from urllib.parse import urlsplit
+
+import msgspec
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.golang import nanoseconds, size_bytes
+from swarmd.lib.remembered import Remembered
+from swarmd.model import settings
+from swarmd.model.mode import ModeKind, Replicated, ServiceMode
+from swarmd.model.schedule import Schedule, read_schedule
+from swarmd.model.service import Service
+from swarmd.model.spec import ServiceSpec
+from swarmd.ports import Timestamp
+
+T = TypeVar("T")
+
+
+class Policy(msgspec.Struct, frozen=True, kw_only=True):
+    """How one service is scaled."""
+
+    minimum: int
+    maximum: int
+    #: what one task should use, by metric: cores, bytes, or new connections per second
+    targets: Mapping[str, float]
+    query: str
+    prometheus_url: str
+    timetable: tuple[tuple[Schedule, int], ...]
+    up_window: int
+    down_window: int
+    tolerance: float
+    #: whether the service may stop, and a connection to a published port starts it again
+    wakes: bool
+
+    def limited(self, replicas: int) -> int:
+        """The nearest number within the limits."""
+        return max(self.minimum, min(self.maximum, replicas))
+
+    def scheduled(self, now: Timestamp) -> int:
+        """The replicas of the timetable's latest entry; 0 without a timetable."""
+        entries = ((schedule.last_due(now), count) for schedule, count in self.timetable)
+        return max(entries, default=(0, 0))[1]
+
+
+def policy_of(spec: ServiceSpec) -> Policy | None:
+    """The service's policy; None if it has none, or an invalid one."""
+    return _policies(spec) if settings.is_autoscaled(spec.labels) else None
+
+
+def _valid_policy(spec: ServiceSpec) -> Policy | None:
+    try:
+        return read_policy(spec)
+    except InvalidArgumentError:
+        return None  # written before the labels had a meaning
+
+
+_policies: Remembered[ServiceSpec, Policy | None] = Remembered(_valid_policy)
+
+
+def scaled(service: Service, spec: ServiceSpec) -> ServiceSpec:
+    """The spec with the number of replicas that should run now."""
+    policy = policy_of(spec)
+    if policy is None:
+        return spec
+    replicas = policy.limited((service.scaling or spec).replicas)
+    return msgspec.structs.replace(spec, mode=ServiceMode(replicated=Replicated(replicas=replicas)))
+
+
+def read_policy(spec: ServiceSpec) -> Policy | None:
+    """Parse the labels.  Raises InvalidArgumentError, which names the label and the remedy."""
+    labels = spec.labels
+    if not settings.is_autoscaled(labels):
+        return None
+    if spec.mode.kind is not ModeKind.REPLICATED:
+        raise InvalidArgumentError("autoscaling is for replicated services: use --mode replicated")
+    if not labels.get(settings.MAX):
+        raise InvalidArgumentError(
+            f"autoscaling needs an upper limit: add --max or label {settings.MAX}"
+        )
+
+    def read(label: str, parse: Callable[[str], T], default: str = "") -> T:
+        try:
+            return parse(labels.get(label) or default)
+        except (ValueError, InvalidArgumentError) as error:
+            raise InvalidArgumentError(f"label {label}: {error}") from error
+
+    targets, query = read(settings.AUTOSCALE, lambda text: _metrics(text, spec))
+    minimum, zone = read(settings.MIN, _count, "1"), labels.get(settings.TIME_ZONE, "")
+    policy = Policy(
+        minimum=minimum,
+        maximum=read(settings.MAX, _count),
+        targets=targets,
+        query=query,
+        prometheus_url=read(settings.PROMETHEUS, _url) if query else "",
+        timetable=read(settings.TIMETABLE, lambda text: _timetable(text, zone)),
+        up_window=read(settings.SCALE_UP_WINDOW, _window, "0s"),
+        down_window=read(settings.SCALE_DOWN_WINDOW, _window, "5m"),
+        tolerance=read(settings.SCALE_TOLERANCE, _tolerance, "10%"),
+        wakes=minimum == 0 and _is_published(spec),
+    )
+    _check_limits(policy)
+    return policy
+
+
+def _check_limits(policy: Policy) -> None:
+    needed = {
+        f"{settings.MIN}={policy.minimum}": policy.minimum,
+        **{f"the timetable's {count} replicas": count for _, count in policy.timetable},
+        "one replica": 1,
+    }
+    for what, count in needed.items():
+        if policy.maximum < count:
+            raise InvalidArgumentError(
+                f"label {settings.MAX}={policy.maximum} is less than {what}: raise --max"
+            )
+    if not (policy.minimum or policy.wakes or policy.query or policy.timetable):
+        raise InvalidArgumentError(
+            f"label {settings.MIN}=0: nothing would start the service again. Publish a port, add a "
+            "Prometheus query or a timetable, or use --min 1"
+        )
+
+
+def _is_published(spec: ServiceSpec) -> bool:
+    return any(port.is_ingress for port in spec.ports)
+
+
+def _metrics(text: str, spec: ServiceSpec) -> tuple[dict[str, float], str]:
+    """The targets and the query.  A query may contain commas, so it takes the rest of the text."""
+    targets: dict[str, float] = {}
+    while text:
+        name, _, rest = (part.strip() for part in text.partition("="))
+        if name == "prometheus" and rest:
+            return targets, rest
+        value, _, text = rest.partition(",")
+        if name not in ("cpu", "memory", "connections") or not value:
+            raise ValueError(
+                f"{name!r} is not a metric with a target: write cpu=60%, memory=200M, "
+                "connections=50 or prometheus=QUERY"
+            )
+        if name in targets:
+            raise ValueError(f"{name} has two targets: remove one")
+        targets[name] = _target(name, value.strip(), spec)
+        if targets[name] <= 0:
+            raise ValueError(f"{name}={value} cannot be reached: write a target above 0")
+    return targets, ""
+
+
+def _target(name: str, text: str, spec: ServiceSpec) -> float:
+    if name == "connections":
+        if not _is_published(spec):
+            raise ValueError("only connections to published ports are counted: add --publish")
+        return _number(text)
+    if not text.endswith("%"):
+        return _number(text) if name == "cpu" else size_bytes(text)
+    resources = spec.task_template.resources
+    for part in (resources.reservations, resources.limits) if resources else ():
+        if part and (whole := part.nano_cpus / 1e9 if name == "cpu" else part.memory_bytes):
+            return whole * _number(text[:-1]) / 100
+    raise ValueError(
+        f"{name}={text} needs a reservation or a limit to refer to: add --reserve-{name}, or write "
+        f"an amount such as {'cpu=0.5' if name == 'cpu' else 'memory=200M'}"
+    )
+
+
+def _number(text: str) -> float:
+    if not re.fullmatch(r"[0-9]{1,9}(\.[0-9]{1,9})?", text):
+        raise ValueError(f"write a number such as 60 or 0.5, not {text!r}")
+    return float(text)
+
+
+def _count(text: str) -> int:
+    if not re.fullmatch("[0-9]{1,9}", text):
+        raise ValueError(f"write a number of replicas, not {text!r}")
+    return int(text)
+
+
+def _window(text: str) -> int:
+    window = nanoseconds(text)
+    if window < 0:
+        raise ValueError(f"write a duration of 0s or more, not {text!r}")
+    return window
+
+
+def _tolerance(text: str) -> float:
+    if not re.fullmatch(r"[0-9]{1,2}(\.[0-9]{1,9})?%", text):
+        raise ValueError(f"write a percentage below 100%, not {text!r}")
+    return float(text[:-1]) / 100
+
+
+def _url(text: str) -> str:
+    url = urlsplit(text)
+    has_extras = "@" in url.netloc or url.query or url.fragment
+    if url.scheme not in ("http", "https") or not url.hostname or url.port == 0 or has_extras:
+        raise ValueError(
+            "the query needs a server's URL, without credentials or parameters, as in "
+            "--prometheus http://127.0.0.1:9090"
+        )
+    return text.rstrip("/")
+
+
+def _timetable(text: str, zone: str) -> tuple[tuple[Schedule, int], ...]:
+    entries = []
+    for entry in text.removesuffix(";").split(";") if text else ():
+        expression, equals, count = entry.partition("=")
+        if not equals:
+            raise ValueError(f"write a cron time and replicas, as in `0 8 * * *=10`, not {entry!r}")
+        entries.append((read_schedule(expression.strip(), zone), _count(count.strip())))
+    return tuple(entries)

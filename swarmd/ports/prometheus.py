@@ -1,0 +1,11 @@
+"""Prometheus servers, which the autoscaler queries."""
+
+from typing import Protocol
+
+
+class Prometheus(Protocol):
+    """A client for instant queries."""
+
+    async def query(self, url: str, expression: str) -> float:
+        """The one finite number that the query returns.  Raises UnavailableError, naming the URL."""
+        ...

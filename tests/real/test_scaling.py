@@ -1,0 +1,44 @@
+"""Autoscaling, rebalancing and runs of jobs on three hosts."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.real.swarm import WEB, RealSwarm
+
+pytestmark = pytest.mark.real
+
+CREATE = ("service", "create", "--detach", "--stop-grace-period", "0s", "--name")
+
+
+def swarmd(swarm: RealSwarm, *argv: str) -> str:
+    """The output of a command to the second manager."""
+    command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[2].url, *argv]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def target(swarm: RealSwarm, name: str) -> int:
+    field = "{{.Spec.Mode.Replicated.Replicas}}"
+    return int(swarm.docker(1, "service", "inspect", "--format", field, name))
+
+
+def test_load_adds_tasks_and_a_connection_wakes_an_idle_service(swarm: RealSwarm) -> None:
+    busy = ("--limit-cpu", "0.03", "--autoscale", "cpu=30%", "--max", "2")
+    swarmd(swarm, *CREATE, "busy", *busy, "busybox", "sh", "-c", "while :; do :; done")
+    idle = ("--autoscale", "cpu=0.5", "--min", "0", "--max", "3", "--scale-down-window", "1s")
+    health = ("--health-cmd", "wget -qO- 127.0.0.1", "--health-interval", "1s")
+    swarmd(swarm, *CREATE, "web", *idle, *health, "-p", "8080:80", "busybox", "sh", "-c", WEB)
+    swarm.settled("busy", 2)
+    swarm.eventually("web is idle", lambda: target(swarm, "web") == 0)
+    swarm.settled("web", 0)
+    assert (target(swarm, "busy"), target(swarm, "web")) == (2, 0)
+    assert "2/2 (auto 1-2)" in swarmd(swarm, "service", "ls")
+    assert "Autoscaled to 2 because a task used" in swarmd(swarm, "service", "explain", "busy")
+
+    swarm.docker(1, "service", "update", "--label-add", "swarmd.scale-down-window=5m", "-d", "web")
+    # One attempt, from outside and through the worker.
+    assert swarm.lab.run(swarm.host(4), ["curl", "-sf", "-m", "70", f"{swarm.ip(3)}:8080"])
+    assert "a connection arrived" in swarmd(swarm, "history", "web")

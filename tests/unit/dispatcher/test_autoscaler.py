@@ -1,0 +1,199 @@
+"""The autoscaler in a closed loop with the control passes."""
+
+import itertools
+import re
+from collections import Counter
+from datetime import datetime
+from random import Random
+
+import msgspec
+import pytest
+
+from swarmd.api import decide_service
+from swarmd.dispatcher.autoscaler.demand import Demand, measured, queried
+from swarmd.dispatcher.autoscaler.scaler import Scaler, current_scaling, rescaled, woken
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.autoscale import read_policy
+from swarmd.model.service import Scaling
+from swarmd.model.spec import SECOND, EndpointSpec, PortConfig
+from swarmd.model.validate import check_service, normalised
+from swarmd.store.entry import PutCluster
+from swarmd.usage.reports import Current, Load
+from tests.unit.dispatcher.cluster import Cluster, spec
+
+STEP_S = 5
+PUBLISHED = EndpointSpec(ports=(PortConfig(protocol="tcp", target_port=80, published_port=80),))
+
+
+def auto(replicas=1, endpoint=None, **settings):
+    settings = {"autoscale": "cpu=1", "max": 20, **settings}
+    labels = {f"swarmd.{key.replace('_', '-')}": str(value) for key, value in settings.items()}
+    return spec(replicas, labels=labels, endpoint_spec=endpoint)
+
+
+class Scaled(Cluster):
+    def __init__(self, wanted):
+        super().__init__()
+        self.id, self.scaler = self.ask(wanted).id, Scaler()
+        self.settle()
+
+    @property
+    def service(self):
+        return self.tables.service(self.id)
+
+    def load(self, cores, seconds=STEP_S, *, connections=0, silent=(), more=()):
+        """Divide a load among the tasks for some time; how many run afterwards."""
+        for _ in range(seconds // STEP_S):
+            counts = Counter(self.nodes_of())
+            each = cores / max(1, counts.total())
+            loads = {
+                i: Load(tasks=counts[i], cores=each * counts[i], connections=connections / 3)
+                for i in self.tables.nodes()
+                if i not in silent
+            }
+            usage = {i: Current(services={self.id: load}) for i, load in loads.items()}
+            view, service = self.tables, self.service
+            policy = read_policy(view.spec(service))
+            demands = [*measured(view, service, policy, usage), *more]
+            decided = self.scaler.decide(policy, current_scaling(view, service), demands, self.now)
+            if decided != service.scaling:
+                self.commit(*rescaled(view, service, decided))
+            self.pass_time(STEP_S)
+        return len(self.running())
+
+
+def test_growth_is_rate_limited_and_shrinking_waits_for_the_window():
+    cluster = Scaled(auto())
+    assert [cluster.load(50, 15) for _ in range(4)] == [5, 10, 20, 20]
+    assert cluster.load(2.5, 290) == 20
+    assert cluster.load(2.5, 15) == 3
+    assert cluster.service.spec_version == 1
+
+
+@pytest.mark.parametrize(("cores", "replicas"), [(7.9, 8), (9, 10), (11, 10), (11.1, 12)])
+def test_load_within_the_tolerance_changes_nothing(cores, replicas):
+    assert Scaled(auto(10)).load(cores, 400) == replicas
+
+
+def test_the_scale_up_window_ignores_short_peaks():
+    cluster = Scaled(auto(scale_up_window="1m"))
+    assert [cluster.load(4, 50), cluster.load(1), cluster.load(4, 50)] == [1, 1, 1]
+    assert cluster.load(4, 20) == 4
+
+
+def test_the_metric_that_needs_most_tasks_decides():
+    cluster = Scaled(auto(1, PUBLISHED, autoscale="cpu=1, connections=10"))
+    assert cluster.load(2, connections=36, more=[queried(3)]) == 4
+    assert "36.0 connections" in cluster.service.scaling.why
+
+
+@pytest.mark.parametrize("fault", [{"silent": ["n2"]}, {"more": [Demand(problem="host-n2")]}])
+def test_a_missing_metric_is_reported_and_prevents_only_shrinking(fault):
+    cluster = Scaled(auto(6))
+    assert cluster.load(0, 600, **fault) == 6
+    assert "host-n2" in cluster.service.scaling.problem
+    assert cluster.load(12, **fault) > 6
+    assert cluster.load(0, 310) == 1
+    assert cluster.service.scaling.problem == ""
+
+
+def test_a_service_stops_without_traffic_and_stays_up_for_a_window_once_woken():
+    cluster = Scaled(auto(1, PUBLISHED, min=0))
+    assert cluster.load(0.01, 400, connections=0.2) == 1
+    assert woken(cluster.tables, cluster.id) == []
+    assert cluster.load(0.01, 400) == 0
+    cluster.commit(*woken(cluster.tables, cluster.id))
+    cluster.settle()
+    assert [cluster.load(0.01, 290), cluster.load(0.01, 20)] == [1, 0]
+
+
+def test_updates_and_rollbacks_keep_the_decision_and_new_limits_apply_at_once():
+    cluster = Scaled(auto())
+    cluster.load(4)
+    seen = cluster.service
+    cluster.ask(auto(9))
+    assert rescaled(cluster.tables, seen, Scaling(replicas=7)) == []
+    assert cluster.tables.spec(cluster.service).replicas == 1
+    roll_back = decide_service.roll_back("web", cluster.tables.index)
+    cluster.commit(*roll_back(cluster.tables, cluster.now))
+    cluster.settle()
+    assert len(cluster.running()) == 4
+    cluster.ask(auto(max=3))
+    assert len(cluster.running()) == 3
+    assert cluster.ask(spec(2)).scaling is None
+    assert len(cluster.running()) == 2
+
+
+def test_a_timetable_scales_without_a_window():
+    cluster = Scaled(auto(autoscale="", min=0, timetable="18 * * * *=8; 20 * * * *=0"))
+    assert [cluster.load(0, seconds) for seconds in (75, 10, 110, 10)] == [0, 8, 8, 0]
+
+
+@pytest.mark.parametrize(
+    ("moment", "replicas"),
+    [
+        ("2026-03-29T01:59+01:00", 1),
+        ("2026-03-29T03:00+02:00", 5),
+        ("2026-10-25T02:29+02:00", 1),
+        ("2026-10-25T02:30+02:00", 5),
+        ("2026-10-25T02:10+01:00", 5),
+    ],
+)
+def test_a_timetable_across_daylight_saving_time(moment, replicas):
+    policy = read_policy(auto(timetable="30 2 * * *=5; 0 9 * * *=1", time_zone="Europe/Berlin"))
+    assert policy.scheduled(int(datetime.fromisoformat(moment).timestamp()) * SECOND) == replicas
+
+
+def check_stability(loads):
+    """Within the limits, no shrinking soon after growth, and at rest under a constant load."""
+    cluster = Scaled(auto(min=2, max=15, scale_down_window="1m"))
+    counts = [cluster.load(load) for load in loads]
+    assert 2 <= min(counts) < max(counts) <= 15
+    for step, (before, after) in enumerate(itertools.pairwise(counts), start=1):
+        if after > before:
+            assert min(counts[step : step + 60 // STEP_S]) == after
+    settled = cluster.load(loads[-1], 70)
+    assert {cluster.load(loads[-1]) for _ in range(30)} == {settled}
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_random_load_causes_no_oscillation(seed):
+    chance = Random(seed)
+    levels = [(chance.uniform(0, 20), chance.randint(1, 30)) for _ in range(15)]
+    check_stability([level * chance.uniform(0.7, 1.3) for level, n in levels for _ in range(n)])
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"min": 5, "max": 2}, "swarmd.max=2 is less than swarmd.min=5: raise --max"),
+        ({"max": ""}, "add --max"),
+        ({"max": 999999999}, "more than a service may have"),
+        ({"min": -1}, "swarmd.min: write a number"),
+        ({"min": 0}, "nothing would start the service again"),
+        ({"replicas": None}, "use --mode replicated"),
+        ({"autoscale": "cpu=60%"}, "add --reserve-cpu"),
+        ({"autoscale": "cpu=0"}, "a target above 0"),
+        ({"autoscale": "cpu=nan"}, "write a number"),
+        ({"autoscale": "memory=much"}, "label swarmd.autoscale"),
+        ({"autoscale": "cpu=1,cpu=2"}, "two targets"),
+        ({"autoscale": "disk=1"}, "'disk' is not a metric"),
+        ({"autoscale": "connections=5"}, "add --publish"),
+        ({"autoscale": "prometheus=up"}, "--prometheus http"),
+        ({"timetable": "0 8 * * *"}, "write a cron time and replicas"),
+        ({"timetable": "0 8 * * *=21"}, "the timetable's 21 replicas"),
+        ({"scale_down_window": "-1s"}, "0s or more"),
+        ({"scale_tolerance": "100%"}, "below 100%"),
+    ],
+)
+def test_invalid_settings_are_refused_with_a_remedy(settings, message):
+    with pytest.raises(InvalidArgumentError, match=re.escape(message)):
+        check_service(normalised(auto(**settings)))
+
+
+def test_autoscaling_is_refused_while_a_manager_is_too_old():
+    cluster = Cluster()
+    old = msgspec.structs.replace(cluster.tables.cluster, feature_level=5)
+    cluster.commit(PutCluster(record=old))
+    with pytest.raises(PreconditionError, match="too old for autoscaling"):
+        cluster.ask(auto())

@@ -1,0 +1,43 @@
+"""Queries to a server on the loopback interface."""
+
+import json
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from swarmd.errors import UnavailableError
+from swarmd.net.prometheus import HTTPPrometheus
+
+
+def success(kind, result):
+    return {"status": "success", "data": {"resultType": kind, "result": result}}
+
+
+async def answered(body):
+    async def echo(request):
+        return web.Response(text=request.query["query"])
+
+    async with RawTestServer(echo) as server:
+        return await HTTPPrometheus().query(f"http://127.0.0.1:{server.port}", json.dumps(body))
+
+
+async def test_a_scalar_or_one_series_is_a_number():
+    assert await answered(success("scalar", [0, "2.5"])) == 2.5
+    assert await answered(success("vector", [{"value": [0, "1e+2"]}])) == 100
+
+
+@pytest.mark.parametrize(
+    ("body", "message"),
+    [
+        (success("vector", []), "no data"),
+        (success("vector", [{}, {}]), "several series"),
+        (success("scalar", [0, "NaN"]), "division by zero"),
+        (success("matrix", [{"values": []}]), "did not return a single number"),
+        ({"status": "error", "error": "parse error"}, "refused the query: parse error"),
+        ("a web page", "check the URL"),
+    ],
+)
+async def test_any_other_answer_is_an_error_with_advice(body, message):
+    with pytest.raises(UnavailableError, match=message):
+        await answered(body)
