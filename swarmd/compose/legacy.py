@@ -13,7 +13,7 @@ from swarmd.model.container_options import CPU_SHARES, CPUSET, MEMORY_SWAP
 
 #: The kernel's default, in microseconds.
 _CPU_PERIOD = 100_000
-_CONSTRAINT = re.compile(r"constraint:([\w.-]+) *(==|!=) *([\w.: -]+)", re.ASCII)
+_CONSTRAINT = re.compile(r"constraint:([\w.-]+) *(==|!=) *([\w.:* -]+)", re.ASCII)
 _NODE_KEYS = {"node": "node.hostname", "ostype": "node.platform.os"}
 #: Facts that classic Swarm took from `docker info`; nodes do not report them.
 _UNKNOWN_KEYS = ("storagedriver", "executiondriver", "kernelversion", "operatingsystem")
@@ -56,16 +56,23 @@ def translate_rules(one: Translation) -> None:
             one.locate("environment", rule).note(Severity.UNSUPPORTED, _why_not(rule))
             continue
         key = _NODE_KEYS.get(match[1], f"engine.labels.{match[1]}")
-        constraint = f"{key}{match[2]}{match[3]}"
+        constraint = _constraint(key, match[2], match[3])
         placement = one.service.setdefault("deploy", {}).setdefault("placement", {})
         placement.setdefault("constraints", []).append(constraint)
         one.moved[rule] = f"deploy.placement.constraints ({constraint})"
 
 
+def _constraint(key: str, operator: str, value: str) -> str:
+    if "*" not in value:
+        return f"{key}{operator}{value}"
+    pattern = value.replace(".", "[.]").replace("*", ".*")
+    return f"{key} {'=~' if operator == '==' else '!~'} {pattern}"
+
+
 def _why_not(rule: str) -> str:
     if rule.startswith("reschedule:"):
         return "the tasks of a failed node are always rescheduled"
-    return "it has no equivalent: label the nodes and use deploy.placement"
+    return "it is not translated: write it under deploy.placement.constraints"
 
 
 def translate_single_host(services: Services, *, is_version_2: bool) -> None:

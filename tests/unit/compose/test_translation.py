@@ -156,11 +156,11 @@ def test_volumes_come_only_from_services_of_the_stack() -> None:
 
 
 def test_classic_constraints_become_placement_except_in_version_3() -> None:
-    body = "environment: [A=1, 'constraint:node!=a', 'constraint:node!=b', 'constraint:disk==ssd', 'affinity:image==x']"
+    body = "environment: [A=1, 'constraint:node!=a', 'constraint:node!=b.*', 'constraint:disk==ssd', 'affinity:image==x']"
     assert spec(body, "TaskTemplate", "Placement", "Constraints", more=V2) == [
         "engine.labels.disk==ssd",
         "node.hostname!=a",
-        "node.hostname!=b",
+        "node.hostname !~ b[.].*",
     ]
     assert container(body, "Env", more=V2) == ["A=1"]
     assert [note.key for note in loaded(service(body)).notes] == ["environment.affinity:image==x"]
