@@ -1,8 +1,6 @@
 """swarmd: Docker Swarm mode as one daemon beside a stock Docker Engine.
 
-Read `docs/architecture.md` for the shape, `docs/words.md` for the words.  Packages, bottom up:
-`lib errors defaults ports config` · `model` · `wire net` · `raft gossip engine` · `store` · `ca compose` ·
-`dispatcher agent ingress overlay dns` · `api` · `daemon` · `cli sim`.
+Read `docs/architecture.md` for the design and the layers of packages, `docs/words.md` for the terms.
 """
 
 __version__ = "0.2.0"

@@ -2,9 +2,10 @@
 
 import ast
 import re
+import tomllib
 from collections import defaultdict
 
-from tests.house.tree import files, name_of, parsed
+from tests.house.tree import ROOT, files, name_of, parsed
 
 #: Labels and options, sockets, and the ports of a node.
 FACT = re.compile(r"(com\.docker|swarmd)\.[a-z_.-]*[a-z]|unix:///\S+|2377|4789|7946|7953|51820")
@@ -20,3 +21,10 @@ def test_labels_sockets_and_ports_are_written_in_one_module_each() -> None:
                 homes[node.value].add(name_of(file))
     assert homes[4789] == {"swarmd.defaults"}
     assert {fact: names for fact, names in homes.items() if len(names) > 1} == {}
+
+
+def test_the_architecture_page_shows_the_enforced_layers() -> None:
+    linter = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]
+    section = (ROOT / "docs" / "architecture.md").read_text().split("## Layers")[1]
+    shown = [line.strip().split("  ")[0] for line in section.split("\n\n")[1].splitlines()]
+    assert shown == linter["contracts"][0]["layers"]
