@@ -32,13 +32,13 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """The fields of an object that its events report."""
 
     name: str
-    #: what an update may change, by the word for it
+    #: attributes that an update may change, by name
     changing: Labels = NO_LABELS
-    #: what users may look up; if all of it is as before, what was written is nobody's business
+    #: the part that users can inspect; a write that leaves it unchanged makes no event
     seen: object
     #: of a secret or config, from 1 on: a later one is an update of the name
     revision: int = 0
-    #: other revisions: with this one they are history
+    #: ids of the revisions that this one supersedes
     older: tuple[str, ...] = ()
 
 

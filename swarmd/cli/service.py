@@ -1,4 +1,4 @@
-"""`swarmd service`: what runs, and how much of it."""
+"""`swarmd service`: commands that manage services."""
 
 from collections.abc import Mapping, Sequence
 

@@ -46,7 +46,7 @@ UPDATE_DEFAULTS: Json = {
     "Order": "stop-first",
 }
 RESTART_DEFAULTS: Json = {"Condition": "any", "Delay": RESTART_DELAY, "MaxAttempts": 0}
-#: Member → flag behind "update-" or "rollback-".
+#: API field → flag name after "update-" or "rollback-".
 UPDATE_FLAGS = {
     "Parallelism": "parallelism",
     "Delay": "delay",

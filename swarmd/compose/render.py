@@ -54,7 +54,7 @@ class _Dumper(yaml.SafeDumper):
         super().increase_indent(flow, False)
 
     def ignore_aliases(self, data: object) -> bool:
-        """Equal values are printed as often as they stand there."""
+        """Print repeated values in full, without YAML aliases."""
         del data
         return True
 

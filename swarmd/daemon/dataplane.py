@@ -1,7 +1,7 @@
-"""The data plane of this node: follows what the leader sends, subtracts what is dead, feeds the loops.
+"""Receives this node's data plane, removes dead backends, and passes it to the network loops.
 
-Gossip carries liveness and may only subtract; the store and the sessions are the truth about
-endpoints.  While no leader answers, the node goes on with what it last knew.
+The store and the sessions decide which endpoints exist; gossip can only remove backends.  While no
+leader answers, the node keeps its last data plane.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ from swarmd.wire.task_networks import TaskNetworks
 
 log = logging.getLogger(__name__)
 
-#: A socket that sent nothing for so long is looked for when a backend leaves.
+#: When a backend leaves, UDP flows that stay idle for this long are moved explicitly.
 SILENT_S = 0.2
 
 

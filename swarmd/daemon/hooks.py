@@ -56,5 +56,5 @@ class ManagerHooks(msgspec.Struct, frozen=True, kw_only=True):
     credentials: Callable[[], Credentials]
     #: managers that the store may not show yet
     known_managers: Callable[[], Sequence[ManagerAddress]]
-    #: called when the records say that the swarm was begun anew
+    #: called when the records show that the swarm was recovered or restored
     on_begun: Callable[[], Awaitable[None]]

@@ -1,6 +1,6 @@
 """What a manager adds to a node: the replicated store and, on the leader, the control loops.
 
-A term of leadership is one `Leading`, made anew; nothing of it outlives the term.
+Each term of leadership gets a new `Leading`, which ends with the term.
 """
 
 import asyncio

@@ -32,11 +32,11 @@ SUMMON = "node.summon"
 ENLIST = "raft.enlist"
 RETIRE = "raft.retire"
 FORWARD = "api.forward"
-#: no call but what a connection for raft needs
+#: not a call: the permission to open a Raft connection
 STEP = "raft.step"
-#: no call but what a connection to a node's API needs
+#: not a call: the permission to connect to a node's API
 VISIT = "api.visit"
-#: no call but what a manager thinks of a node that it tells where the swarm is
+#: not a call: the permission that a node needs to be summoned
 FOUND = "node.found"
 
 RULES: Mapping[str, Access] = {

@@ -55,11 +55,11 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-#: The machine's address is looked at so often.
+#: Interval of checks of the host's address.
 LOOK_S: Seconds = 1.0
-#: A link may be down for so long before the node goes to another link's address.
+#: How long an interface may be down before the node moves to another interface's address.
 STAYS_S: Seconds = 10.0
-#: A disk that refused the identity is tried again so often.
+#: Retry interval after the identity could not be written.
 SAVE_AGAIN_S: Seconds = 1.0
 
 
@@ -71,7 +71,7 @@ class NodeSettings(msgspec.Struct, frozen=True, kw_only=True):
     state_dir: str = ""
     #: the path of a unix socket on which it serves the API
     api_socket: str = ""
-    #: who is asked, at the moment, for names that are none of the cluster's
+    #: returns the current name servers for external names
     upstreams: Callable[[], Upstreams] = Upstreams
     raft: RaftConfig = RaftConfig()
     agent: AgentConfig = AgentConfig()
@@ -166,7 +166,7 @@ class Node:
             self.planes,
             settings.state_dir,
         )
-        #: the leader's newest word; None before the first session
+        #: the leader's newest message; None before the first session
         self.session: SessionMessage | None = None
         #: rung when the disk does not have the present identity
         self._unsaved = Bell()

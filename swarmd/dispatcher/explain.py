@@ -47,10 +47,10 @@ class NodeSays(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class Failure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """A recent error of tasks that ended or are waiting, and how many have it."""
 
-    #: of the last of them, where they differ by container alone
+    #: the latest error text; texts that differ only in the container count as one
     text: str
     count: int
-    #: where that was last
+    #: the node of the latest failure
     hostname: str
 
 
@@ -71,7 +71,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     service: str
     wanted: int
     running: int
-    #: that have no node
+    #: tasks without a node
     waiting: int
     #: of the update, if it has stopped
     update: str = ""

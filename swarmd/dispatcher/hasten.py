@@ -33,7 +33,7 @@ class _Update(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def at_once(self) -> int:
-        """So many."""
+        """How many tasks are replaced at once."""
         return self.config.parallelism or self.count
 
     @property

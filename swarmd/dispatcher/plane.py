@@ -284,7 +284,7 @@ class _Whole:
         self._made: list[bytes] = []
 
     def messages(self) -> Iterator[bytes]:
-        """Packed once, for whoever asks."""
+        """The encoded messages, which all sessions share."""
         for number in itertools.count():
             if number == len(self._made):
                 portion = tuple(itertools.islice(self._rest, PORTION_PARTS))

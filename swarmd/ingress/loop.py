@@ -21,9 +21,9 @@ from swarmd.ports import Kernel, Seconds
 
 log = logging.getLogger(__name__)
 
-#: Everything is looked at again this often, and less often where that takes long.
+#: Interval of full checks; longer if they are slow.
 PERIOD_S = 5.0
-#: Ports that other programs have are tried this often.
+#: Retry interval for ports that other programs use.
 FREED_S = 1.0
 #: Pause after a round that could not do all it should.
 AGAIN_S = 2.0

@@ -144,7 +144,7 @@ class _Side(asyncio.Protocol):
             self.other.transport.write(data)
 
     def eof_received(self) -> bool:
-        """Whoever has said all may still listen."""
+        """Handle a half-close: a peer that has finished sending may still receive."""
         self.has_ended = True
         if self.other.transport is None:
             return True

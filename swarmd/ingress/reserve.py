@@ -1,16 +1,16 @@
 """Reserves published ports on the host, and detects those that other programs use.
 
-A published port is translated before any socket of the host sees it.  So a program that listens on
-it would lose its clients, sshd or swarmd itself among them, and one that begins to listen would
-never get any.  Therefore each port is held with a socket that is bound and does not listen: a later
-program's bind fails, with the system's words, and a port without backends is still refused.  A port
-that a program has already is left to it on this node, and that is said.  One that programs have on the
-loopback alone, as systemd-resolved has port 53, is left to them there and is published elsewhere.
+NAT translates a published port before any socket on the host sees the packet.  A program that
+listens there, even sshd or swarmd, would get no clients.  So swarmd binds each port without
+listening.  Another program's later bind then fails, and a port without backends still refuses
+connections.  A program that already uses the port keeps it on this node, and swarmd warns.  If it
+uses only loopback, as systemd-resolved does for port 53, the port is published on the other
+addresses.
 
 Each port is held for IPv4 and for IPv6: some programs listen on one of them alone.
 
-Datagrams are another matter: a bound socket that nobody reads swallows them.  Their ports are held
-only while the rules lead them elsewhere.
+A bound UDP socket that is never read swallows datagrams.  So UDP ports are reserved only while the
+rules forward them.
 """
 
 import ipaddress

@@ -72,7 +72,7 @@ class _Written(msgspec.Struct, frozen=True):
         return (self.container_id, self.pid) == (other.container_id, other.pid)
 
     def can_wait_for(self, wanted: "_Written") -> bool:
-        """Whether nobody suffers while this is still there."""
+        """Whether the new table can wait, because the current one still works."""
         return not self.is_stale and self.is_where(wanted) and wanted.table.only_adds_to(self.table)
 
 

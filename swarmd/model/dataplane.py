@@ -1,8 +1,8 @@
-"""The data plane of one node: what its overlay, its mesh, its VIPs and its resolver go by.
+"""The data plane of one node: the input of its overlay, mesh, VIPs and resolver.
 
-A manager computes it from the committed state and sends it with the node's assignments.  It names
-what is *meant* to be reached; what gossip or the node itself knows to be dead is only subtracted
-(`without`), so a node that hears no manager goes on with what it last knew.
+The leader computes it from the committed state and sends it to the node.  The node only removes
+backends that it knows to be dead (`without`).  A node that reaches no manager keeps its last data
+plane.
 
 Addresses are text without prefix length, in tuples with at most one per family.
 """
@@ -21,7 +21,7 @@ from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 R = TypeVar("R", bound=Record)
 
 
-#: "not a task's", nor a plain container's: the endpoint is a node's own.
+#: The task id of a node's own endpoint.
 NO_TASK = TaskID("")
 
 
@@ -29,11 +29,11 @@ class PlaneNode(Record, frozen=True, kw_only=True, gc=False):
     """One node of the cluster, this one included."""
 
     id: NodeID
-    #: where other nodes send it VXLAN, and what it sends from
+    #: its VXLAN address, for sending and receiving
     data_path: str
     #: every other address that its own connections may come from
     addresses: tuple[str, ...] = ()
-    #: what is encrypted for it with; empty = it takes part in no encrypted network
+    #: its public WireGuard key; empty = it takes part in no encrypted network
     tunnel_key: str = ""
     tunnel_port: int = TUNNEL_PORT
     #: TCP port for the calls of other nodes; 0 = an older swarmd, which does not tell
@@ -64,7 +64,7 @@ class PlaneNetwork(Record, frozen=True, kw_only=True):
     is_ingress: bool = False
     #: plain containers may join
     is_attachable: bool = False
-    #: 0 = what the way between the nodes carries
+    #: 0 = derived from the network between the nodes
     mtu: int = 0
     driver: str = "overlay"
     is_encrypted: bool = False
@@ -119,7 +119,7 @@ class PlaneService(Record, frozen=True, kw_only=True):
 
     id: ServiceID
     name: str
-    #: the stack that it is of, or empty
+    #: the service's stack, or empty
     stack: str = ""
     networks: tuple[ServiceNetwork, ...] = ()
     #: answered by the service's backends in the ingress network

@@ -6,36 +6,36 @@ A node says its level when it describes itself.
 from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.spec import ServiceSpec
 
-#: Of a node that reports none.
+#: The level of a node that reports none.
 FIRST_LEVEL = 1
-#: From which level on there are secrets and configs.
+#: Adds secrets and configs.
 PAYLOADS_LEVEL = 2
-#: From which level on a node's record says that it left.
+#: Adds to a node's record that it left.
 NOTED_LEAVES_LEVEL = 2
-#: From which level on the version of a spec keeps the digest of its image.
+#: Adds the image's digest to each version of a spec.
 DIGESTS_LEVEL = 2
-#: From which level on there are jobs.
+#: Adds jobs.
 JOBS_LEVEL = 2
-#: From which level on a reservation may name the unit of a generic resource.
+#: Adds reservations of named units of a generic resource.
 NAMED_UNITS_LEVEL = 2
-#: From which level on managers can be locked.
+#: Adds locked managers.
 LOCK_LEVEL = 3
-#: From which level on a node renews its certificate when another root signs.
+#: Adds root rotation: a node renews its certificate when another root signs.
 ROTATION_LEVEL = 3
-#: From which level on plain containers have records.
+#: Adds records of plain containers.
 PLAIN_CONTAINERS_LEVEL = 3
-#: From which level on nodes make networks by themselves.
+#: Adds node-local networks.
 NODE_LOCAL_LEVEL = 4
-#: From which level on networks can be encrypted.
+#: Adds encrypted networks.
 ENCRYPTION_LEVEL = 4
-#: From which level on networks can have IPv6 addresses beside the others.
+#: Adds IPv6 addresses in networks.
 IPV6_LEVEL = 4
-#: From which level on addresses of a network can be set aside.
+#: Adds auxiliary addresses of networks.
 AUXILIARY_LEVEL = 4
 
-#: From which level on jobs can have a schedule: an older leader would begin them at once.
+#: Adds scheduled jobs, which an older leader would start at once.
 SCHEDULES_LEVEL = 5
-#: From which level on a task records why its node was chosen.
+#: Adds to a task's record why its node was chosen.
 CHOICES_LEVEL = 5
 #: From which level on adjacent subnets of an overlay share its bridge.
 SUPERNET_LEVEL = 6

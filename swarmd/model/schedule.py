@@ -1,7 +1,7 @@
 """When a job's runs are due: cron's five fields, in a time zone.
 
-As Debian's cron has it, a time that a change to summer time leaves out comes right after the gap, and
-one that a change back repeats comes once.
+As in Debian's cron, a time that daylight saving skips is due right after the gap.  A time that it
+repeats is due once.
 """
 
 import zoneinfo

@@ -95,7 +95,7 @@ class Service(Record, frozen=True, kw_only=True):
     job: JobStatus | None = None
     #: host of the registry that the credentials are for; empty: that of the spec's image
     registry: str = ""
-    #: the same of the previous spec's
+    #: the same for the previous spec
     previous_registry: str = ""
     #: of an autoscaled service; from `model.features.SCALING_LEVEL` on
     scaling: Scaling | None = None
@@ -115,5 +115,5 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     service_id: ServiceID
     version: Version
     spec: ServiceSpec
-    #: what its image's name stood for when a node first pulled it; from `features.DIGESTS_LEVEL` on
+    #: the image's digest when a node first pulled it; from `features.DIGESTS_LEVEL` on
     digest: str = ""

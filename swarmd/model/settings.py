@@ -10,9 +10,9 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import duration_text, nanoseconds
 
 # ---- of a service
-#: An update or rollback in which no task starts to run for so long counts as failed.
+#: An update or rollback fails if no task starts running within this time.
 PROGRESS_DEADLINE = "swarmd.progress-deadline"
-#: So many tasks run on while others of the service are stopped on purpose: `2`, or `50%`.
+#: How many tasks keep running while others are stopped on purpose: `2`, or `50%`.
 MIN_RUNNING = "swarmd.min-running"
 #: Tasks start only when these services are ready; see `dependencies`.
 DEPENDS_ON = "swarmd.depends-on"
@@ -23,8 +23,8 @@ STRATEGY = "swarmd.strategy"
 BINPACK = "binpack"
 #: The taints that do not keep the service off a node: `gpu,billing`, or `*`.
 TOLERATE = "swarmd.tolerate"
-#: Of a job: when its runs begin, as cron has it, in which zone (`Europe/Berlin`), what becomes of a
-#: run that is due while the one before goes on, and whether one that nobody began in time is made up for.
+#: For jobs: the cron schedule, its time zone (`Europe/Berlin`), what happens if a run is due while
+#: the previous one is active, and whether missed runs are made up.
 SCHEDULE = "swarmd.schedule"
 TIME_ZONE = "swarmd.time-zone"
 CONCURRENCY = "swarmd.concurrency"
@@ -42,14 +42,14 @@ _PERCENT = 100
 _SHARE_DIGITS = 9
 
 # ---- of the swarm
-#: So many managers are kept; without it the operator alone says who is one.
+#: The number of managers to maintain; without it only the operator changes roles.
 MANAGERS = "swarmd.managers"
 #: Each write waits for more than half of them.
 MOST_MANAGERS = 15
-#: A manager that has been away for so long is lost.
+#: A manager that is unreachable for this long counts as lost.
 MANAGER_GRACE = "swarmd.manager-grace"
 DEFAULT_MANAGER_GRACE = nanoseconds("5m")
-#: A restart must not cost a manager its office.
+#: A manager must not be replaced because it restarts.
 LEAST_MANAGER_GRACE = nanoseconds("10s")
 
 #: `yes` or `no`: whether overlay networks that are made from now on are encrypted.

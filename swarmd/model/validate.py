@@ -40,7 +40,7 @@ from swarmd.model.spec import (
     kind_of,
 )
 
-#: What a whole swarm is made for.  A slip of the finger must not occupy every manager's memory.
+#: The design size of a whole swarm.  A typo must not fill every manager's memory.
 MAX_REPLICAS = 100_000
 _MIN_NANO_CPUS = 10**6
 _MIN_MEMORY = 4 << 20

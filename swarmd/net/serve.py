@@ -107,7 +107,7 @@ class _Server:
                     self._pacers[call_id].granted(size_bytes)
 
     def cancel_all(self) -> None:
-        """Nobody waits for the answers any more."""
+        """Cancel all open calls."""
         for task in self._tasks.values():
             task.cancel()
 

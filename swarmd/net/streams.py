@@ -251,7 +251,7 @@ class _Arrival(TLSProtocol):
             cast("asyncio.Transport", transport).abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Make room."""
+        """Stop counting the connection against the limits."""
         self._place.leave()
         if self._is_welcome:
             super().connection_lost(exc)

@@ -125,7 +125,7 @@ def write_image(disk: Disk, sealer: Sealer, salt: bytes, image: bytes) -> None:
 
 
 def reseal(disk: Disk, sealer: Sealer, name: str) -> None:
-    """Write a snapshot anew under the present key.  Raises WireError, OSError."""
+    """Rewrite a snapshot with the current key.  Raises WireError, OSError."""
     data = disk.read(name)
     if data is None:
         return  # it was one too many meanwhile

@@ -87,7 +87,7 @@ class _Run:
         return self._client.answered
 
     async def all(self) -> None:
-        """Boot, break, heal, and look."""
+        """Boot the swarm, inject faults, heal them, and check the result."""
         async with asyncio.TaskGroup() as group:
             looking = group.create_task(self._look())
             await self._boot()

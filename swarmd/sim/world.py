@@ -1,4 +1,4 @@
-"""The world: hosts with their disks, clocks and engines, the network between, and daemons that live.
+"""The simulated world: hosts with disks, clocks, engines and daemons, and their network.
 
 Everything that happens follows from the seed.  A life of a daemon is a `Process`: the real `Daemon`
 on simulated ports.  The world also keeps what must be seen from outside: who led in which term, what
@@ -82,7 +82,7 @@ class World:
         self.loop, self.seed = loop, seed
         self.chance = Random(f"world {seed}")
         self.trace = Trace(loop.time)
-        #: what was violated, first first
+        #: oldest first
         self.violations: list[str] = []
         self.signers = SimSigners()
         self.prometheus = SimPrometheus()

@@ -16,7 +16,7 @@ _LIBRARIES = "lib/*/faketime/libfaketimeMT.so.1"
 
 
 class WallClock:
-    """It is told by a file, which outlives the process."""
+    """A process's wall clock, set through a file that outlives the process."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

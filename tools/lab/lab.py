@@ -229,7 +229,7 @@ class Lab:
     # -- its engine
 
     def engine(self, host: str) -> HostEngine:
-        """The engine of a host, for whoever wants to look at it."""
+        """The engine of a host."""
         return HostEngine(self.host_folder(host))
 
     def start_engine(self, host: str, longest_s: float = _START_S) -> None:

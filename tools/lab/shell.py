@@ -10,7 +10,7 @@ COMMAND_S = 60.0
 
 
 class LabError(Exception):
-    """What the lab was asked cannot be done, in words for whoever asked."""
+    """A lab operation failed; the message is meant for the user."""
 
 
 def sh(*argv: str, is_checked: bool = True) -> str:

@@ -19,7 +19,7 @@ from swarmd.store.entry import Kind
 from swarmd.store.rows import ROW_OF
 from swarmd.store.view import View
 
-#: Tasks looked at in one round, so that it stays below the longest callback allowed.
+#: Tasks examined in one round, so that it does not block the event loop for long.
 LOOK_TASKS = 400
 
 #: Observed states between which no pass tells a difference: reports of them make nothing dirty.

@@ -30,7 +30,7 @@ class _Least(msgspec.Struct, frozen=True):
     """How many slots of a service run on."""
 
     count: int
-    #: the service says so, and not we
+    #: set by the service's label, not by default
     is_demanded: bool
 
 

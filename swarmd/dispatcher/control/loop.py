@@ -23,7 +23,7 @@ PRINCIPAL = "control"
 
 
 class ControlLoop:
-    """Runs while this manager leads; made anew for each term."""
+    """Runs while this manager leads; each term gets a new one."""
 
     def __init__(self, store: Store) -> None:
         self._store = store

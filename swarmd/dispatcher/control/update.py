@@ -76,7 +76,7 @@ class _Work(msgspec.Struct, frozen=True, kw_only=True):
     """What an update has to do with: slots that run, or whose policy gave them up."""
 
     count: int
-    #: those of them that are not as the spec says, in order: quiet ones as their tasks
+    #: the outdated slots, in order; a quiet slot is represented by its task
     quiet: Sequence[Task]
     slots: Sequence[Slot]
 

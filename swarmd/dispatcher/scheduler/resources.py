@@ -74,7 +74,7 @@ class _Asked:
     units: set[str] = field(default_factory=set)
 
     def fits(self, have: int | list[str]) -> bool:
-        """Whether so many are free, and those that are named among them."""
+        """Whether enough units are free, including the named ones."""
         if isinstance(have, int):
             return have >= self.count and not self.units
         return len(have) >= self.count + len(self.units) and self.units.issubset(have)
