@@ -19,7 +19,7 @@ from swarmd.dispatcher.control.published import own_port, taken_port
 from swarmd.dispatcher.control.reap import outlived
 from swarmd.dispatcher.control.revisions import Chosen, choose, digest_of, next_version
 from swarmd.dispatcher.control.rollback import BY_REQUEST, obstacle, registry_for, rolled_back
-from swarmd.dispatcher.scheduler.expressions import PLACEMENT_LEVEL, parse
+from swarmd.dispatcher.scheduler.expressions import parse
 from swarmd.dispatcher.scheduler.ranking import parse_preferences
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
 from swarmd.dispatcher.scheduler.topology import neighbour_names, topology_terms
@@ -39,6 +39,7 @@ from swarmd.model.features import (
     JOBS_LEVEL,
     NAMED_UNITS_LEVEL,
     PAYLOADS_LEVEL,
+    PLACEMENT_LEVEL,
     SCALING_LEVEL,
     SCHEDULES_LEVEL,
 )

@@ -41,6 +41,8 @@ CHOICES_LEVEL = 5
 SUPERNET_LEVEL = 6
 #: From which level on containers can have devices and privileges, and tasks can have partners.
 CONTAINER_OPTIONS_LEVEL = 6
+#: From which level on constraints have more operators than Swarm's, and services can rank nodes.
+PLACEMENT_LEVEL = 6
 #: From which level on changes carry reasons, and managers record the history.
 HISTORY_LEVEL = 6
 #: From which level on stacks have revisions, and plans can be saved.

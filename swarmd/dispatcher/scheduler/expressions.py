@@ -11,9 +11,6 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError
 
-#: The feature level that the further operators need.
-PLACEMENT_LEVEL = 6
-
 _KEY = re.compile(r"^[a-z_][a-z0-9\-_.]+$", re.IGNORECASE)
 _VALUE = re.compile(r"^[a-z0-9:\-_\s\.\*\(\)\?\+\[\]\\\^\$\|\/]+$", re.IGNORECASE)
 _KNOWN_KEY = re.compile(

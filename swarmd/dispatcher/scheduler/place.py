@@ -18,7 +18,6 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from swarmd.dispatcher.scheduler.expressions import PLACEMENT_LEVEL
 from swarmd.dispatcher.scheduler.filters import (
     Candidate,
     Filter,
@@ -36,7 +35,7 @@ from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import dependencies
-from swarmd.model.features import CHOICES_LEVEL
+from swarmd.model.features import CHOICES_LEVEL, PLACEMENT_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
