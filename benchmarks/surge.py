@@ -16,6 +16,11 @@ from benchmarks.peers import arguments, dockerd, hosts
 from tests.real.swarm import WEB, RealSwarm
 
 _STEADY_S = 10
+_HEALTH = (
+    "--health-cmd=wget -qO- 127.0.0.1",
+    "--health-start-period=1m",
+    "--health-start-interval=500ms",
+)
 _SERVER = (
     r"mkdir /var/www/cgi-bin; cd /var/www/cgi-bin; printf '#!/bin/sh\necho\n"
     rf"flock -n /tmp/lock sleep 0.3 && echo ok\n' >work; chmod +x work; {WEB}"
@@ -47,7 +52,9 @@ def main() -> int:
         swarm.form(managers=1)
         labels = (f"--label=swarmd.{one}" for one in ("autoscale=connections=1", "min=0", "max=10"))
         create = ("service", "create", "--name=web", "--replicas=0", "--publish=8080:80")
-        swarm.docker(1, *create, *labels, "busybox", "sh", "-c", _SERVER)
+        swarm.docker(1, *create, *labels, *_HEALTH, "busybox", "sh", "-c", _SERVER)
+        rules = ["nft", "list", "ruleset"]
+        swarm.eventually("the port is open", lambda: "tcp_8080" in lab.run(swarm.host(3), rules))
         began = time.perf_counter()
         lab.run(swarm.host(2), ["curl", "-sf", "-m", "30", f"{swarm.ip(3)}:8080"])
         print(f"from zero to the first answer: {time.perf_counter() - began:.1f} s")

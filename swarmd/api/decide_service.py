@@ -46,7 +46,7 @@ from swarmd.model.features import (
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import SCHEDULE, STRATEGY
+from swarmd.model.settings import SCHEDULE, STRATEGY, rebalance_moves
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
@@ -155,6 +155,8 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
         check_level(view, SCHEDULES_LEVEL, "schedules")
     if policy_of(spec):
         check_level(view, SCALING_LEVEL, "autoscaling")
+    if rebalance_moves(spec.labels):
+        check_level(view, SCALING_LEVEL, "rebalancing")
 
 
 def _kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:

@@ -83,6 +83,8 @@ _OURS = """
     GET    /swarmd/history            history
     GET    /swarmd/history/state      history_state
     GET    /swarmd/whatif             whatif
+    GET    /swarmd/rebalance          rebalance
+    POST   /swarmd/rebalance          rebalance
     POST   /swarmd/whatif             whatif
     POST   /swarmd/plan               plan
     GET    /swarmd/services/{id}/explain  service_explain

@@ -15,6 +15,7 @@
     planned dry_run differences    what a command would do, asked with writes that are only planned
     console console_run user    the web console, and its accounts
     leadership  transfers leadership
+    rebalance   spreads running tasks evenly
     service_run runs a job now
     passed      commands that the docker command carries out on swarmd's socket
     backup recover    backup and restore · recovery from a lost majority

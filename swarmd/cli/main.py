@@ -36,6 +36,7 @@ _GROUPS = {
     "front": ("swarmd.cli.main:front", "Make every docker command of this host see the swarm"),
     "doctor": ("swarmd.cli.doctor:doctor", "Diagnose problems of this host and the swarm"),
     "history": ("swarmd.cli.history:history", "Show what changed in the swarm, and why"),
+    "rebalance": ("swarmd.cli.rebalance:rebalance", "Spread running tasks evenly over the nodes"),
     "whatif": ("swarmd.cli.whatif:whatif", "Show where tasks would run after changes"),
     "backup": ("swarmd.cli.backup:backup", "Back up the swarm's state to a file"),
     "restore": ("swarmd.cli.backup:restore", "Restore a swarm from a backup"),

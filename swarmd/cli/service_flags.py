@@ -138,6 +138,7 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ("--scale-down-window", _TEXT, "Time that load must stay low before scaling down (default 5m)"),
     ("--scale-tolerance", _TEXT, "Deviation from a target that changes nothing (default 10%)"),
     ("--prometheus", _TEXT, "URL of the server for --autoscale prometheus=QUERY"),
+    ("--rebalance", _UINT, "Tasks that may move at once to even out the nodes (default 0: off)"),
     ("--schedule", _TEXT, 'When a job runs: cron\'s five fields ("0 3 * * *"), or "@daily"'),
     ("--time-zone", _TEXT, 'Time zone of the schedule, as "Europe/Berlin" (default "UTC")'),
     (

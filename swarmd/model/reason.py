@@ -28,6 +28,8 @@ class Cause(StrEnum):
     OVERCOMMITTED = "overcommitted"
     GRANT_WITHDRAWN = "grant-withdrawn"
     PARTNER_ENDED = "partner-ended"
+    REBALANCED = "rebalanced"
+    MOVE_FAILED = "move-failed"
     WAIT_OVER = "wait-over"
     NEVER_ASSIGNED = "never-assigned"
     # Updates

@@ -99,6 +99,8 @@ class Service(Record, frozen=True, kw_only=True):
     previous_registry: str = ""
     #: of an autoscaled service; from `model.features.SCALING_LEVEL` on
     scaling: Scaling | None = None
+    #: `swarmd rebalance` was run and has not finished; from the same level on
+    is_rebalancing: bool = False
 
     def __repr__(self) -> str:
         return discreet(self, "registry_auth", "previous_registry_auth")

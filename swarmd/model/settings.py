@@ -38,6 +38,8 @@ SCALE_UP_WINDOW = "swarmd.scale-up-window"
 SCALE_DOWN_WINDOW = "swarmd.scale-down-window"
 SCALE_TOLERANCE = "swarmd.scale-tolerance"
 PROMETHEUS = "swarmd.prometheus"
+#: How many tasks may move at once to even out the nodes; 0 turns rebalancing off.
+REBALANCE = "swarmd.rebalance"
 _PERCENT = 100
 _SHARE_DIGITS = 9
 
@@ -92,6 +94,12 @@ def autoscaled_hint(name: str) -> str:
     )
 
 
+def rebalance_moves(labels: Mapping[str, str]) -> int:
+    """How many tasks may move at once; 0 if the label is absent or invalid."""
+    text = labels.get(REBALANCE)
+    return int(text) if text and re.fullmatch("[0-9]{1,4}", text) else 0
+
+
 def progress_deadline(labels: Mapping[str, str]) -> int | None:
     """An update's progress deadline in nanoseconds; None: it may wait for ever, as in Docker."""
     try:
@@ -105,6 +113,11 @@ def check_settings(labels: Mapping[str, str]) -> None:
     _duration(labels, PROGRESS_DEADLINE)
     _share(labels, MIN_RUNNING, 1)
     _check_choice(labels, CATCH_UP)
+    if labels.get(REBALANCE, "") not in ("", "0") and not rebalance_moves(labels):
+        raise InvalidArgumentError(
+            f"label {REBALANCE}={labels[REBALANCE]}: write how many tasks may move at once, such "
+            "as 1, or 0 to turn rebalancing off"
+        )
     if labels.get(STRATEGY, "") not in ("", "spread", BINPACK):
         raise InvalidArgumentError(f"label {STRATEGY}={labels[STRATEGY]}: write spread or binpack")
 

@@ -44,6 +44,7 @@ IO = {
     "swarmd.api.listing",
     "swarmd.api.merged_events",
     "swarmd.api.planning",
+    "swarmd.api.rebalancing",
     "swarmd.api.server",
     "swarmd.api.upstream",
     "swarmd.console.access",

@@ -42,3 +42,19 @@ def test_load_adds_tasks_and_a_connection_wakes_an_idle_service(swarm: RealSwarm
     # One attempt, from outside and through the worker.
     assert swarm.lab.run(swarm.host(4), ["curl", "-sf", "-m", "70", f"{swarm.ip(3)}:8080"])
     assert "a connection arrived" in swarmd(swarm, "history", "web")
+
+
+def test_a_node_that_was_paused_gets_its_share(swarm: RealSwarm) -> None:
+    swarm.docker(1, "node", "update", "--availability", "pause", swarm.host(3))
+    swarm.docker(1, *CREATE, "web", "--replicas", "3", "busybox", "sleep", "600")
+    swarm.docker(1, *CREATE, "db", "--replicas", "0", "--mount", "target=/data", "busybox")
+    before = swarm.settled("web", 3)
+    swarm.docker(1, "node", "update", "--availability", "active", swarm.host(3))
+    plan = swarmd(swarm, "rebalance", "--dry-run")
+    assert f"{swarm.host(3)} 0 → 1" in plan
+    assert "db is skipped: it may hold data in /data" in plan
+    assert swarm.running("web") == before
+    assert swarmd(swarm, "rebalance").startswith(plan)
+    swarm.eventually("a task has moved", lambda: bool(swarm.containers("web", [3])))
+    assert len(set(swarm.settled("web", 3)) & set(before)) == 2
+    assert swarmd(swarm, "rebalance", "web") == "There is nothing to move.\n"

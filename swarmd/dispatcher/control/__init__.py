@@ -13,6 +13,7 @@ global_services  keeps one task per node
 jobs             runs tasks to completion
 enforce          stops tasks whose node no longer fits, orphans those whose node is gone
 drain            moves tasks off a draining node
+rebalance        moves tasks to nodes that have less than their share
 restart          replaces tasks that ended
 update           rolling updates
 rollback         returns to the previous spec

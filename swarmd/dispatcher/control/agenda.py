@@ -12,6 +12,7 @@ from typing import assert_never
 from swarmd.dispatcher.control.control import Docket, Plan
 from swarmd.dispatcher.control.dependents import Dependents
 from swarmd.model.ids import ServiceID
+from swarmd.model.settings import REBALANCE
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.apply import Touched
@@ -77,7 +78,8 @@ class Agenda:
         if Kind.NODE in kinds:
             self._dirty.update(self._dependents.take_all())
             for service in view.services().values():
-                if view.spec(service).mode.kind.is_per_node:
+                spec = view.spec(service)
+                if spec.mode.kind.is_per_node or REBALANCE in spec.labels:
                     self._dirty[service.id] = None
         if Kind.NODE in kinds or Kind.NETWORK in kinds or Kind.CLUSTER in kinds:
             self._is_due = True

@@ -1,7 +1,7 @@
 """The leader's decisions: a sequence of passes over the services affected by a change.
 
     of a service:  orphan → enforce_options → renew → enforce → drain → restart
-                   → replicated | global → update → end_unplaced → release → reap
+                   → replicated | global → update → end_unplaced → release → rebalance → reap
     of a job:      orphan → enforce_options → schedule → retire → enforce → restart
                    → replicated | global job → end_unplaced → release → reap
     across:        allocate (networks, then services and tasks) → place → allocate (nodes)
@@ -29,6 +29,7 @@ from swarmd.dispatcher.control.enforce import enforce, enforce_options, orphan
 from swarmd.dispatcher.control.global_services import global_service
 from swarmd.dispatcher.control.jobs import global_job, replicated_job, retire, schedule
 from swarmd.dispatcher.control.reap import reap, reap_gone
+from swarmd.dispatcher.control.rebalance import rebalance
 from swarmd.dispatcher.control.replicated import replicated
 from swarmd.dispatcher.control.restart import end_unplaced, release, restart
 from swarmd.dispatcher.control.revisions import renew, unused
@@ -115,7 +116,18 @@ def _row(view: View, service_id: ServiceID) -> tuple[Pass, ...]:
     assert service is not None
     match kind := view.spec(service).mode.kind:
         case ModeKind.REPLICATED:
-            return (renew, enforce, drain, restart, replicated, update, end_unplaced, release, reap)
+            return (
+                renew,
+                enforce,
+                drain,
+                restart,
+                replicated,
+                update,
+                end_unplaced,
+                release,
+                rebalance,
+                reap,
+            )
         case ModeKind.GLOBAL:
             return (renew, enforce, restart, global_service, update, end_unplaced, release, reap)
         case ModeKind.REPLICATED_JOB:

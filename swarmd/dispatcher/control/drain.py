@@ -6,14 +6,23 @@ on one node do not stop together.
 
 A task that fits on no other node is still stopped, as in Docker, unless the label forbids it.  Then
 the task stays, and its pending replacement shows the reason.
+
+This pass also finishes the moves that `rebalance` starts.
 """
 
 import msgspec
 
 from swarmd.dispatcher.control.reasons import node_reason
-from swarmd.dispatcher.control.restart import is_draining, is_leaving, replacement
+from swarmd.dispatcher.control.restart import (
+    have_one_spec,
+    is_draining,
+    is_leaving,
+    is_lost,
+    replacement,
+)
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, in_order, roster, running_count
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step, update_config
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import min_running
 from swarmd.model.spec import ServiceSpec, UpdateOrder
@@ -54,7 +63,11 @@ def drain(view: View, service: Service, now: Timestamp) -> Step:
     running = running_count(listed)
     portion = Portion()
     for slot in sorted(slots, key=in_order):
-        if len(slot.wanted) > 1:
+        old = slot.wanted[-1]
+        reason = node_reason(view, old.node_id)
+        if old.is_running and not is_lost(view, old):
+            changes, reason = _optional_move(view, slot)
+        elif len(slot.wanted) > 1:
             changes = _finished(slot, least)
         else:
             new = replacement(view, service, slot.wanted[0], now, is_first=starts_first)
@@ -62,7 +75,7 @@ def drain(view: View, service: Service, now: Timestamp) -> Step:
                 continue
             running -= not (new and starts_first)
             changes = new if new and starts_first else [*_stop(slot), *new]
-        if not portion.takes(changes, node_reason(view, slot.wanted[-1].node_id)):
+        if not portion.takes(changes, reason):
             break
     return portion.step()
 
@@ -78,10 +91,18 @@ def _least(spec: ServiceSpec, listed: Roster) -> _Least:
 
 def _is_moving(view: View, service: Service, slot: Slot) -> bool:
     """The next task is there already, or the old one is alone and to be followed."""
-    versions = {task.spec_version for task in slot.wanted}
-    if len(versions) != 1:
+    if not (slot.wanted and have_one_spec(view, service, slot.wanted)):
         return False
     return len(slot.wanted) > 1 or is_leaving(view, service, slot.wanted, slot.wanted[0])
+
+
+def _optional_move(view: View, slot: Slot) -> tuple[list[Change], Reason]:
+    """The old task may stay on its node, so it does if the new one cannot run."""
+    new = slot.wanted[0]
+    if new.is_terminal or is_lost(view, new) or _is_homeless(new):
+        return _stop(slot, excluding=slot.wanted[-1]), Reason(Cause.MOVE_FAILED)
+    changes = _stop(slot, excluding=new) if new.is_running else []
+    return changes, node_reason(view, new.node_id, Cause.REBALANCED)
 
 
 def _finished(slot: Slot, least: _Least) -> list[Change]:

@@ -13,7 +13,15 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from swarmd.dispatcher.control.reasons import node_reason
-from swarmd.dispatcher.control.slots import PLACED, Slot, alone, in_order, new_task, roster
+from swarmd.dispatcher.control.slots import (
+    PLACED,
+    Cleanliness,
+    Slot,
+    alone,
+    in_order,
+    new_task,
+    roster,
+)
 from swarmd.dispatcher.control.step import (
     OLD_TASK_WAIT,
     STOP_MARGIN,
@@ -99,14 +107,21 @@ def is_lost(view: View, task: Task) -> bool:
 def is_leaving(view: View, service: Service, wanted: Sequence[Task], task: Task) -> bool:
     """Whether the task runs on a draining node and `drain` decides when it stops.
 
-    `wanted` are the wanted tasks of its slot.  A slot with two spec versions is left to `update`.
+    `wanted` are the wanted tasks of its slot.  A slot with two different specs is left to `update`.
     """
     return (
         task.is_running
         and is_draining(view, task.node_id)
         and view.spec(service).mode.kind is ModeKind.REPLICATED
-        and all(other.spec_version == task.spec_version for other in wanted)
+        and have_one_spec(view, service, wanted)
     )
+
+
+def have_one_spec(view: View, service: Service, tasks: Sequence[Task]) -> bool:
+    """Whether the tasks' specs are equivalent.  Scaling or new labels make another version."""
+    if len({task.spec_version for task in tasks}) == 1:
+        return True
+    return all(map(Cleanliness(view, service).is_clean, tasks))
 
 
 def is_draining(view: View, node_id: NodeID) -> bool:

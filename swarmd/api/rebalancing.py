@@ -1,0 +1,55 @@
+"""`/swarmd/rebalance`: POST rebalances services once, and GET shows what that would do."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.levels import check_level
+from swarmd.api.message import Response
+from swarmd.dispatcher.control.rebalance import followed_by, obstacle
+from swarmd.dispatcher.forecast import Forecast, compared
+from swarmd.model.features import SCALING_LEVEL
+from swarmd.model.service import Service
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutService
+from swarmd.store.find import find_service
+from swarmd.store.view import View
+
+
+async def rebalance(call: Call) -> Response:
+    """Respond with the forecast, and with the services that cannot be moved."""
+    now = await call.time()
+    view = call.view
+    check_level(view, SCALING_LEVEL, "rebalancing")
+    names = filter(None, call.request.query.get("services", "").split(","))
+    services = [find_service(view, name) for name in names] or [
+        one for one in view.services().values() if view.spec(one).mode.replicated
+    ]
+    followed = followed_by(view)
+    skipped: dict[str, str] = {}
+    for service in services:
+        if why := obstacle(view, service, now) or followed.get(service.name.lower()):
+            skipped[service.name] = why
+        await asyncio.sleep(0)
+
+    def decide(newest: View, _now: Timestamp) -> Sequence[Change]:
+        found = (newest.service(one.id) for one in services if one.name not in skipped)
+        return [_requested(one) for one in found if one]
+
+    forecast = Forecast(view, now)
+    forecast.change(*decide(view, now))
+    for _ in forecast.run():
+        await asyncio.sleep(0)
+    if call.request.method == "POST":
+        await call.write(decide)
+    return respond.json({"Services": compared(view, forecast.view()), "Skipped": skipped})
+
+
+def _requested(service: Service) -> Change:
+    return PutService(record=msgspec.structs.replace(service, is_rebalancing=True))
+
+
+HANDLERS: Mapping[str, CallHandler] = {"rebalance": rebalance}

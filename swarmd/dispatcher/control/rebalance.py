@@ -1,0 +1,195 @@
+"""Rebalance: moves running tasks of a replicated service to nodes that have less than their share.
+
+Evenness is measured in the scheduler's order: the service's tasks in each group of a placement
+preference, then its tasks on each node, then all tasks on each node.  A move must improve one
+measure without worsening an earlier one.  That lowers a sum of squares, so the moves come to an end.
+
+This pass only starts the new task.  `drain` stops the old one once the new one runs, so a move never
+lowers the number of running tasks.
+"""
+
+from collections import Counter
+from collections.abc import Sequence
+
+import msgspec
+
+from swarmd.dispatcher.control.slots import key_of, new_task, roster
+from swarmd.dispatcher.control.step import NOTHING, Step, earliest, restart_policy
+from swarmd.dispatcher.scheduler.expressions import Term
+from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
+from swarmd.dispatcher.scheduler.readiness import unmet
+from swarmd.dispatcher.scheduler.spread import label
+from swarmd.dispatcher.scheduler.topology import domain, neighbour_names, topology_terms
+from swarmd.model.container_options import options_of
+from swarmd.model.features import SCALING_LEVEL
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.service import Service
+from swarmd.model.settings import BINPACK, PREFER, STRATEGY, rebalance_moves
+from swarmd.model.spec import SECOND, ModeKind, Placement, RestartCondition, ServiceSpec
+from swarmd.model.task import Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import PutService, PutTask, level_of
+from swarmd.store.view import View
+
+#: A node gets tasks automatically once it has been ready for this long.
+NODE_DELAY = 30 * SECOND
+#: The pause after a failure, and between checks for room that other services have freed.
+PAUSE = 300 * SECOND
+
+#: A node's value for GROUP_BY and for each placement preference, then its ID.
+_Path = tuple[str, ...]
+
+
+def rebalance(view: View, service: Service, now: Timestamp) -> Step:
+    """Start the best move, if the budget allows one.  Its commit causes the next round."""
+    budget = rebalance_moves(view.spec(service).labels) or int(service.is_rebalancing)
+    if not budget or level_of(view.cluster) < SCALING_LEVEL:
+        return NOTHING
+    if not obstacle(view, service, now):
+        moving = len(roster(view, service).slots)
+        move = _best_move(view, service, now) if moving < budget else None
+        if move is not None:
+            old, node = move
+            task = new_task(view, service, now, slot=old.slot, node_id=node.id)
+            reason = Reason(Cause.REBALANCED, node.hostname or node.id)
+            return Step(changes=(PutTask(record=task, reason=reason),))
+        if moving:
+            return NOTHING
+    if service.is_rebalancing:
+        done = msgspec.structs.replace(service, is_rebalancing=False)
+        return Step(changes=(PutService(record=done, reason=Reason(Cause.UNUSED)),))
+    ready = (node.status.since + NODE_DELAY for node in view.nodes().values())
+    return Step(wake_at=earliest(now + PAUSE, *(at for at in ready if at > now)))
+
+
+def _never_moved(spec: ServiceSpec) -> str:
+    """Why tasks of this spec are never moved; empty if they may be."""
+    container = spec.task_template.container_spec
+    for mount in container.mounts if container else ():
+        if mount.type != "tmpfs" and not (mount.type == "bind" and mount.read_only):
+            return f"it may hold data in {mount.target}"
+    reasons = {
+        "it is not a replicated service": spec.mode.kind is not ModeKind.REPLICATED,
+        "it publishes a port in host mode": any(not port.is_ingress for port in spec.ports),
+        "it shares another service's network or volumes": options_of(spec).shared,
+        "it uses bin-packing": spec.labels.get(STRATEGY) == BINPACK,
+        "it has weighted preferences for nodes": spec.labels.get(PREFER),
+        "it has several GROUP_BY constraints": len(_groupings(spec)) > 1,
+        "its restart condition is none": restart_policy(spec).condition is RestartCondition.NONE,
+    }
+    return next((text for text, applies in reasons.items() if applies), "")
+
+
+def followed_by(view: View) -> dict[str, str]:
+    """Why services stay that others are placed NEAR or APART from, by lower-case name."""
+    return {
+        name: f"the placement of {other.name} depends on it"
+        for other in view.services().values()
+        for name in neighbour_names(view.spec(other))
+    }
+
+
+def _groupings(spec: ServiceSpec) -> list[Term]:
+    return [term for term in topology_terms(spec) if term.operator == "GROUP_BY"]
+
+
+def obstacle(view: View, service: Service, now: Timestamp) -> str:
+    """Why no move of this service may start now; empty if one may."""
+    if why := _never_moved(view.spec(service)):
+        return why
+    status, listed = service.update_status, roster(view, service)
+    if status and (status.state.is_under_way or status.state.is_paused):
+        return "its update has not finished"
+    if any(_failed_early(task) and now - task.observed_at < PAUSE for task in listed.history):
+        return "one of its new tasks failed in the last five minutes"
+    if not all(one.is_running for one in listed.quiet_tasks()) or not all(
+        slot.is_running for slot in listed.slots.values()
+    ):
+        return "some of its tasks are not running"
+    return unmet(view, service, now)
+
+
+def _failed_early(task: Task) -> bool:
+    """Also true of a move's new task that got no address or no room on its node."""
+    has_error = task.state in (TaskState.FAILED, TaskState.REJECTED) or bool(task.status.err)
+    is_early = not task.running_at or task.observed_at - task.running_at < PAUSE
+    return has_error and bool(task.node_id) and is_early
+
+
+def _best_move(view: View, service: Service, now: Timestamp) -> tuple[Task, Node] | None:
+    quiet, spread = roster(view, service).quiet, _Spread(view, service)
+    targets = _targets(view, service, now)
+    if spread.best(list(quiet), targets) is None or service.name.lower() in followed_by(view):
+        return None
+    # Only now is it worth reading the other services' tasks on these nodes.
+    movable: dict[NodeID, Task] = {}
+    for node_id, tasks in quiet.items():
+        others = [task for task in view.tasks_on(node_id).values() if task.is_active]
+        spread.totals[node_id] -= sum(_is_moving_away(view, task) for task in others)
+        shared = {partner.task_id for task in others for partner in task.partners}
+        if free := [task for task in tasks if task.id not in shared]:
+            movable[node_id] = max(free, key=lambda task: task.slot)
+    best = spread.best(list(movable), targets)
+    return None if best is None else (movable[best[0]], view.nodes()[best[1]])
+
+
+def _targets(view: View, service: Service, now: Timestamp) -> list[NodeID]:
+    spec, own = view.spec(service), own_counts(view, service.id)
+    filters, needs = pipeline(view, new_task(view, service, now)), Needs.of(spec)
+    return [
+        node.id
+        for node in view.nodes().values()
+        if (service.is_rebalancing or node.status.since + NODE_DELAY <= now)
+        and first_no(filters, candidate(view, node, needs, own=own.get(node.id, 0))) is None
+    ]
+
+
+def _is_moving_away(view: View, task: Task) -> bool:
+    service = view.service(task.service_id)
+    slot = roster(view, service).slots.get(key_of(task)) if service else None
+    return slot is not None and task in slot.wanted[1:]
+
+
+class _Spread:
+    """Where a service's tasks will be when the moves in progress have finished."""
+
+    def __init__(self, view: View, service: Service) -> None:
+        placement = view.spec(service).task_template.placement or Placement()
+        keys = [one.spread.spread_descriptor for one in placement.preferences if one.spread]
+        terms = _groupings(view.spec(service))
+        self._paths: dict[NodeID, _Path] = {
+            i: (*(domain(term, node) for term in terms), *(label(key, node) for key in keys), i)
+            for i, node in view.nodes().items()
+        }
+        self._depths = range(1, len(terms) + len(keys) + 2)
+        listed = roster(view, service)
+        tasks = (*listed.quiet_tasks(), *(slot.wanted[0] for slot in listed.slots.values()))
+        paths = (self._paths[task.node_id] for task in tasks if task.node_id in self._paths)
+        self._counts = Counter(path[:depth] for path in paths for depth in self._depths)
+        #: the tasks of all services
+        self.totals = {node_id: view.usage(node_id).active for node_id in self._paths}
+
+    def best(
+        self, sources: Sequence[NodeID], targets: Sequence[NodeID]
+    ) -> tuple[NodeID, NodeID] | None:
+        """The source and target with the largest gain; None if no move has one."""
+        emptiest = self._last_of_each_group(sorted(targets, key=self._load, reverse=True))
+        fullest = self._last_of_each_group(sorted(sources, key=self._load))
+        pairs = ((source, target) for source in fullest for target in emptiest)
+        best = max(pairs, key=self._gain, default=None)
+        return best if best and next(filter(None, self._gain(best)), 0) > 0 else None
+
+    def _load(self, node_id: NodeID) -> tuple[int, int, NodeID]:
+        return self._counts[self._paths[node_id]], self.totals[node_id], node_id
+
+    def _last_of_each_group(self, node_ids: Sequence[NodeID]) -> list[NodeID]:
+        return list({self._paths[node_id][:-1]: node_id for node_id in node_ids}.values())
+
+    def _gain(self, pair: tuple[NodeID, NodeID]) -> list[int]:
+        """For each measure, half of what the move takes off its sum of squares."""
+        source, target = pair
+        groups = ((self._paths[source][:n], self._paths[target][:n]) for n in self._depths)
+        own = [0 if a == b else self._counts[a] - self._counts[b] - 1 for a, b in groups]
+        return [*own, self.totals[source] - self.totals[target] - 1]
