@@ -3,7 +3,7 @@ import { useLoaded } from "./api.js";
 import { Fields } from "./plan.js";
 import { count, Heading, html, Loading, Table, time, useState } from "./ui.js";
 
-export const OBJECTS = "service,node,network,secret,config,cluster";
+export const OBJECTS = "service,node,network,secret,config,swarm";
 
 const Event = ({ event }) => html`<div>
   ${event.Text}${event.Reason && html`<span class="muted">, because ${event.Reason.Text}</span>`}
