@@ -108,7 +108,7 @@ export function Dialog({ title, onClose, children }) {
     element.showModal();
     return () => element.close(); // returns the focus
   }, []);
-  return html`<dialog ref=${dialog} aria-label=${title} onClose=${onClose}>
+  return html`<dialog ref=${dialog} aria-label=${title} onClose=${({ target }) => target.isConnected && onClose()}>
     <h2>${title}</h2>${children}
   </dialog>`;
 }
