@@ -3,9 +3,8 @@
 API_HOST = "unix:///run/swarmd.sock"
 ENGINE_HOST = "unix:///var/run/docker.sock"
 
-#: Names the user on whose behalf a client acts, and the variable from which `swarmd` fills it.
+#: Names the user on whose behalf a client acts.
 USER_HEADER = "x-swarmd-user"
-USER_VARIABLE = "SWARMD_USER"
 
 #: TCP port for calls between nodes.
 NODE_PORT = 2377

@@ -6,13 +6,11 @@ counted, or ends with the connection.
 """
 
 import json
-import os
 import socket
 from collections.abc import Iterator, Mapping
 from io import BufferedReader
 
 from swarmd.cli.output import Json
-from swarmd.defaults import USER_HEADER, USER_VARIABLE
 from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError, UnavailableError
 
 _CONNECT_S = 10.0
@@ -158,10 +156,9 @@ class Client:
             UnavailableError: no daemon answers.
         """
         data = _encoded(body)
-        head = _head(method, path, query, headers, data)
         connection = _connected(self.host, self._patience_s)
         try:
-            connection.sendall(head + data)
+            connection.sendall(_head(method, path, query, headers, data) + data)
             reader = connection.makefile("rb")
             response = Response(reader, connection)
         except OSError as error:
@@ -254,10 +251,6 @@ def _head(
         target += "?" + "&".join(f"{name}={quoted(value)}" for name, value in query.items())
     lines = [f"{method} {target} HTTP/1.1", "Host: swarmd", "Connection: close"]
     lines += [f"{name}: {value}" for name, value in (headers or {}).items()]
-    if user := os.environ.get(USER_VARIABLE):
-        if not (user.isascii() and user.isprintable()):
-            raise InvalidArgumentError(f"{USER_VARIABLE} may only hold printable ASCII characters")
-        lines.append(f"{USER_HEADER}: {user}")
     if data or method == "POST":
         lines += ["Content-Type: application/json", f"Content-Length: {len(data)}"]
     return "\r\n".join([*lines, "", ""]).encode("latin-1")

@@ -10,6 +10,6 @@ The browser never reaches that API.  It gets the few calls of `server`, each wit
     feed       keeps one copy of the swarm's state for all pages, in the form that `summary` gives it
     details    what a page loads on demand
     actions    scale, update, restart, roll back and drain, each with its plan
-    stacks     plans and deploys uploaded Compose files
+    stacks     deploys uploaded Compose files, and rolls stacks back
     logs terminal    the two streams from containers
 """

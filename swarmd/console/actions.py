@@ -10,13 +10,10 @@ from typing import Annotated, Literal, TypeAlias
 import msgspec
 
 from swarmd.console.access import require
-from swarmd.console.client import Client, HttpError, Json
+from swarmd.console.client import ID, Client, HttpError, Json
 from swarmd.model.user import User, UserRole
 
 log = logging.getLogger(__name__)
-
-#: An id, which is safe in a path.
-ID = "[A-Za-z0-9][A-Za-z0-9_-]*"
 
 
 class _Action(msgspec.Struct, kw_only=True, tag_field="action", tag=str.lower):

@@ -14,6 +14,8 @@ from swarmd.errors import SwarmError
 
 Json: TypeAlias = dict[str, Any]
 
+#: An id or name that is safe in a path.
+ID = "[A-Za-z0-9][A-Za-z0-9_-]{0,127}"
 #: Longer than the daemon waits for a leader, so that its own error arrives first.
 _TIMEOUT = aiohttp.ClientTimeout(total=60)
 _NO_TIMEOUT = aiohttp.ClientTimeout()

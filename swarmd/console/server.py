@@ -12,7 +12,7 @@ from aiohttp.typedefs import Handler
 
 from swarmd.console import actions, assets, details, logs, stacks, terminal
 from swarmd.console.access import Access
-from swarmd.console.client import Client, HttpError
+from swarmd.console.client import ID, Client, HttpError
 from swarmd.console.feed import Feed
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.model.user import User, UserRole
@@ -29,10 +29,11 @@ _LOGIN_S = 10
 _RECHECK_S = 2
 #: With any port, for `ssh -L`.
 _LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:\d+)?")
-_ID = f"{{id:{actions.ID}}}"
+_ID = f"{{id:{ID}}}"
 #: Endpoints below `/swarmd` that every user may read.
 _FORWARDED = (
     "/usage",
+    f"/stacks/{_ID}/revisions",
     f"/services/{_ID}/usage",
     f"/services/{_ID}/explain",
     f"/tasks/{_ID}/explain",
@@ -65,7 +66,14 @@ class Console:
             ("POST", "/actions/plan", operate, self._change(actions.plan, actions.Action)),
             ("POST", "/actions/apply", operate, self._change(actions.apply, actions.Action)),
             ("POST", "/stacks/plan", administer, self._change(stacks.plan, stacks.Upload)),
-            ("POST", "/stacks/apply", administer, self._change(stacks.deploy, stacks.Upload)),
+            ("POST", "/stacks/apply", administer, self._change(stacks.deploy, stacks.Planned)),
+            (
+                "POST",
+                "/revert/plan",
+                administer,
+                self._change(stacks.plan_rollback, stacks.Rollback),
+            ),
+            ("POST", "/revert/apply", administer, self._change(stacks.roll_back, stacks.Rollback)),
         ]
         streams: list[tuple[str, UserRole, _Stream]] = [
             ("/state", read, self._state),
@@ -140,8 +148,11 @@ class Console:
     # ---- calls
 
     async def _log_in(self, request: web.Request) -> web.Response:
-        async with asyncio.timeout(_LOGIN_S):
-            login = await _body(request.clone(client_max_size=_MAX_LOGIN_BYTES), _Login)
+        try:
+            async with asyncio.timeout(_LOGIN_S):
+                login = await _body(request.clone(client_max_size=_MAX_LOGIN_BYTES), _Login)
+        except TimeoutError:
+            raise HttpError(408, "The login did not arrive in time.") from None
         if self._access.uses_passwords:
             token = await self._access.log_in(login.name, login.password, request.remote or "")
         else:
@@ -205,7 +216,7 @@ async def _body(request: web.Request, kind: Any) -> Any:
         return msgspec.json.decode(await request.read(), type=kind)
     except web.HTTPRequestEntityTooLarge:
         raise HttpError(413, f"The request exceeds {request.client_max_size >> 10} KiB.") from None
-    except UNREADABLE as error:
+    except (*UNREADABLE, ConnectionError) as error:
         raise HttpError(400, f"The request is not valid: {error}") from error
 
 

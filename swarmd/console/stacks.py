@@ -1,6 +1,7 @@
-"""Plans and deploys uploaded Compose files by running `swarmd stack` in a private directory.
+"""Deploys uploaded Compose files, and rolls stacks back.
 
-So a file means the same here as on the command line.  It sees none of the console's variables.
+`swarmd stack plan` reads an upload in a private directory, so a file means the same here as on the
+command line.  It sees none of the console's variables.  Deploying applies the plan that it saved.
 """
 
 import asyncio
@@ -8,6 +9,7 @@ import contextlib
 import hashlib
 import logging
 import os
+import re
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -16,69 +18,103 @@ from typing import Annotated
 
 import msgspec
 
-from swarmd.console.client import Client, HttpError, Json
-from swarmd.defaults import USER_VARIABLE
+from swarmd.console.client import ID, Client, HttpError, Json
 from swarmd.model.user import User
 
 log = logging.getLogger(__name__)
 
-#: What Python needs to find swarmd.
-_INHERITED = ("PATH", "PYTHONPATH")
 #: Uploads may hold secrets, so they stay in memory.
 _MEMORY = "/dev/shm"  # noqa: S108 - only as the parent of a private directory
 _TIMEOUT_S = 300
-#: The second is that of a plan with changes.
+#: The second is the exit status of a plan with changes.
 _SUCCESS = (0, 2)
+#: The last line that `stack plan` prints.
+_SAVED = re.compile(r"^To apply this plan.* --plan (\w+) \S+\Z", re.MULTILINE)
 
 
-class Upload(msgspec.Struct, frozen=True, kw_only=True):
-    """A Compose file, with the files that it names."""
+class Planned(msgspec.Struct, frozen=True, kw_only=True):
+    """A change of a stack."""
 
     stack: str
+    #: identifies the plan that the user has seen
+    version: str = ""
+
+    def __post_init__(self) -> None:
+        if not re.fullmatch(ID, self.stack):
+            raise ValueError("a stack's name has only letters, digits, - and _")
+
+
+class Upload(Planned, frozen=True, kw_only=True):
+    """A Compose file, with the files that it names."""
+
     #: the name of the Compose file among `files`
     main: str
     files: Annotated[dict[str, bytes], msgspec.Meta(max_length=200)]
     prune: bool = False
-    #: of the plan that the user has seen
-    version: str = ""
 
 
-async def plan(client: Client, user: User, upload: Upload) -> Json:
+class Rollback(Planned, frozen=True, kw_only=True):
+    """A return to an earlier revision."""
+
+    to: int
+
+
+async def plan(client: Client, _user: User, upload: Upload) -> Json:
     """What deploying would change."""
     with _unpacked(upload) as folder:
-        output, notes = await _run(client, user, upload, folder, "plan", "--json")
-    differences = msgspec.json.decode(output)
+        output, notes = await _run_plan(client.host, upload, folder)
     if folder in output:
         raise HttpError(400, "An uploaded file cannot mount a relative path. Use an absolute path.")
+    differences, saved = msgspec.json.decode(output), _SAVED.search(notes)
+    if saved is None and any(one["Action"] for one in differences):
+        raise HttpError(409, f"{notes}\nDeploy this file with swarmd stack deploy.")
+    # Services with the same image repeat its warning.
+    paragraphs = dict.fromkeys(_SAVED.sub("", notes).strip().split("\n\n"))
+    return {
+        "differences": differences if saved else [],
+        "notes": "\n\n".join(paragraphs),
+        "version": saved[1] if saved else "",
+    }
+
+
+async def deploy(client: Client, user: User, planned: Planned) -> None:
+    """Apply a saved plan.  The daemon refuses one that is out of date."""
+    path = f"/swarmd/stacks/{planned.stack}/apply"
+    await client.post(path, query={"plan": planned.version}, user=user.name)
+    log.info("%s deployed the stack %s", user.name, planned.stack)
+
+
+async def plan_rollback(client: Client, _user: User, asked: Rollback) -> Json:
+    """What the rollback would change."""
+    found = await client.get(f"/swarmd/stacks/{asked.stack}/rollback", {"to": str(asked.to)})
+    images = [f"The nodes must still have, or be able to pull, {one}." for one in found["Images"]]
     # Tasks move all the time; the user agrees to the changes of objects.
-    changes = [
-        {key: one[key] for key in ("Kind", "Name", "Action", "Fields")}
-        for one in differences
-        if one["Action"]
-    ]
-    version = hashlib.sha256(msgspec.json.encode(changes)).hexdigest()
-    return {"differences": differences, "notes": notes, "version": version}
+    keys = ("Kind", "Name", "Action", "Fields")
+    changes = [[one[key] for key in keys] for one in found["Differences"] if one["Action"]]
+    return {
+        "differences": found["Differences"],
+        "notes": "\n".join([*found["Warnings"], *images]),
+        "version": hashlib.sha256(msgspec.json.encode(changes)).hexdigest(),
+    }
 
 
-async def deploy(client: Client, user: User, upload: Upload) -> None:
-    """Deploy, if the plan is still the one that the user has seen."""
-    if (await plan(client, user, upload))["version"] != upload.version:
-        raise HttpError(409, "The stack has changed since this plan. Go back and plan again.")
-    with _unpacked(upload) as folder:
-        await _run(client, user, upload, folder, "deploy", "--detach")
-    log.info("%s deployed the stack %r", user.name, upload.stack)
+async def roll_back(client: Client, user: User, asked: Rollback) -> None:
+    """Roll back, if the plan is still the one that the user has seen."""
+    if (await plan_rollback(client, user, asked))["version"] != asked.version:
+        raise HttpError(409, "The stack has changed since this plan. Cancel and start again.")
+    path = f"/swarmd/stacks/{asked.stack}/rollback"
+    await client.post(path, query={"to": str(asked.to)}, user=user.name)
+    log.info("%s rolled the stack %s back to revision %d", user.name, asked.stack, asked.to)
 
 
 @contextlib.contextmanager
 def _unpacked(upload: Upload) -> Iterator[str]:
     if upload.main not in upload.files or "," in upload.main:
         raise HttpError(400, "Upload a Compose file whose name has no comma.")
-    if not upload.stack.isprintable() or len(upload.stack) > 255:
-        raise HttpError(400, "The stack's name is not valid.")
     with tempfile.TemporaryDirectory(prefix="swarmd-upload-", dir=_MEMORY) as folder:
         for name, data in upload.files.items():
             if not name.isprintable() or {"", ".", ".."} & set(name.split("/")):
-                raise HttpError(400, f"{name!r} is not a path below the Compose file's directory.")
+                raise HttpError(400, f"{name!r} is not a path below the uploaded directory.")
             try:
                 Path(folder, name).parent.mkdir(parents=True, exist_ok=True)
                 Path(folder, name).write_bytes(data)
@@ -87,17 +123,25 @@ def _unpacked(upload: Upload) -> Iterator[str]:
         yield folder
 
 
-async def _run(
-    client: Client, user: User, upload: Upload, folder: str, *command: str
-) -> tuple[str, str]:
+def _swarmd(host: str) -> tuple[list[str], dict[str, str]]:
+    """Arguments and environment that run this swarmd from another directory."""
+    if host.startswith("unix://"):
+        host = f"unix://{Path(host.removeprefix('unix://')).absolute()}"
+    if getattr(sys, "frozen", False):
+        return [sys.executable, "--host", host], {}
+    # -P and absolute paths: Python must not import an uploaded file.
+    paths = os.pathsep.join(str(Path(one).absolute()) for one in sys.path)
+    return [sys.executable, "-P", "-m", "swarmd", "--host", host], {"PYTHONPATH": paths}
+
+
+async def _run_plan(host: str, upload: Upload, folder: str) -> tuple[str, str]:
     """The command's standard output and standard error."""
-    inherited = {name: os.environ[name] for name in _INHERITED if name in os.environ}
-    # -P: import nothing from the current directory.
-    module = () if getattr(sys, "frozen", False) else ("-P", "-m", "swarmd")
+    program, environment = _swarmd(host)
+    flags = ("--json", f"--compose-file={upload.main}", f"--prune={upload.prune}")
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, *module, "--host", client.host, "stack", *command),
-        *(f"--compose-file={folder}/{upload.main}", f"--prune={upload.prune}", "--", upload.stack),
-        env={**inherited, USER_VARIABLE: user.name},
+        *(*program, "stack", "plan", *flags, upload.stack),
+        cwd=folder,
+        env=environment,
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
@@ -106,7 +150,7 @@ async def _run(
         async with asyncio.timeout(_TIMEOUT_S):
             output, errors = await process.communicate()
     except TimeoutError:
-        raise HttpError(504, f"swarmd stack {command[0]} took over {_TIMEOUT_S} s.") from None
+        raise HttpError(504, f"Planning took more than {_TIMEOUT_S} seconds.") from None
     finally:
         if process.returncode is None:
             process.kill()

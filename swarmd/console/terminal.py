@@ -11,8 +11,7 @@ import re
 import msgspec
 from aiohttp import WSMsgType, web
 
-from swarmd.console.actions import ID
-from swarmd.console.client import Client, HttpError
+from swarmd.console.client import ID, Client, HttpError
 from swarmd.model.user import User
 
 log = logging.getLogger(__name__)

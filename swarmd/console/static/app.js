@@ -70,7 +70,7 @@ function Console() {
   useEvent("drop", async (event) => {
     if (!event.dataTransfer.files.length) return;
     event.preventDefault();
-    setUpload(await dropped(event.dataTransfer));
+    if (may("administer")) setUpload(await dropped(event.dataTransfer));
   });
   useEffect(() => {
     main.current.focus();

@@ -32,6 +32,7 @@ function Chart({ title, values = [], stepMs, format }) {
 
 export function Usage({ service }) {
   const { data, error } = useLoaded(`/services/${service.id}/usage`, { everyMs: 15000 });
+  if (data && !data.Cores.length && !service.running) return null;
   const stepMs = data?.StepSeconds * 1000;
   return html`<div class="charts" style=${service.colour}>
       <${Chart} title="CPU" values=${data?.Cores} stepMs=${stepMs} format=${(value) => `${number(value)} cores`} />

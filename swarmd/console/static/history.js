@@ -1,9 +1,18 @@
 // What happened, who did it, and why.
 import { useLoaded } from "./api.js";
-import { Fields } from "./plan.js";
+import { Change, Fields } from "./plan.js";
 import { count, Heading, html, Loading, Table, time, useState } from "./ui.js";
 
-export const OBJECTS = "service,node,network,secret,config,swarm";
+const OBJECTS = "service,node,network,secret,config,swarm";
+const OWN_PRINCIPALS = new Map([["control", "leader"], ["membership", "leader"], ["dispatcher", ""]]);
+
+/** A user's name is only what a client claims, so the client stays beside it. */
+function who(principal) {
+  const [, user, client] = principal.match(/^(.*)( via .*)$/) ?? [];
+  if (user) return html`<div>${user}<span class="muted">${client}</span></div>`;
+  const name = OWN_PRINCIPALS.get(principal) ?? principal;
+  return name && html`<div>${name}</div>`;
+}
 
 const Event = ({ event }) => html`<div>
   ${event.Text}${event.Reason && html`<span class="muted">, because ${event.Reason.Text}</span>`}
@@ -20,9 +29,9 @@ export function History({ query }) {
   const rows = data.Events.map((event) => ({ id: event.Number, ...event })).reverse();
   return html`<${Table} rows=${rows} empty="No events are recorded." columns=${{
       Time: (event) => html`<time class="muted">${time(event.Time)}</time>`,
-      Object: (event) => `${event.Kind} ${event.Name}`,
+      Object: (event) => html`<div><span class="muted">${event.Kind}</span> ${event.Name}</div>`,
       Event: (event) => html`<${Event} event=${event} />`,
-      By: (event) => html`<span title=${event.Principal}>${event.Principal.split(" via ")[0]}</span>`,
+      By: (event) => who(event.Principal),
     }} />
     <div class="row">
       ${before && html`<button onClick=${() => setBefore("")}>Newest</button>`}
@@ -36,4 +45,25 @@ export function HistoryPage() {
       <label class="row"><input type="checkbox" onChange=${(event) => setWithTasks(event.target.checked)} />Include tasks</label>
     <//>
     <${History} key=${withTasks} query=${{ kind: withTasks ? "" : OBJECTS }} />`;
+}
+
+export function Revisions({ stack, stamp, may }) {
+  const { data, error } = useLoaded(`/stacks/${stack}/revisions`, { stamp, everyMs: 10000 });
+  const [to, setTo] = useState();
+  if (!data) return html`<${Loading} error=${error} />`;
+  const rows = data.toReversed();
+  const rollback = (one) => one !== rows[0] &&
+    html`<button class="link" onClick=${() => setTo(one.Number)}>Roll back to ${one.Number}</button>`;
+  return html`<${Table} rows=${rows} empty="No revisions are recorded." columns=${{
+      Revision: (one) => `${one.Number}: ${one.Action}`,
+      Created: (one) => time(one.CreatedAt),
+      By: (one) => (one.Principals.length ? one.Principals.map(who) : "leader"),
+      Changed: (one) => (one.Changed.length > 3
+        ? count(one.Changed.length, "object")
+        : one.Changed.map(({ Name }) => Name).join(", ")),
+      Outcome: (one) => one.Outcome,
+      ...(may("administer") && { Action: rollback }),
+    }} />
+    ${to && html`<${Change} title="Roll ${stack} back to revision ${to}" verb="Roll back"
+      endpoint="/api/revert" build=${() => ({ stack, to })} onClose=${() => setTo()} />`}`;
 }

@@ -1,5 +1,5 @@
 // The lists of objects, each with the services that use it.
-import { History, OBJECTS } from "./history.js";
+import { Revisions } from "./history.js";
 import { cores, NodeState } from "./node.js";
 import {
   byName, bytes, count, Heading, href, html, includes, Missing, NodeLink, Replicas, Search,
@@ -81,7 +81,7 @@ export function Stacks({ swarm }) {
   }} />`;
 }
 
-export function Stack({ swarm, id }) {
+export function Stack({ swarm, may, id }) {
   const own = (rows) => rows.filter((row) => encodeURIComponent(row.stack) === id);
   const services = own(swarm.services);
   if (!services.length) return html`<${Missing} kind="stack" />`;
@@ -93,5 +93,5 @@ export function Stack({ swarm, id }) {
     ${section("Networks", own(swarm.networks), networkColumns(swarm))}
     ${section("Secrets", own(swarm.secrets), payloadColumns(swarm, "secrets"))}
     ${section("Configs", own(swarm.configs), payloadColumns(swarm, "configs"))}
-    <section><h2>History</h2><${History} query=${{ object: name, kind: OBJECTS }} /></section>`;
+    <section><h2>Revisions</h2><${Revisions} stack=${id} stamp=${services.map((one) => one.stamp)} may=${may} /></section>`;
 }

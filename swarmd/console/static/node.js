@@ -2,7 +2,7 @@
 import { useLoaded } from "./api.js";
 import { History } from "./history.js";
 import { Action } from "./plan.js";
-import { Alert, Badge, bytes, count, Heading, html, Missing, number, ServiceLink, Table } from "./ui.js";
+import { Alert, Badge, bytes, count, Heading, html, Missing, ServiceLink, Table } from "./ui.js";
 
 export function nodeState(node) {
   if (node.state !== "ready") return node.state;
@@ -11,7 +11,7 @@ export function nodeState(node) {
 }
 
 export const NodeState = ({ node }) => html`<${Badge} text=${nodeState(node)} />`;
-export const cores = (value) => number(+value.toFixed(2));
+export const cores = (value) => String(+value.toFixed(2));
 
 function Meter({ name, used, reserved = 0, total, format }) {
   const width = (value) => `width:${total ? Math.min(100, (100 * value) / total) : 0}%`;
@@ -30,6 +30,8 @@ export const Meters = ({ node, usage }) => html`<div class="meters">
   <${Meter} name="Memory" used=${usage?.MemoryBytes} reserved=${node.reservedMemory} total=${node.memory} format=${bytes} />
   <${Meter} name="Disk" used=${usage?.DiskBytes} total=${usage?.DiskTotalBytes} format=${bytes} />
 </div>`;
+
+export const MeterKey = () => html`<p class="key muted"><i class="used" /> used <i class="reserved" /> reserved</p>`;
 
 function Room({ node, services }) {
   const cpus = Math.max(0, node.cpus - node.reservedCpus);
@@ -60,7 +62,7 @@ export function Node({ swarm, may, id }) {
     <//>
     <${Alert} text=${(node.state === "down" || node.unreachable) &&
       `This node does not answer the leader. Check that its host and its swarmd run, then run "swarmd doctor" there.`} />
-    <div class="card"><${Meters} node=${node} usage=${error ? null : data?.Nodes[id]} /></div>
+    <section class="card"><${Meters} node=${node} usage=${error ? null : data?.Nodes[id]} /><${MeterKey} /></section>
     <div class="halves">
       <section><h2>Tasks</h2><${Table} rows=${node.tasks} empty="No task runs here." columns=${{
         Task: (task) => html`<${ServiceLink} service=${task.service} text=${task.name} />`,

@@ -1,6 +1,6 @@
 // The swarm at a glance: what is wrong, then each node with its tasks.
 import { useLoaded } from "./api.js";
-import { Meters, NodeState, nodeState } from "./node.js";
+import { MeterKey, Meters, NodeState, nodeState } from "./node.js";
 import {
   count, Empty, Heading, href, html, includes, Search, ServiceLink, useFirst, useMemo, useState,
 } from "./ui.js";
@@ -57,7 +57,7 @@ function Columns({ shown }) {
   return html`<div class="columns">${shown.map((one) => html`
     <${Column} key=${one.node.id} ...${one} usage=${error ? null : data?.Nodes[one.node.id]} />`)}
   </div>
-  <p class="key muted"><i class="used" /> used <i class="reserved" /> reserved</p>`;
+  <${MeterKey} />`;
 }
 
 export function Overview({ swarm, may }) {

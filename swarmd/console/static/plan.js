@@ -60,9 +60,9 @@ export function Change({ title, verb, endpoint, build, onClose, children }) {
   return html`<${Dialog} title=${title} onClose=${onClose}><form onSubmit=${submit}>
     <section hidden=${Boolean(plan)}>${children}</section>
     <section aria-live="polite">${plan && html`
-      <p class="muted">This is the plan. Nothing has changed yet.</p>
-      ${plan.notes && html`<p class="alert warn">${plan.notes}</p>`}
+      <p class="muted">This is the plan. Nothing has changed yet. ${plan.notes && "See the warnings at its end."}</p>
       ${plan.differences.map((one) => html`<${Difference} one=${one} />`)}
+      ${plan.notes && html`<p class="alert warn">${plan.notes}</p>`}
       ${!plan.differences.length && html`<${Empty}>Nothing would change.<//>`}`}
     </section>
     <footer class="row">

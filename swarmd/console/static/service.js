@@ -4,7 +4,7 @@ import { Usage } from "./charts.js";
 import { History } from "./history.js";
 import { stackLink } from "./lists.js";
 import { Logs } from "./logs.js";
-import { Action, Fields } from "./plan.js";
+import { Action } from "./plan.js";
 import { taskName } from "./swarm.js";
 import { Terminal } from "./terminal.js";
 import { Timeline } from "./timeline.js";
@@ -55,28 +55,15 @@ const Actions = ({ service, may }) => html`
   <${Action} verb="Restart" target=${service} request=${{ action: "restart" }} />
   ${service.canRollBack && html`<${Action} verb="Roll back" target=${service} request=${{ action: "rollback" }} />`}`;
 
-function flattened(value, path) {
-  if (value === null || typeof value !== "object") return [[path, String(value)]];
-  return Object.entries(value).flatMap(([key, part]) => flattened(part, path ? `${path}.${key}` : key));
-}
-
-function differences(previous, current) {
-  const [before, after] = [previous, current].map((spec) => new Map(flattened(spec)));
-  return [...new Set([...after.keys(), ...before.keys()])]
-    .map((Field) => ({ Field, Before: before.get(Field), After: after.get(Field) }))
-    .filter((one) => one.Before !== one.After);
-}
-
 function Spec({ service }) {
   const { data, error } = useLoaded(`/services/${service.id}/specs`, { stamp: service.stamp[0] });
   if (!data) return html`<${Loading} error=${error} />`;
-  const changed = data.previous ? differences(data.previous, data.current) : [];
-  return html`${changed.length > 0 && html`<section class="card">
-      <h2>Changes since the previous spec</h2>
-      <${Fields} fields=${changed} />
-      <a href=${href("services", service.id, "history")}>Earlier changes</a>
-    </section>`}
-    <section class="card"><h2>Current spec</h2><pre>${JSON.stringify(data.current, null, 2)}</pre></section>`;
+  const card = (title, spec) =>
+    spec && html`<section class="card"><h2>${title}</h2><pre>${JSON.stringify(spec, null, 2)}</pre></section>`;
+  return html`<p class="muted">
+      <a href=${href("services", service.id, "history")}>Changes</a> shows the differences between all recent specs.
+    </p>
+    <div class="halves">${card("Current spec", data.current)}${card("Previous spec", data.previous)}</div>`;
 }
 
 const Tasks = (props) => html`<${Usage} service=${props.service} /><${Timeline} ...${props} />`;

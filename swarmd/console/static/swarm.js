@@ -21,7 +21,7 @@ function linked(tables) {
     swarm[name] = Object.keys(rows).map((id) => ({ id, ...rows[id] }));
   }
   // By age, so that a new service does not recolour the others.
-  swarm.services.sort((a, b) => (a.created < b.created ? -1 : 1));
+  swarm.services.sort((a, b) => Date.parse(a.created) - Date.parse(b.created) || byName(a, b));
   swarm.services.forEach((service, rank) => Object.assign(service, { rank, colour: colour(rank) }));
   for (const name of ["nodes", "services", "networks", "secrets", "configs"]) swarm[name].sort(byName);
   for (const row of [...swarm.nodes, ...swarm.services]) swarm.byId.set(row.id, row);

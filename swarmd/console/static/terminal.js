@@ -6,8 +6,10 @@ const CHUNK_BYTES = 16384;
 
 /** Runs a terminal in `element`. Returns the function that ends it. */
 function attach(element, task, { onEnd, onLeave }) {
-  const { fontFamily, backgroundColor: background } = getComputedStyle(element);
-  const terminal = new globalThis.Terminal({ fontFamily, fontSize: 13, screenReaderMode: true, theme: { background } });
+  const { fontFamily, fontSize, backgroundColor: background } = getComputedStyle(element);
+  const terminal = new globalThis.Terminal({
+    fontFamily, fontSize: parseInt(fontSize), screenReaderMode: true, theme: { background },
+  });
   const fit = new globalThis.FitAddon.FitAddon();
   terminal.loadAddon(fit);
   terminal.open(element);

@@ -2,6 +2,9 @@
 import { useLoaded, useVisibleEffect } from "./api.js";
 import { Badge, Dialog, Empty, html, Loading, NodeLink, Table, time, useFirst, useState } from "./ui.js";
 
+const MAX_SLOTS = 50;
+const PERIOD_MINUTES = { "All tasks": Infinity, "Last day": 1440, "Last hour": 60, "Last 5 minutes": 5 };
+
 function Explanation({ task, onClose }) {
   const { data, error } = useLoaded(`/tasks/${task.id}/explain`);
   return html`<${Dialog} title=${task.name} onClose=${onClose}><form method="dialog">
@@ -44,7 +47,8 @@ function Slot({ tasks, percent, onChoose }) {
     <span><${NodeLink} node=${last.node} /></span>
     <span><${Badge} text=${last.state} tone=${last.state === "ready" ? "warn" : null} /></span>
     <div class="track">${tasks.map((task) => {
-      const [left, right] = [percent(task.created), task.ended ? percent(task.since) : 100];
+      const [left, right] = [Math.max(0, percent(task.created)), task.ended ? percent(task.since) : 100];
+      if (right < 0) return null;
       const label = `${task.name} on ${task.node?.name ?? "no node"}: ${task.state} since ${time(task.since)}`;
       return html`<button key=${task.id} class=${barKind(task)} title=${label} aria-label=${label}
         style="left:${left}%;width:${Math.max(0, right - left)}%" onClick=${() => onChoose(task)} />`;
@@ -55,6 +59,7 @@ function Slot({ tasks, percent, onChoose }) {
 
 export function Timeline({ service, tasks }) {
   const [chosen, setChosen] = useState();
+  const [minutes, setMinutes] = useState(Infinity);
   const [, tick] = useState();
   useVisibleEffect(() => {
     const timer = setInterval(() => tick({}), 5000);
@@ -62,16 +67,25 @@ export function Timeline({ service, tasks }) {
   }, []);
   const slots = [...Map.groupBy(tasks, (task) => task.name).values()];
   for (const slot of slots) slot.sort((a, b) => Date.parse(a.created) - Date.parse(b.created));
-  const [shown, more] = useFirst(slots, 50);
+  // If some slots are hidden, they should be the healthy ones.
+  const isRunning = (slot) => slot.at(-1).state === "running";
+  const ordered = slots.length > MAX_SLOTS ? slots.toSorted((a, b) => isRunning(a) - isRunning(b)) : slots;
+  const [shown, more] = useFirst(ordered, MAX_SLOTS);
   if (!tasks.length) return html`<${Empty}>This service has no tasks.<//>`;
-  const start = tasks.reduce((least, task) => Math.min(least, Date.parse(task.created)), Infinity);
+  const first = tasks.reduce((least, task) => Math.min(least, Date.parse(task.created)), Infinity);
   // The browser's clock may be behind the swarm's.
   const end = tasks.reduce((most, task) => Math.max(most, Date.parse(task.since) + 1000), Date.now());
+  const start = Math.max(first, end - minutes * 60000);
   const percent = (at) => (100 * (Date.parse(at) - start)) / (end - start);
   return html`<section style=${service.colour}>
     ${service.update && html`<${Progress} update=${service.update} slots=${slots} />`}
     <div class="card timeline">
-      <div class="slot"><h2>Timeline</h2>
+      <div class="slot">
+        <div class="row"><h2>Timeline</h2>
+          <select aria-label="Period" onChange=${(event) => setMinutes(PERIOD_MINUTES[event.target.value])}>
+            ${Object.keys(PERIOD_MINUTES).map((name) => html`<option>${name}</option>`)}
+          </select>
+        </div>
         <div class="track axis"><span>${time(start)}</span><span>${time((start + end) / 2)}</span><span>now</span></div>
       </div>
       ${shown.map((slot) => html`<${Slot} key=${slot[0].name} tasks=${slot} percent=${percent} onChoose=${setChosen} />`)}

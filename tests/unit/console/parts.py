@@ -18,7 +18,7 @@ _CANNED = {
     "info": {"Swarm": {"ControlAvailable": True}},
     "version": {"Components": [{"Name": "swarmd"}]},
     "usage": {"Nodes": {}, "Missing": []},
-    "service_usage": {"StepSeconds": 60, "Missing": []},
+    "service_usage": {"StepSeconds": 60, "Cores": [], "Missing": []},
 }
 
 
@@ -51,7 +51,7 @@ class Daemon:
             version=NEWEST_API,
             query=dict(raw.query),
             headers={name.lower(): value for name, value in raw.headers.items()},
-            body=await raw.read(),
+            body=await raw.content.read(),
             principal="uid=0",
             origin="unix",
         )

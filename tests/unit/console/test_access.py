@@ -82,7 +82,7 @@ async def test_other_sites_are_refused(page: Page, headers: dict[str, str]) -> N
     [
         ("read", "tasks"),
         ("operate", "tasks specs restart variables"),
-        ("administer", "tasks specs restart variables update deploy terminal"),
+        ("administer", "tasks specs restart variables update deploy revert terminal"),
     ],
 )
 async def test_what_each_role_may_do(
@@ -99,6 +99,7 @@ async def test_what_each_role_may_do(
         "update": await page.call(
             "/api/actions/apply", {"action": "update", "id": web, "spec": {}}
         ),
+        "revert": await page.call("/api/revert/apply", {}),
         "deploy": await page.call("/api/stacks/apply", {}),
     }
     async with page.stream("/tasks/x/terminal") as terminal, page.stream("/state") as state:

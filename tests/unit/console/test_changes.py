@@ -69,7 +69,16 @@ async def test_an_upload_sees_its_own_variables_only(
     spec = (await page.ok("/api/services/shop_web/specs"))["current"]
     assert spec["TaskTemplate"]["ContainerSpec"]["Hostname"] == "upload"
     assert (await last_principal(page)).startswith("ada via ")
-    assert await page.status("/api/stacks/apply", agreed) == 409
+    assert await page.status("/api/stacks/apply", agreed) == 404
+
+
+async def test_a_plan_that_cannot_be_saved_is_refused(page: Page) -> None:
+    configs = "    configs: [a, b, c]\nconfigs: {a: {file: big}, b: {file: big}, c: {file: big}}"
+    status, answer = await page.call(
+        "/api/stacks/plan", upload(WEB + configs, {"app/big": "x" * 700_000})
+    )
+    assert status == 409
+    assert "Deploy this file with swarmd stack deploy" in answer["message"]
 
 
 @pytest.mark.parametrize(

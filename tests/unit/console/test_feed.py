@@ -69,3 +69,19 @@ def test_log_lines_survive_any_split(has_frames: bool) -> None:
     data, decoder = (frame(1, line) if has_frames else line) * 2, Decoder(has_frames=has_frames)
     found = [one for byte in data for one in decoder.feed(bytes([byte]))]
     assert found == [{"time": "T", "task": "t1", "text": "grüß  dich"}] * 2
+
+
+@pytest.mark.parametrize(
+    ("mode", "shown"),
+    [({}, "replicated"), ({"Global": {}}, "global"), ({"ReplicatedJob": {}}, "replicated job")],
+)
+async def test_the_smallest_spec_has_a_row(
+    daemon: Daemon, page: Page, mode: object, shown: str
+) -> None:
+    spec = {
+        "TaskTemplate": {"ContainerSpec": {"Image": "a"}},
+        "EndpointSpec": {"Ports": [{"TargetPort": 80}]},
+    }
+    identity = await daemon.api.create({**spec, "Mode": mode} if mode else spec)
+    await daemon.cluster.settle()
+    assert (await tables(page))["services"][identity]["mode"] == shown
