@@ -33,6 +33,7 @@ Endpoints beyond Docker's:
 
     doctor                diagnoses hosts, also outside a swarm
     explaining            explains why a service does not run
+    job_runs              runs a job with other arguments
     rebalancing           spreads running tasks evenly, on request
     forecasting planning  predict the effect of changes and of requests
     usage metrics         what nodes and services use, as JSON and for Prometheus

@@ -40,11 +40,13 @@ from swarmd.model.features import (
     NAMED_UNITS_LEVEL,
     PAYLOADS_LEVEL,
     PLACEMENT_LEVEL,
+    RUNS_LEVEL,
     SCALING_LEVEL,
     SCHEDULES_LEVEL,
 )
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
+from swarmd.model.schedule import overlaps_runs
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import SCHEDULE, STRATEGY, rebalance_moves
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
@@ -153,6 +155,8 @@ def update(
 def _check_label_levels(view: View, spec: ServiceSpec) -> None:
     if spec.labels.get(SCHEDULE):
         check_level(view, SCHEDULES_LEVEL, "schedules")
+    if overlaps_runs(spec.labels):
+        check_level(view, RUNS_LEVEL, "overlapping runs")
     if policy_of(spec):
         check_level(view, SCALING_LEVEL, "autoscaling")
     if rebalance_moves(spec.labels):

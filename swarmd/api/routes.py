@@ -83,6 +83,7 @@ _OURS = """
     GET    /swarmd/history            history
     GET    /swarmd/history/state      history_state
     GET    /swarmd/whatif             whatif
+    POST   /swarmd/services/{id}/run  service_run
     GET    /swarmd/rebalance          rebalance
     POST   /swarmd/rebalance          rebalance
     POST   /swarmd/whatif             whatif

@@ -114,6 +114,7 @@ service = LazyGroup(
             "Revert changes to a service's configuration",
         ),
         "run": ("swarmd.cli.service_run:run", "Run a job now"),
+        "runs": ("swarmd.cli.service_run:runs", "List the recent runs of a job"),
         "scale": ("swarmd.cli.service:scale", "Scale one or multiple replicated services"),
         "update": ("swarmd.cli.service_create:update", "Update a service"),
     },

@@ -144,7 +144,7 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     (
         "--concurrency",
         _TEXT,
-        'What to do if a run is due while another is active ("forbid": skip it, "replace")',
+        'What to do if a run is due while another is active ("forbid": skip it, "replace", "allow")',
     ),
     (
         "--rollback-parallelism",

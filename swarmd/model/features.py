@@ -49,6 +49,8 @@ HISTORY_LEVEL = 6
 STACKS_LEVEL = 6
 #: From which level on services can be autoscaled and rebalanced.
 SCALING_LEVEL = 6
+#: From which level on runs of a job can overlap, and have their own arguments.
+RUNS_LEVEL = 6
 #: From which level on the cluster's record holds the console's users.
 USERS_LEVEL = 6
 

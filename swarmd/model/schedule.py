@@ -105,9 +105,14 @@ def schedule_of(labels: Mapping[str, str]) -> Schedule | None:
         return None  # written before the label had a meaning
 
 
-def replaces_runs(labels: Mapping[str, str]) -> bool:
-    """Whether a due run replaces an unfinished one; otherwise the due run is skipped."""
-    return labels.get(CONCURRENCY) == "replace"
+def skips_runs(labels: Mapping[str, str]) -> bool:
+    """Whether a due run is skipped while an earlier one is active."""
+    return labels.get(CONCURRENCY) not in ("replace", "allow")
+
+
+def overlaps_runs(labels: Mapping[str, str]) -> bool:
+    """Whether the tasks of earlier runs continue beside a new run."""
+    return labels.get(CONCURRENCY) == "allow"
 
 
 def catches_up(labels: Mapping[str, str]) -> bool:
@@ -128,5 +133,5 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
             continue
         if labels.get(name) and not labels.get(SCHEDULE):
             raise InvalidArgumentError(f"label {name} needs a schedule: add label {SCHEDULE}")
-    if (wish := labels.get(CONCURRENCY, "")) not in ("", "forbid", "replace"):
-        raise InvalidArgumentError(f"label {CONCURRENCY}={wish}: write forbid or replace")
+    if (wish := labels.get(CONCURRENCY, "")) not in ("", "forbid", "replace", "allow"):
+        raise InvalidArgumentError(f"label {CONCURRENCY}={wish}: write forbid, replace or allow")

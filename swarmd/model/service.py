@@ -50,6 +50,8 @@ class JobStatus(Record, frozen=True, kw_only=True):
     #: Docker's word for the number of a run, from 0
     iteration: int = 0
     started_at: Timestamp
+    #: the spec of a run with its own arguments; from `model.features.RUNS_LEVEL` on
+    spec_version: Version | None = None
 
 
 class Scaling(Record, frozen=True, kw_only=True):
@@ -104,6 +106,11 @@ class Service(Record, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         return discreet(self, "registry_auth", "previous_registry_auth")
+
+    @property
+    def task_version(self) -> Version:
+        """The version of the spec from which new tasks are made."""
+        return (self.job.spec_version if self.job else None) or self.spec_version
 
     @property
     def seen_version(self) -> Version:

@@ -17,7 +17,7 @@ from swarmd.model.autoscale import read_policy
 from swarmd.model.container_options import check_options
 from swarmd.model.dependencies import parse_dependencies
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
-from swarmd.model.schedule import check_schedule
+from swarmd.model.schedule import check_schedule, overlaps_runs
 from swarmd.model.settings import check_settings
 from swarmd.model.spec import (
     BindOptions,
@@ -155,6 +155,7 @@ def check_service(spec: ServiceSpec) -> None:
     parse_dependencies(spec.labels)
     check_options(spec)
     check_schedule(spec.labels, is_job=spec.mode.kind.is_job)
+    _check_overlap(spec)
     if policy := read_policy(spec):
         _check_count("replicas", policy.maximum)
     _check_task(spec.task_template)
@@ -199,6 +200,16 @@ def _check_mode(mode: ServiceMode) -> None:
         raise BadRequestError("Total completed jobs must not be negative")
     _check_count("replicas", replicated.replicas or 0)
     _check_count("completions", job.total_completions or 0)
+
+
+def _check_overlap(spec: ServiceSpec) -> None:
+    """Only the newest run gets new tasks, so an earlier one must have all of its own."""
+    job = spec.mode.replicated_job
+    if job and overlaps_runs(spec.labels) and (job.max_concurrent or 0) < (spec.slots or 0):
+        raise InvalidArgumentError(
+            "--concurrency allow needs all tasks of a run to start together: raise "
+            f"--max-concurrent to {spec.slots}"
+        )
 
 
 def _check_count(what: str, count: int) -> None:

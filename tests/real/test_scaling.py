@@ -58,3 +58,21 @@ def test_a_node_that_was_paused_gets_its_share(swarm: RealSwarm) -> None:
     swarm.eventually("a task has moved", lambda: bool(swarm.containers("web", [3])))
     assert len(set(swarm.settled("web", 3)) & set(before)) == 2
     assert swarmd(swarm, "rebalance", "web") == "There is nothing to move.\n"
+
+
+def test_runs_overlap_with_their_own_arguments_exit_codes_and_logs(swarm: RealSwarm) -> None:
+    job = ("--mode", "replicated-job", "--restart-condition", "none")
+    schedule = ("--schedule", "0 0 29 2 *", "--concurrency", "allow")
+    swarmd(swarm, *CREATE, "job", *job, *schedule, "busybox", "sleep", "600")
+    swarmd(swarm, "service", "run", "-d", "job")
+    swarm.eventually("the first run is active", lambda: bool(swarm.containers("job")))
+    swarmd(swarm, "service", "run", "job", "--", "echo", "second")
+    swarmd(swarm, "service", "run", "-d", "job", "--", "sh", "-c", "exit 3")
+    swarm.eventually("it fails", lambda: "Failed" in swarm.docker(1, "service", "ps", "job"))
+    _, *rows = swarmd(swarm, "service", "runs", "job").splitlines()
+    assert [" ".join(row.partition(" ago")[2].split()) for row in rows] == [
+        "Failed 3 sh -c 'exit 3'",
+        "Complete 0 echo second",
+        "Running sleep 600",
+    ]
+    assert swarmd(swarm, "service", "logs", "--raw", rows[1].split()[1]) == "second\n"

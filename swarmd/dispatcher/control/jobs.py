@@ -9,6 +9,7 @@ A scheduled job starts at run 0, which does no work: nothing runs before the fir
 start time of the current run shows which due times have passed.
 
 A container that was asked to stop counts towards the concurrency limit until it has ended.
+If runs may overlap, the placed tasks of earlier runs continue, and count towards no limit.
 
 Source: swarmkit orchestrator/jobs, whose runs begin with any update and forget the limit on restarts.
 """
@@ -20,8 +21,8 @@ import msgspec
 
 from swarmd.dispatcher.control.global_services import on_each_node
 from swarmd.dispatcher.control.reasons import because
-from swarmd.dispatcher.control.restart import is_given_up, may_run
-from swarmd.dispatcher.control.revisions import outdated, renewed, with_ids
+from swarmd.dispatcher.control.restart import is_last, may_run
+from swarmd.dispatcher.control.revisions import digest_of, next_version, outdated, renewed, with_ids
 from swarmd.dispatcher.control.slots import (
     Slot,
     SlotKey,
@@ -32,15 +33,16 @@ from swarmd.dispatcher.control.slots import (
     slots_of,
 )
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step
+from swarmd.model.ids import Version
 from swarmd.model.payload import payload_ids
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.sameness import in_one_order
-from swarmd.model.schedule import catches_up, replaces_runs, schedule_of
-from swarmd.model.service import JobStatus, Service
+from swarmd.model.schedule import catches_up, overlaps_runs, schedule_of, skips_runs
+from swarmd.model.service import JobStatus, Service, StoredSpec
 from swarmd.model.spec import SECOND, ReplicatedJob, ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PatchTask, PutService, PutTask
+from swarmd.store.entry import Change, PatchTask, PutService, PutSpec, PutTask
 from swarmd.store.view import View
 
 #: A run that was missed (no leader, or the previous run was active) may start this much later.
@@ -60,14 +62,34 @@ def schedule(view: View, service: Service, now: Timestamp) -> Step:
     if due is None or due > now:
         return Step(wake_at=due)
     tasks = view.tasks_of(service.id).values()
-    if not replaces_runs(labels) and any(t.is_wanted or may_run(view, t) for t in tasks):
+    if skips_runs(labels) and any(t.is_wanted or may_run(view, t) for t in tasks):
         return Step(wake_at=plan.next_after(now))
-    changes = renewed(view, service, outdated(view, view.spec(service)))
-    *specs, put = changes or (PutService(record=service),)
-    assert isinstance(put, PutService)
-    begun = msgspec.structs.replace(put.record, job=next_run(service.job, now))
-    changes = because(Reason(Cause.RUN_DUE), (*specs, PutService(record=begun)))
+    changes = because(Reason(Cause.RUN_DUE), started_run(view, service, now))
     return Step(changes=changes, wake_at=plan.next_after(now))
+
+
+def started_run(
+    view: View, service: Service, now: Timestamp, args: tuple[str, ...] = ()
+) -> list[Change]:
+    """The changes that start the next run.  `args` go into a spec that only this run uses."""
+    replace, spec = msgspec.structs.replace, view.spec(service)
+    newer = outdated(view, spec)
+    *specs, put = renewed(view, service, newer) or (PutService(record=service),)
+    assert isinstance(put, PutService)
+    job = next_run(service.job, now)
+    if args:
+        template = with_ids(spec, {old: new.id for old, new in newer.items()}).task_template
+        assert template.container_spec is not None, service.id
+        template = replace(template, container_spec=replace(template.container_spec, args=args))
+        stored = StoredSpec(
+            service_id=service.id,
+            version=Version(next_version(view, service) + len(specs)),
+            spec=replace(spec, task_template=template),
+            digest=digest_of(view, service),
+        )
+        specs.append(PutSpec(record=stored))
+        job = replace(job, spec_version=stored.version)
+    return [*specs, PutService(record=replace(put.record, job=job))]
 
 
 def is_before_its_first_run(view: View, service: Service) -> bool:
@@ -79,11 +101,13 @@ def is_before_its_first_run(view: View, service: Service) -> bool:
 def retire(view: View, service: Service, _now: Timestamp) -> Step:
     """Ask tasks to stop that belong to an earlier run, or whose work another task has done."""
     assert service.job is not None, service.id
-    done = completed(view, service)
+    done, overlaps = completed(view, service), overlaps_runs(view.spec(service).labels)
     portion = Portion()
     for task in [task for task in view.tasks_of(service.id).values() if task.is_wanted]:
         is_of_this_run = task.job_iteration == service.job.iteration
         if is_of_this_run and key_of(task) not in done:
+            continue
+        if overlaps and not is_of_this_run and may_run(view, task):
             continue
         stop = PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
         if not portion.takes([stop], Reason(Cause.WORK_OBSOLETE)):
@@ -137,7 +161,9 @@ def global_job(view: View, service: Service, now: Timestamp) -> Step:
 
 def _busy(view: View, service: Service) -> frozenset[SlotKey]:
     """Slots with a task that is to run, or whose container may not have ended yet."""
-    tasks = view.tasks_of(service.id).values()
+    tasks = list(view.tasks_of(service.id).values())
+    if service.job and overlaps_runs(view.spec(service).labels):
+        tasks = [task for task in tasks if task.job_iteration == service.job.iteration]
     return frozenset(key_of(task) for task in tasks if task.is_wanted or may_run(view, task))
 
 
@@ -146,7 +172,7 @@ def _has_given_up(view: View, service: Service, slot: Slot, now: Timestamp) -> b
     assert service.job is not None, service.id
     newest = slot.newest
     has_failed = newest.state in _FAILED and newest.job_iteration == service.job.iteration
-    return has_failed and is_given_up(view, service, slot, now)
+    return has_failed and not newest.is_wanted and is_last(view, service, newest, now)
 
 
 # ---- runs
@@ -179,4 +205,4 @@ def first_run(spec: ServiceSpec, now: Timestamp) -> JobStatus | None:
 def next_run(job: JobStatus | None, now: Timestamp) -> JobStatus:
     """The job's status at the start of its next run."""
     assert job is not None, "only a job has runs"
-    return msgspec.structs.replace(job, iteration=job.iteration + 1, started_at=now)
+    return JobStatus(iteration=job.iteration + 1, started_at=now)

@@ -32,7 +32,7 @@ def reap(view: View, service: Service, _now: Timestamp) -> Step:
         return gone
     # The newest stays, in force or not: its number must not be given to another spec.
     newest = max(view.specs_of(service.id))
-    kept = (service.spec_version, service.previous_spec_version, newest)
+    kept = (service.spec_version, service.previous_spec_version, service.task_version, newest)
     specs = _without(_unused_specs(view, service.id, gone, kept))
     return Step(changes=(*gone.changes, *because(Reason(Cause.UNUSED), specs)))
 
@@ -61,7 +61,7 @@ def outlived(view: View, service: Service) -> list[Change]:
 
     One that names secrets or configs is left to `reap`: older revisions may go with it.
     """
-    kept = (service.spec_version, service.previous_spec_version)
+    kept = (service.spec_version, service.previous_spec_version, service.task_version)
     unused = _unused_specs(view, service.id, kept=kept)
     return _without(stored for stored in unused if not payload_ids(stored.spec))
 

@@ -172,6 +172,8 @@ def replacement(
     policy = restart_policy(view.spec(service))
     if not _permits(policy, old, now):
         return []
+    if service.job and old.job_iteration != service.job.iteration:
+        return []  # only the newest run gets new tasks
     if not old.slot and is_lost(view, old):
         return []  # a global service's slot ends with its node
     is_failure = old.is_terminal and old.state is not TaskState.ORPHANED
@@ -186,8 +188,8 @@ def replacement(
         is_held=bool(delay) or waits,
     )
     # The first task of a version restarts none of it: an update watches it as one of its own.
-    restarts = old.restarts if old.spec_version == service.spec_version else ()
-    if is_failure and old.spec_version == service.spec_version:
+    restarts = old.restarts if old.spec_version == service.task_version else ()
+    if is_failure and old.spec_version == service.task_version:
         restarts = (*restarts, now)[-(policy.max_attempts or KEPT_WITHOUT_LIMIT) :]
     task = msgspec.structs.replace(
         task,

@@ -211,7 +211,7 @@ def new_task(
     return Task(
         id=identity,
         service_id=service.id,
-        spec_version=service.spec_version,
+        spec_version=service.task_version,
         slot=slot,
         node_id=node_id,
         desired_state=TaskState.READY if is_held else goal(iteration),

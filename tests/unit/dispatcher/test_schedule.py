@@ -4,10 +4,13 @@ import msgspec
 import pytest
 
 from swarmd.api import decide_service
-from swarmd.errors import PreconditionError
-from swarmd.model.spec import ServiceSpec
+from swarmd.api.job_runs import decide_run
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.spec import GlobalJob, ServiceMode, ServiceSpec
+from swarmd.model.task import TaskState
+from swarmd.model.validate import check_service, normalised
 from swarmd.store.entry import PutCluster
-from tests.unit.dispatcher.cluster import Cluster
+from tests.unit.dispatcher.cluster import Cluster, no_delay
 from tests.unit.dispatcher.test_jobs import files, finish, job, service
 
 HOUR, DAY = 3600, 86400
@@ -111,3 +114,45 @@ def test_an_older_manager_would_run_it_at_once_so_it_is_refused_until_all_are_up
     decide = decide_service.create("r", nightly(), "")
     with pytest.raises(PreconditionError, match="schedules"):
         decide(cluster.tables.view(), cluster.now)
+
+
+@pytest.mark.parametrize("parts", [{"total": 3}, {"mode": ServiceMode(global_job=GlobalJob())}])
+def test_runs_may_overlap_and_only_the_newest_is_retried(parts: dict) -> None:
+    policy = no_delay(max_attempts=1)
+    cluster = asked(nightly("0 * * * *", concurrency="allow", restart_policy=policy, **parts))
+    cluster.pass_time(3 * HOUR)
+
+    def fail(run: int) -> list[int]:
+        tasks = [task for task in cluster.running() if task.job_iteration == run]
+        finish(cluster, *tasks, state=TaskState.FAILED)
+        return sorted(task.job_iteration for task in cluster.running())
+
+    assert len(cluster.running()) == 9
+    assert fail(1) == fail(3) == [2, 2, 2, 3, 3, 3]
+    assert fail(3) == [2, 2, 2]
+    assert fail(2) == []
+
+
+def test_overlapping_runs_must_start_all_their_tasks_together() -> None:
+    wanted = job(5, 2, labels=nightly(concurrency="allow").labels)
+    with pytest.raises(InvalidArgumentError, match="raise --max-concurrent to 5"):
+        check_service(normalised(wanted))
+
+
+def test_arguments_apply_to_one_run_and_its_retries() -> None:
+    cluster = Cluster()
+    cluster.edit("old")
+    cluster.ask(nightly(container_spec=files("old"), restart_policy=no_delay(max_attempts=1)))
+    cluster.edit("new")
+    cluster.commit(*decide_run("web", ("full",))(cluster.tables.view(), cluster.now))
+    cluster.settle()
+
+    def containers() -> list:
+        return [cluster.tables.spec_of(t).task_template.container_spec for t in cluster.running()]
+
+    for _ in range(2):
+        assert containers() == [msgspec.structs.replace(files("new"), args=("full",))]
+        finish(cluster, state=TaskState.FAILED)
+    assert containers() == []
+    cluster.pass_time(3 * HOUR)
+    assert containers() == [files("new")]

@@ -40,7 +40,7 @@ def test_words_stand_for_what_many_mean() -> None:
         ({"schedule": "0 3 * *"}, r"as in `0 3 \* \* \*`"),
         ({"schedule": "0 0 31 2 *"}, "day-of-month"),
         ({"schedule": "@daily", "time-zone": "Mars"}, "as in Europe/Berlin"),
-        ({"schedule": "@daily", "concurrency": "allow"}, "write forbid or replace"),
+        ({"schedule": "@daily", "concurrency": "queue"}, "write forbid, replace or allow"),
         ({"time-zone": "UTC"}, "needs a schedule"),
     ],
 )
