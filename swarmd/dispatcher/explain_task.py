@@ -14,7 +14,7 @@ from swarmd.dispatcher.scheduler.topology import topology_terms
 from swarmd.model.history import Event
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import NodeState
-from swarmd.model.settings import PREFER, STRATEGY
+from swarmd.model.settings import PREFER, REBALANCE, STRATEGY
 from swarmd.model.spec import Placement
 from swarmd.model.task import Choice, Task, TaskState
 from swarmd.ports import Timestamp
@@ -103,6 +103,9 @@ def _placement(view: View, task: Task) -> Iterator[str]:
         return
     if task.choice is None:
         yield "The reason was not recorded: a manager ran an older version of swarmd then."
+        return
+    if task.choice.setting == REBALANCE:
+        yield "Rebalancing moved it here, because this node had less than its share."
         return
     labels = [one.spread.spread_descriptor for one in placement.preferences if one.spread]
     if labels:

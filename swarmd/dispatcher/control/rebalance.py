@@ -26,9 +26,9 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import BINPACK, PREFER, STRATEGY, rebalance_moves
+from swarmd.model.settings import BINPACK, PREFER, REBALANCE, STRATEGY, rebalance_moves
 from swarmd.model.spec import SECOND, ModeKind, Placement, RestartCondition, ServiceSpec
-from swarmd.model.task import Task, TaskState
+from swarmd.model.task import Choice, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutService, PutTask, level_of
 from swarmd.store.view import View
@@ -37,6 +37,8 @@ from swarmd.store.view import View
 NODE_DELAY = 30 * SECOND
 #: The pause after a failure, and between checks for room that other services have freed.
 PAUSE = 300 * SECOND
+
+_CHOICE = Choice(candidates=1, rank=(0, 0, 0), setting=REBALANCE)
 
 #: A node's value for GROUP_BY and for each placement preference, then its ID.
 _Path = tuple[str, ...]
@@ -53,6 +55,7 @@ def rebalance(view: View, service: Service, now: Timestamp) -> Step:
         if move is not None:
             old, node = move
             task = new_task(view, service, now, slot=old.slot, node_id=node.id)
+            task = msgspec.structs.replace(task, choice=_CHOICE)
             reason = Reason(Cause.REBALANCED, node.hostname or node.id)
             return Step(changes=(PutTask(record=task, reason=reason),))
         if moving:

@@ -6,6 +6,7 @@ from random import Random
 import msgspec
 import pytest
 
+from swarmd.dispatcher.explain_task import explain_task
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.settings import check_settings
@@ -43,6 +44,7 @@ def test_a_new_node_gets_its_share_after_a_delay_and_without_an_update():
     cluster.settle()
     assert Counter(cluster.nodes_of()) == {"n1": 3, "n2": 3}
     assert [one.update_status for one in cluster.tables.services().values()] == [None]
+    assert "Rebalancing" in explain_task(cluster.tables, cluster.running()[-1]).placement[0]
 
 
 def test_a_node_that_returns_gets_its_share():
