@@ -76,12 +76,12 @@ class HostRules:
         counters: Mapping[PlanePort, str],
         taken: Collection[tuple[str, int]],
     ) -> Iterator[Chain | Set]:
-        """A chain for each published port that has backends, and the map that leads there."""
+        """A chain for each published port that has backends or wakes, and the map to them."""
         known, self._chains = self._chains, {}
         found: list[str] = []
         for port, backends in published(plane):
             counter = counters[port]
-            source, chain = known.get((port, counter), ((), None))
+            source, chain = known.get((port, counter), (None, None))
             if source is not backends:
                 chain = _chain_of(port, counter, backends)
             self._chains[port, counter] = backends, chain

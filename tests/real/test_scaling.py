@@ -9,7 +9,7 @@ from tests.real.swarm import WEB, RealSwarm
 
 pytestmark = pytest.mark.real
 
-CREATE = ("service", "create", "--detach", "--stop-grace-period", "0s", "--name")
+CREATE = ("service", "create", "-d", "--no-resolve-image", "--stop-grace-period", "0s", "--name")
 
 
 def swarmd(swarm: RealSwarm, *argv: str) -> str:
@@ -42,6 +42,20 @@ def test_load_adds_tasks_and_a_connection_wakes_an_idle_service(swarm: RealSwarm
     # One attempt, from outside and through the worker.
     assert swarm.lab.run(swarm.host(4), ["curl", "-sf", "-m", "70", f"{swarm.ip(3)}:8080"])
     assert "a connection arrived" in swarmd(swarm, "history", "web")
+
+
+def test_udp_and_ipv6_clients_wake_services_that_never_ran(swarm: RealSwarm) -> None:
+    swarm.add_ipv6()
+    asleep = ("--replicas", "0", "--autoscale", "memory=50M", "--min", "0", "--max", "1")
+    swarmd(swarm, *CREATE, "udp", *asleep, "-p", "8082:80/udp", "busybox", "sleep", "600")
+    swarmd(swarm, *CREATE, "six", *asleep, "-p", "8081:80", "busybox", "sh", "-c", WEB)
+
+    def is_woken() -> bool:
+        swarm.lab.run(swarm.host(4), ["bash", "-c", f"echo >/dev/udp/{swarm.ip(2)}/8082"])
+        return target(swarm, "udp") == 1
+
+    swarm.eventually("a datagram wakes it", is_woken)
+    swarm.eventually("IPv6 is answered", lambda: swarm.answers(4, f"[{swarm.ipv6(3)}]", 8081))
 
 
 def test_a_node_that_was_paused_gets_its_share(swarm: RealSwarm) -> None:

@@ -144,6 +144,15 @@ def test_a_port_without_backends_is_left_to_the_host_which_refuses() -> None:
     ]
 
 
+def test_a_port_that_wakes_its_service_counts_and_drops_from_the_first_plane_on() -> None:
+    empty, change = without_tasks(plane(), {WEB_1, WEB_2}), msgspec.structs.replace
+    port = PlanePort(protocol="udp", published_port=53, target_port=53, wakes=True)
+    text = host_rules(change(empty, services=(change(empty.services[0], ports=(port,)),)))
+    assert lines(text, "udp_53", "counter name")
+    assert lines(text, "udp_53", "drop")
+    assert "notrack" not in text
+
+
 def test_backends_of_a_dead_node_get_no_connections_and_its_bridge_stays_known() -> None:
     text = host_rules(without(plane(), lambda backend: backend.node_id == NODES[1]))
     assert "10.0.0.102 ." not in text
