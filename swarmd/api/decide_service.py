@@ -43,12 +43,13 @@ from swarmd.model.features import (
     RUNS_LEVEL,
     SCALING_LEVEL,
     SCHEDULES_LEVEL,
+    STATEFUL_LEVEL,
 )
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
 from swarmd.model.schedule import overlaps_runs
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import SCHEDULE, STRATEGY, rebalance_moves
+from swarmd.model.settings import SCHEDULE, STRATEGY, is_stateful, rebalance_moves
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
@@ -251,6 +252,8 @@ def _check_placement(view: View, spec: ServiceSpec) -> None:
 def _check_relations(view: View, spec: ServiceSpec) -> None:
     if options_of(spec) != NO_OPTIONS:
         check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
+    if is_stateful(spec.labels):
+        check_level(view, STATEFUL_LEVEL, "sticky and ordered services")
     if problem := cycle_problem(view, spec):
         raise InvalidArgumentError(problem)
 

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from swarmd.cli.output import Json
 from swarmd.cli.parse import csv_fields, is_long_syntax, memory, pair, unsigned
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.per_slot import PER
 
 _TRUTHS = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
@@ -67,6 +68,8 @@ class _Mount:
                 self._mount["Target"] = value
             case "readonly" | "ro":
                 self._mount["ReadOnly"] = _truth(key, value)
+            case "per":
+                self._mount[PER] = value.lower()
             case "consistency":
                 self._mount["Consistency"] = value.lower()
             case _:

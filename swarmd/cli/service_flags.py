@@ -43,6 +43,8 @@ _COMMON_SWITCHES = (
     ),
     ("--no-healthcheck", "Disable any container-specified HEALTHCHECK"),
     ("-t --tty", "Allocate a pseudo-TTY"),
+    ("--sticky", "Keep each slot on the node where it was first placed"),
+    ("--ordered", "Start slots in ascending order, and scale down in descending order"),
     ("--catch-up", "Start a missed run of a scheduled job late"),
     ("--read-only", "Mount the container's root filesystem as read only"),
     (
@@ -116,6 +118,11 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
         "--progress-deadline",
         _POSITIVE,
         "An update fails if no task starts running within this time (ms|s|m|h)",
+    ),
+    (
+        "--move-after",
+        _TEXT,
+        "Move a sticky slot, without its data, once its node is down this long",
     ),
     (
         "--min-running",

@@ -14,6 +14,7 @@ from swarmd.defaults import RESTART_DELAY, UPDATE_MONITOR, UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import duration_text
 from swarmd.model.capabilities import effective_capabilities
+from swarmd.model.per_slot import expand_per_slot
 from swarmd.model.settings import (
     AUTOSCALE,
     CATCH_UP,
@@ -22,6 +23,8 @@ from swarmd.model.settings import (
     MAX,
     MIN,
     MIN_RUNNING,
+    MOVE_AFTER,
+    ORDERED,
     PREFER,
     PROGRESS_DEADLINE,
     PROMETHEUS,
@@ -30,6 +33,7 @@ from swarmd.model.settings import (
     SCALE_TOLERANCE,
     SCALE_UP_WINDOW,
     SCHEDULE,
+    STICKY,
     STRATEGY,
     TIME_ZONE,
     TIMETABLE,
@@ -87,7 +91,7 @@ def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str
     rollback = policy(flags, "rollback_")
     if (update or rollback) and any(job in mode for job in JOB_MODES):
         raise InvalidArgumentError("update and rollback configuration is not supported for jobs")
-    return {
+    spec = {
         **given(Name=flags.get("name")),
         "Labels": key_values(flags["label"]) | settings(flags),
         "TaskTemplate": _task_template(image, args, flags, env),
@@ -98,6 +102,7 @@ def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str
             **given(Ports=[port for ports in flags["publish"] for port in ports]),
         },
     }
+    return expand_per_slot(spec)
 
 
 #: Flag → the label that has its value.
@@ -105,6 +110,7 @@ _AS_GIVEN = {
     "min_running": MIN_RUNNING,
     "depends_on": DEPENDS_ON,
     "prefer": PREFER,
+    "move_after": MOVE_AFTER,
     "strategy": STRATEGY,
     "tolerate": TOLERATE,
     "autoscale": AUTOSCALE,
@@ -124,10 +130,12 @@ _AS_GIVEN = {
 
 def settings(flags: Flags) -> dict[str, str]:
     """The labels for settings that Docker's API has no field for (`model.settings`)."""
-    deadline, catches_up = flags.get("progress_deadline"), flags.get("catch_up")
+    deadline, words = flags.get("progress_deadline"), {True: "yes", False: "no", None: None}
     found = {
         PROGRESS_DEADLINE: None if deadline is None else duration_text(deadline),
-        CATCH_UP: None if catches_up is None else "yes" if catches_up else "no",
+        CATCH_UP: words[flags.get("catch_up")],
+        STICKY: words[flags.get("sticky")],
+        ORDERED: words[flags.get("ordered")],
         **{label: flags.get(flag) for flag, label in _AS_GIVEN.items()},
     }
     return {label: str(value) for label, value in found.items() if value is not None}

@@ -22,6 +22,7 @@ from swarmd.cli.service_spec import (
 )
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.capabilities import capabilities
+from swarmd.model.per_slot import expand_per_slot
 
 _PLAIN = {
     "Image": "image",
@@ -61,7 +62,7 @@ def updated_spec(spec: Json, flags: Flags) -> Json:
             change(part, flags)
     if flags.get("force"):
         template["ForceUpdate"] = template.get("ForceUpdate", 0) + 1
-    return new
+    return expand_per_slot(new)
 
 
 def is_other_flag_given(names: Iterable[str]) -> bool:

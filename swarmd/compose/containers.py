@@ -8,6 +8,7 @@ from swarmd.compose.relations import container_labels
 from swarmd.lib.golang import nanoseconds
 from swarmd.model.capabilities import effective_capabilities
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.per_slot import PER
 
 #: (type, option groups that it takes, whether its source must be given, may be, or must not)
 _MOUNT_TYPES: Mapping[str, tuple[tuple[str, ...], bool | None]] = {
@@ -156,6 +157,7 @@ def _mount(
         "Target": mount.get("target"),
         "ReadOnly": mount.get("read_only"),
         "Consistency": mount.get("consistency"),
+        PER: mount.get("per"),
     }
     options: dict[str, Json] = {}
     match kind:

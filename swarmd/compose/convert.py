@@ -25,6 +25,7 @@ from swarmd.defaults import UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nano_cpus, nanoseconds
 from swarmd.model.names import NAMESPACE_LABEL, dns_name_problem, is_image
+from swarmd.model.per_slot import expand_per_slot
 
 IMAGE_LABEL = "com.docker.stack.image"
 
@@ -123,7 +124,7 @@ class _Converter:
             "UpdateConfig": _update_config(deploy.get("update_config")),
             "RollbackConfig": _update_config(deploy.get("rollback_config")),
         }
-        return {
+        spec = {
             "Name": full_name,
             "Labels": labels,
             "TaskTemplate": self._task_spec(deploy),
@@ -131,6 +132,10 @@ class _Converter:
             **given(optional),
             "EndpointSpec": self._endpoint(deploy),
         }
+        try:
+            return expand_per_slot(spec, "" if "network_of" in self._service else self.name)
+        except InvalidArgumentError as error:
+            raise self._at("volumes").refusal(str(error)) from error
 
     def _image(self) -> str:
         image = self._service.get("image", "")

@@ -57,6 +57,7 @@ class Mount(TypedDict, total=False):
     target: str
     read_only: bool
     consistency: str
+    per: str
     bind: BindOptions
     volume: VolumeOptions
     tmpfs: TmpfsOptions

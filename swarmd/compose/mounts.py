@@ -139,6 +139,7 @@ _FIELDS = fields(
         "target": text,
         "read_only": shapes.boolean,
         "consistency": text,
+        "per": shapes.one_of("slot"),
         "bind": _BIND,
         "volume": _VOLUME,
         "tmpfs": fields({"size": shapes.bytes_count, "mode": shapes.permissions}),

@@ -59,6 +59,9 @@ REASONS: Mapping[Cause, str] = {
     Cause.BEST_NODE: "that was the best eligible node",
     Cause.PARTNER_NODE: "it shares the network or volumes of {0} there",
     Cause.DEPENDENCY_UNMET: "a service that it needs was not ready",
+    Cause.SLOT_WAITS: "its home node, its previous task or a lower slot was not ready",
+    Cause.HOME_BOUND: "a slot of {0} keeps its data there",
+    Cause.HOME_LOST: "it was down for longer than the swarmd.move-after of {0}",
     Cause.NO_NODE: "every node refused it",
     Cause.UNUSED: "nothing used it any more",
 }

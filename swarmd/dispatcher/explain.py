@@ -13,6 +13,7 @@ from swarmd.dispatcher.control.slots import Cleanliness, key_of
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Refusal
+from swarmd.dispatcher.scheduler.stateful import held_back, homes
 from swarmd.model.autoscale import policy_of
 from swarmd.model.container_options import options_of
 from swarmd.model.service import Service, UpdateState
@@ -173,6 +174,8 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     if not waiting or _blocked(view, service, waiting):
         return ()
     task = min(waiting, key=lambda one: (one.slot, one.id))
+    if held_back(view, service, [task]) and all(node.is_ready for node in homes(view, task)):
+        return ()  # it waits for another task, not for a node
     spec = view.spec_of(task)
     filters, needs, own = pipeline(view, task), Needs.of(spec), own_counts(view, service.id)
     found = []

@@ -10,6 +10,7 @@ import msgspec
 
 from swarmd.dispatcher.event_text import event_text, reason_text
 from swarmd.dispatcher.explain import NodeSays, cheapest_changes, refusing_nodes, shortest_remedy
+from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.dispatcher.scheduler.topology import topology_terms
 from swarmd.model.history import Event
 from swarmd.model.ids import NodeID, TaskID
@@ -101,6 +102,12 @@ def _placement(view: View, task: Task) -> Iterator[str]:
     if not task.slot:
         yield "A global service has a task on each eligible node."
         return
+    if any(node.id == task.node_id for node in homes(view, task)):
+        yield "The service is sticky, and this node has the slot's data."
+    yield from _ranking(view, task, placement)
+
+
+def _ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
     if task.choice is None:
         yield "The reason was not recorded: a manager ran an older version of swarmd then."
         return

@@ -34,6 +34,7 @@ from swarmd.model.planeparts import (
     ServicePart,
 )
 from swarmd.model.service import Service
+from swarmd.model.settings import is_stateful
 from swarmd.model.task import Attachment, Task, task_name
 from swarmd.store.view import View
 from swarmd.wire.container import hostname_of
@@ -311,15 +312,19 @@ def backend(view: View, task: Task, network_id: NetworkID) -> Backend:
         addresses=_all(view, network_id, attachment.addresses),
         node_id=task.node_id,
         task_id=task.id,
-        names=(task_name(task, service.name), *filter(None, _own_names(view, task))),
+        names=(task_name(task, service.name), *filter(None, _own_names(view, task, network_id))),
     )
 
 
-def _own_names(view: View, task: Task) -> Iterator[str]:
+def _own_names(view: View, task: Task, network_id: NetworkID) -> Iterator[str]:
     """What its container calls itself: the hostname that was asked for, and the engine's short id."""
     spec, node = view.spec_of(task), view.node(task.node_id)
     container = spec.task_template.container_spec
     if container is not None and node is not None:
-        yield hostname_of(task, spec, node)
+        yield (hostname := hostname_of(task, spec, node))
+        # `db-0.db`, as with a StatefulSet.
+        for network in spec.task_template.networks if hostname and is_stateful(spec.labels) else ():
+            if network.target == network_id:
+                yield from (f"{hostname}.{alias}" for alias in network.aliases)
     if task.status.container is not None:
         yield task.status.container.container_id[:_SHORT_ID]

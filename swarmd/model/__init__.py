@@ -13,6 +13,7 @@ The other packages share these types.
     sameness      whether two specs are equivalent
     capabilities  Linux capabilities to add and drop
     settings      swarmd's own settings, stored in labels
+    per_slot      expands the mount option `per=slot`
     dependencies  what a service waits for
     container_options  devices, privileges and sharing, stored in container labels
     grants        which of those a node allows

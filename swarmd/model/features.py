@@ -3,6 +3,8 @@
 A node says its level when it describes itself.
 """
 
+import re
+
 from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.spec import ServiceSpec
 
@@ -47,6 +49,10 @@ PLACEMENT_LEVEL = 6
 HISTORY_LEVEL = 6
 #: From which level on stacks have revisions, and plans can be saved.
 STACKS_LEVEL = 6
+#: Sticky and ordered services, and the template function `ordinal`.
+STATEFUL_LEVEL = 6
+
+_ORDINAL = re.compile(r"\{\{[^{}]*(?<![\w.$\"-])ordinal\b")
 #: From which level on services can be autoscaled and rebalanced.
 SCALING_LEVEL = 6
 #: From which level on runs of a job can overlap, and have their own arguments.
@@ -65,5 +71,14 @@ def feature_level_needed(spec: ServiceSpec) -> int:
         JOBS_LEVEL if spec.mode.kind.is_job else FIRST_LEVEL,
         NODE_LOCAL_LEVEL if has_local else FIRST_LEVEL,
         CONTAINER_OPTIONS_LEVEL if options_of(spec) != NO_OPTIONS else FIRST_LEVEL,
+        STATEFUL_LEVEL if _uses_ordinal(spec) else FIRST_LEVEL,
         ENCRYPTION_LEVEL if spec.is_encrypted else FIRST_LEVEL,
     )
+
+
+def _uses_ordinal(spec: ServiceSpec) -> bool:
+    container = spec.task_template.container_spec
+    if container is None:
+        return False
+    texts = (container.hostname, *container.env, *(mount.source for mount in container.mounts))
+    return any(map(_ORDINAL.search, texts))

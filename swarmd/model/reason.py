@@ -49,6 +49,9 @@ class Cause(StrEnum):
     BEST_NODE = "best-node"
     PARTNER_NODE = "partner-node"
     DEPENDENCY_UNMET = "dependency-unmet"
+    SLOT_WAITS = "slot-waits"
+    HOME_BOUND = "home-bound"
+    HOME_LOST = "home-lost"
     NO_NODE = "no-node"
     # Deletion of records
     UNUSED = "unused"

@@ -40,6 +40,12 @@ SCALE_TOLERANCE = "swarmd.scale-tolerance"
 PROMETHEUS = "swarmd.prometheus"
 #: How many tasks may move at once to even out the nodes; 0 turns rebalancing off.
 REBALANCE = "swarmd.rebalance"
+#: `yes` or `no`: whether each slot stays on the node where it was first placed.
+STICKY = "swarmd.sticky"
+#: A sticky slot moves, without its data, when its node has been down for this long.
+MOVE_AFTER = "swarmd.move-after"
+#: `yes` or `no`: whether slots start in ascending and stop in descending order, one at a time.
+ORDERED = "swarmd.ordered"
 _PERCENT = 100
 _SHARE_DIGITS = 9
 
@@ -73,12 +79,42 @@ def untolerated(node_labels: Mapping[str, str], service_labels: Mapping[str, str
     return [] if "*" in tolerated else sorted(taints.difference(tolerated))
 
 
+def is_sticky(labels: Mapping[str, str]) -> bool:
+    """Whether the service's slots stay on their nodes."""
+    return labels.get(STICKY) == "yes"
+
+
+def is_ordered(labels: Mapping[str, str]) -> bool:
+    """Whether the service's slots start and stop in order."""
+    return labels.get(ORDERED) == "yes"
+
+
+def is_stateful(labels: Mapping[str, str]) -> bool:
+    """Whether slot numbers matter: the service is sticky or ordered."""
+    return is_sticky(labels) or is_ordered(labels)
+
+
+def home_label(service: str, slot: int) -> str:
+    """The node label that binds a slot of a sticky service to that node."""
+    return f"swarmd.home.{service}.{slot}"
+
+
+def move_after(labels: Mapping[str, str]) -> int | None:
+    """Nanoseconds that a sticky slot waits for a node that is down; None: for ever."""
+    try:
+        return _duration(labels, MOVE_AFTER)
+    except InvalidArgumentError:
+        return None  # written before the label had a meaning
+
+
 def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
     """How many of `replicas` must keep running; None if the label is absent or invalid."""
     try:
-        return _share(labels, MIN_RUNNING, replicas)
+        count = _share(labels, MIN_RUNNING, replicas)
     except InvalidArgumentError:
         return None  # written before the label had a meaning
+    # A sticky task has to stop before its replacement starts.
+    return min(count, replicas - 1) if count and is_sticky(labels) else count
 
 
 def is_autoscaled(labels: Mapping[str, str]) -> bool:
@@ -113,6 +149,10 @@ def check_settings(labels: Mapping[str, str]) -> None:
     _duration(labels, PROGRESS_DEADLINE)
     _share(labels, MIN_RUNNING, 1)
     _check_choice(labels, CATCH_UP)
+    _check_choice(labels, STICKY)
+    _check_choice(labels, ORDERED)
+    if _duration(labels, MOVE_AFTER) and not is_sticky(labels):
+        raise InvalidArgumentError(f"label {MOVE_AFTER} needs {STICKY}=yes: add it, or omit both")
     if labels.get(REBALANCE, "") not in ("", "0") and not rebalance_moves(labels):
         raise InvalidArgumentError(
             f"label {REBALANCE}={labels[REBALANCE]}: write how many tasks may move at once, such "

@@ -18,7 +18,7 @@ from swarmd.model.container_options import check_options
 from swarmd.model.dependencies import parse_dependencies
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
 from swarmd.model.schedule import check_schedule, overlaps_runs
-from swarmd.model.settings import check_settings
+from swarmd.model.settings import ORDERED, STICKY, check_settings, is_stateful, is_sticky
 from swarmd.model.spec import (
     BindOptions,
     ContainerSpec,
@@ -26,6 +26,7 @@ from swarmd.model.spec import (
     EndpointSpec,
     Healthcheck,
     Limits,
+    ModeKind,
     Mount,
     PortConfig,
     Privileges,
@@ -37,6 +38,7 @@ from swarmd.model.spec import (
     ServiceSpec,
     TaskSpec,
     UpdateConfig,
+    UpdateOrder,
     kind_of,
 )
 
@@ -152,6 +154,7 @@ def check_service(spec: ServiceSpec) -> None:
     _check_words(spec)
     _check_name(spec.name)
     check_settings(spec.labels)
+    _check_stateful(spec)
     parse_dependencies(spec.labels)
     check_options(spec)
     check_schedule(spec.labels, is_job=spec.mode.kind.is_job)
@@ -186,6 +189,20 @@ def _modes(mode: ServiceMode) -> int:
     """How many modes are set."""
     parts = (mode.replicated, mode.global_, mode.replicated_job, mode.global_job)
     return sum(part is not None for part in parts)
+
+
+def _check_stateful(spec: ServiceSpec) -> None:
+    if is_stateful(spec.labels) and spec.mode.kind is not ModeKind.REPLICATED:
+        raise InvalidArgumentError(
+            f"per=slot, {STICKY} and {ORDERED} need a replicated service: remove them, or change "
+            "the mode"
+        )
+    orders = [config.order for config in (spec.update_config, spec.rollback_config) if config]
+    if is_sticky(spec.labels) and UpdateOrder.START_FIRST in orders:
+        raise InvalidArgumentError(
+            "with start-first, two tasks of a sticky service would use the same data: set the "
+            "update and rollback order to stop-first"
+        )
 
 
 def _check_mode(mode: ServiceMode) -> None:

@@ -71,7 +71,7 @@ def expand(text: str, of: Struct) -> str:
     if "{{" not in text:
         return text
     try:
-        return _parsed(text, _JOIN, _OF_SPEC).render(of)
+        return _parsed(text, _SPEC_FUNCTIONS, _OF_SPEC).render(of)
     except gotemplate.errors.TemplateError as error:
         raise TemplateError(str(error)) from error
 
@@ -128,7 +128,16 @@ def _join(*values: object) -> str:
     return separator.join(texts)
 
 
+def _ordinal(*values: object) -> str:
+    """A slot counted from 0, as a StatefulSet counts its pods."""
+    slot = " ".join(map(printed, values))
+    if not (slot.isdecimal() and len(slot) < 20):
+        raise CallError("it takes the .Task.Slot of a replicated service")
+    return str(int(slot) - 1)
+
+
 _JOIN: Mapping[str, Function] = MappingProxyType({"join": Function(_join, (), "any")})
+_SPEC_FUNCTIONS = MappingProxyType({**_JOIN, "ordinal": Function(_ordinal, (), "any")})
 
 
 class _References:

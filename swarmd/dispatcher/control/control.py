@@ -1,10 +1,11 @@
 """The leader's decisions: a sequence of passes over the services affected by a change.
 
     of a service:  orphan → enforce_options → renew → enforce → drain → restart
-                   → replicated | global → update → end_unplaced → release → rebalance → reap
+                   → replicated | global → update → release_homes
+                   → end_unplaced → release → rebalance → reap
     of a job:      orphan → enforce_options → schedule → retire → enforce → restart
                    → replicated | global job → end_unplaced → release → reap
-    across:        allocate (networks, then services and tasks) → place → allocate (nodes)
+    across:        allocate (networks, then services and tasks) → place → bind_homes → allocate (nodes)
                    → unused revisions
 
 Each pass sees the cluster as those before it would leave it, so a new service goes from its spec to
@@ -27,6 +28,7 @@ from swarmd.dispatcher.control.draft import Draft
 from swarmd.dispatcher.control.drain import drain
 from swarmd.dispatcher.control.enforce import enforce, enforce_options, orphan
 from swarmd.dispatcher.control.global_services import global_service
+from swarmd.dispatcher.control.homes import bind_homes, release_homes
 from swarmd.dispatcher.control.jobs import global_job, replicated_job, retire, schedule
 from swarmd.dispatcher.control.reap import reap, reap_gone
 from swarmd.dispatcher.control.rebalance import rebalance
@@ -123,6 +125,7 @@ def _row(view: View, service_id: ServiceID) -> tuple[Pass, ...]:
                 restart,
                 replicated,
                 update,
+                release_homes,
                 end_unplaced,
                 release,
                 rebalance,
@@ -147,7 +150,9 @@ def _allocate_and_place(draft: Draft, service_id: ServiceID, now: Timestamp) -> 
     draft.add(allocated)
     service = draft.after.service(service_id)
     assert service is not None
+    draft.add(bind_homes(draft.after, service))  # the service may just have become sticky
     placed = draft.add(place(draft.after, service, now, most=CHANGE_TASKS))
+    draft.add(bind_homes(draft.after, service))
     for node_id in _newcomers(draft.after, service_id):
         draft.add(allocate_node(draft.after, node_id))
     return len(allocated) < CHANGE_TASKS and placed < CHANGE_TASKS

@@ -26,7 +26,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import BINPACK, PREFER, REBALANCE, STRATEGY, rebalance_moves
+from swarmd.model.settings import BINPACK, PREFER, REBALANCE, STRATEGY, is_sticky, rebalance_moves
 from swarmd.model.spec import SECOND, ModeKind, Placement, RestartCondition, ServiceSpec
 from swarmd.model.task import Choice, Task, TaskState
 from swarmd.ports import Timestamp
@@ -73,6 +73,8 @@ def _never_moved(spec: ServiceSpec) -> str:
     for mount in container.mounts if container else ():
         if mount.type != "tmpfs" and not (mount.type == "bind" and mount.read_only):
             return f"it may hold data in {mount.target}"
+    if is_sticky(spec.labels):
+        return "its slots stay on their nodes"
     reasons = {
         "it is not a replicated service": spec.mode.kind is not ModeKind.REPLICATED,
         "it publishes a port in host mode": any(not port.is_ingress for port in spec.ports),

@@ -10,14 +10,15 @@ import itertools
 from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 
-from swarmd.dispatcher.control.restart import is_given_up
+from swarmd.dispatcher.control.restart import is_given_up, may_run
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, new_task, removal, roster
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Portion, Step
 from swarmd.dispatcher.scheduler.topology import domain, topology_terms
 from swarmd.model.ids import NO_NODE
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.task import Task
+from swarmd.model.settings import is_ordered, is_stateful
+from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutTask
 from swarmd.store.view import View
@@ -44,13 +45,27 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
                 break
         reused = frozenset(new)
         dead = [slot for slot in dead if slot.number not in reused]
-    if missing < 0:
+    if missing < 0 and is_stateful(view.spec(service).labels):
+        surplus = _highest(view, service, [*filled, *map(alone, listed.quiet_tasks())], -missing)
+    elif missing < 0:
         surplus = victims(filled, listed, wanted, _grouping(view, service))
     going = [*dead, *itertools.islice(surplus, CHANGE_TASKS)]
     for slot in listed.whole(going):
         if not portion.takes(removal(slot), Reason(Cause.SURPLUS_REPLICA)):
             break
     return portion.step()
+
+
+def _highest(view: View, service: Service, slots: list[Slot], count: int) -> Iterator[Slot]:
+    """Yield the highest slots.  In an ordered service, each waits until the one above has stopped."""
+    is_serial = is_ordered(view.spec(service).labels)
+    tasks = view.tasks_of(service.id).values()
+    stopping = [task for task in tasks if task.desired_state is TaskState.REMOVE]
+    for slot in sorted(slots, key=lambda slot: -slot.number)[:count]:
+        if is_serial and any(may_run(view, task) for task in stopping):
+            return
+        yield slot
+        stopping = list(slot.tasks)
 
 
 def victims(

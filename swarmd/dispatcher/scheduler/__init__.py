@@ -5,6 +5,7 @@ filters      which nodes are eligible, with a reason for each refusal
 refusals     detailed reasons, for `service explain`
 readiness    whether the dependencies of a service are met
 partners     pairs tasks that share a network namespace or volumes
+stateful     where and when tasks of sticky and ordered services may start
 spread       divides tasks by placement preferences
 expressions  parses constraints
 constraints  checks a node against them

@@ -14,13 +14,14 @@ from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.scheduler.expressions import Term
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, unclaimed
+from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.dispatcher.scheduler.topology import Tally, topology_terms
 from swarmd.model.container_options import options_of
 from swarmd.model.features import FIRST_LEVEL, feature_level_needed
 from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
-from swarmd.model.settings import untolerated
+from swarmd.model.settings import home_label, untolerated
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.store.usage import NodeUsage, reservations
@@ -61,11 +62,12 @@ def _nodes(count: int) -> str:
 
 
 def pipeline(view: View, task: Task) -> list[Filter]:
-    """The filters that apply to the task and to others of its spec, in order."""
+    """The filters that apply to the task, in order; all but its home apply to its whole spec."""
     spec, service = view.spec_of(task), view.service(task.service_id)
     # A change of labels replaces no task, so the current ones count.
     labels = view.spec(service).labels if service else spec.labels
     made = (
+        _home(view, task),
         _ready(),
         _feature(spec),
         _encryption(spec),
@@ -152,6 +154,18 @@ def own_counts(view: View, service_id: ServiceID) -> Counter[NodeID]:
     """Active tasks of a service by node."""
     tasks = view.tasks_of(service_id).values()
     return Counter(task.node_id for task in tasks if task.node_id and task.is_active)
+
+
+def _home(view: View, task: Task) -> Filter | None:
+    nodes = {node.id: node.hostname or node.id for node in homes(view, task)}
+    if not nodes:
+        return None
+    where, label = min(nodes.values()), home_label(view.spec_of(task).name, task.slot)
+    return Filter(
+        passes=lambda c: c.node.id in nodes,
+        explain=lambda _: f"the data of slot {task.slot} is on {where}",
+        tell=lambda _: refusals.not_home(label, where),
+    )
 
 
 def _ready() -> Filter:

@@ -33,6 +33,7 @@ from swarmd.dispatcher.scheduler.ranking import Ranking
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
+from swarmd.dispatcher.scheduler.stateful import held_back, homes
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import dependencies
 from swarmd.model.features import CHOICES_LEVEL, PLACEMENT_LEVEL
@@ -79,7 +80,12 @@ def place(view: View, service: Service, now: Timestamp, *, most: int) -> Iterato
         delayed = [task for task in waiting if task.not_before > now]
         yield from _news(view, _unplaced(delayed, "", now, Cause.WAIT_OVER), most)
         waiting = [task for task in waiting if task.not_before <= now]
-    yield from _place(view, service, waiting, now, most)
+    held = held_back(view, service, waiting)
+    waits = (_unplaced([t], held[t.id], now, Cause.SLOT_WAITS)[0] for t in waiting if t.id in held)
+    news = _news(view, waits, most)
+    yield from news
+    free = [task for task in waiting if task.id not in held]
+    yield from _place(view, service, free, now, most - len(news))
 
 
 def _place(
@@ -90,18 +96,21 @@ def _place(
         for version, like in {task.spec_version: task for task in waiting}.items()
         if options_of(view.spec_of(like)).shared
     }
-    groups: dict[int, list[Task]] = {}
+    #: (the slot, if it has a home; spec version) → tasks with the same filters
+    groups: dict[tuple[int, int], list[Task]] = {}
     left = most
     for task in sorted(waiting, key=lambda task: (task.slot, task.id)):
         pairing = pairings.get(task.spec_version)
         if not (task.node_id or pairing):
-            groups.setdefault(task.spec_version, []).append(task)
+            bound = task.slot if homes(view, task) else 0
+            groups.setdefault((bound, task.spec_version), []).append(task)
         elif left:
             change = _pair(view, pairing, task, now) if pairing else _confirm(view, task, now)
             news = _news(view, [change], 1)
             left -= len(news)
             yield from news
-    for group in groups.values():
+    # Slots with a home go first, so that others do not take their room.
+    for _, group in sorted(groups.items(), key=lambda item: not item[0][0]):
         if left:
             news = _news(view, _Group(view, service, group, now).placed(left), left)
             left -= len(news)

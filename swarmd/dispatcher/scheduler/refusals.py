@@ -59,6 +59,13 @@ def not_ready(node: Node) -> Refusal:
     return Refusal(text=f"is {word}", remedy=activate, gaps=(gap,))
 
 
+def not_home(label: str, home: str) -> Refusal:
+    """The refusal of a node that lacks a slot's data.  The change loses data, so it ranks last."""
+    release = shlex.join(("swarmd", "node", "update", "--label-rm", label, home))
+    gap = Gap("home", home, "no data", f"start without the data (`{release}`)", 10)
+    return Refusal(text=f"lacks the slot's data, which is on {home}", gaps=(gap,))
+
+
 def too_old(node: Node) -> Refusal:
     """The refusal of a node whose swarmd lacks a feature that the service needs."""
     gap = Gap("swarmd", "newer", f"feature level {node.feature_level}", "upgrade swarmd", 2)

@@ -1,0 +1,60 @@
+"""Binds the slots of a sticky service to their nodes, and releases them from lost nodes."""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from swarmd.dispatcher.control.restart import may_run
+from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest
+from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node, NodeState
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, is_sticky, move_after
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutNode
+from swarmd.store.view import View
+
+
+def bind_homes(view: View, service: Service) -> Iterator[Change]:
+    """Make the node of each placed task its slot's home, unless the slot has one.
+
+    Apply each change to `view` before reading on.
+    """
+    if not is_sticky(view.spec(service).labels):
+        return
+    bound = {label for node in view.nodes().values() for label in node.spec.labels}
+    for task in sorted(view.tasks_of(service.id).values(), key=lambda t: (t.created_at, t.id)):
+        label = home_label(service.name, task.slot)
+        if label not in bound and may_run(view, task):
+            bound.add(label)
+            node = _labelled(view.nodes()[task.node_id], add=label)
+            yield PutNode(record=node, reason=Reason(Cause.HOME_BOUND, service.name))
+
+
+def release_homes(view: View, service: Service, now: Timestamp) -> Step:
+    """Release the slots that wait for a node which has been down for `swarmd.move-after`."""
+    patience = move_after(view.spec(service).labels)
+    if patience is None:
+        return NOTHING
+    changed: dict[NodeID, Node] = {}
+    wake: Wake = None
+    for task in view.tasks_of(service.id).values():
+        for node in homes(view, task) if task.is_wanted and not task.node_id else ():
+            if node.status.state is not NodeState.DOWN:
+                continue
+            if (at := node.status.since + patience) > now:
+                wake = earliest(wake, at)
+            else:
+                label = home_label(service.name, task.slot)
+                changed[node.id] = _labelled(changed.get(node.id, node), remove=label)
+    reason = Reason(Cause.HOME_LOST, service.name)
+    changes = tuple(PutNode(record=node, reason=reason) for node in changed.values())
+    return Step(changes=changes, wake_at=wake)
+
+
+def _labelled(node: Node, *, add: str | None = None, remove: str | None = None) -> Node:
+    labels = {key: value for key, value in node.spec.labels.items() if key != remove}
+    spec = msgspec.structs.replace(node.spec, labels=labels | ({add: "yes"} if add else {}))
+    return msgspec.structs.replace(node, spec=spec)
