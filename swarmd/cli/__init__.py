@@ -14,6 +14,7 @@
     explain whatif    why a service does not run · where tasks would be after changes
     planned dry_run differences    what a command would do, asked with writes that are only planned
     console console_run user    the web console, and its accounts
+    importing   writes a stack file from the definitions of another orchestrator
     leadership  transfers leadership
     rebalance   spreads running tasks evenly
     service_run runs a job now

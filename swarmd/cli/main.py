@@ -38,6 +38,7 @@ _GROUPS = {
     "history": ("swarmd.cli.history:history", "Show what changed in the swarm, and why"),
     "rebalance": ("swarmd.cli.rebalance:rebalance", "Spread running tasks evenly over the nodes"),
     "whatif": ("swarmd.cli.whatif:whatif", "Show where tasks would run after changes"),
+    "import": ("swarmd.cli.importing:import_", "Convert from Docker Swarm, Kubernetes or Marathon"),
     "backup": ("swarmd.cli.backup:backup", "Back up the swarm's state to a file"),
     "restore": ("swarmd.cli.backup:restore", "Restore a swarm from a backup"),
     "recover": (

@@ -33,8 +33,13 @@ def render(loaded: Loaded) -> str:
     model: dict[str, object] = {**loaded.written}
     ordered = {key: model[key] for key in _TOP if model[key] or key == "services"}
     extras = {key: model[key] for key in sorted(model) if key.startswith("x-")}
+    return to_yaml({**ordered, **extras})
+
+
+def to_yaml(value: object) -> str:
+    """Plain data as YAML that Compose reads back with the same types."""
     return yaml.dump(
-        {**ordered, **extras},
+        value,
         Dumper=_Dumper,
         sort_keys=False,
         allow_unicode=True,

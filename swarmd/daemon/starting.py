@@ -41,7 +41,8 @@ AGAIN_S: Seconds = 0.5
 
 SWARM_MODE = (
     "the engine beside swarmd is itself in swarm mode: run `docker swarm leave` on the engine's own "
-    "socket, or give swarmd another engine"
+    "socket, or give swarmd another engine. Before you leave, `swarmd import --swarm` on a manager "
+    "saves the services as a stack file"
 )
 
 

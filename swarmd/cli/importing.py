@@ -1,0 +1,115 @@
+"""`swarmd import`: writes a stack file from another orchestrator's definitions; needs no daemon."""
+
+import contextlib
+import shlex
+import shutil
+from pathlib import Path
+
+import click
+
+from swarmd.cli.client import ApiError, Client, path
+from swarmd.cli.command import Session, command, switch
+from swarmd.cli.files import STDIN, text
+from swarmd.defaults import ENGINE_HOST
+from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
+from swarmd.importing.output import stack_file, summary
+from swarmd.importing.sources import import_files
+from swarmd.importing.stack import Stack
+from swarmd.importing.swarm import LISTS, Lists, import_swarm
+from swarmd.lib.printable import in_lines
+
+_PATIENCE_S = 60.0
+
+
+@command("import", "[FILE|DIRECTORY...]", count=(0, None))
+@click.option("-o", "--output", default="stack.yml", help='File to write, or "-" for stdout')
+@switch("--swarm", text="Read the running Docker swarm instead of files")
+@click.option("--engine", help=f"With --swarm: a manager's engine (default {ENGINE_HOST})")
+@click.option("--stack", help="With --swarm: import only this stack")
+@switch("--network-checks", text="Translate HTTP and TCP checks; images need curl, wget or nc")
+def import_(  # noqa: PLR0913 - one for each flag
+    session: Session,
+    args: list[str],
+    *,
+    output: str,
+    swarm: bool,
+    engine: str | None,
+    stack: str | None,
+    network_checks: bool,
+) -> None:
+    """Write a stack file from a Docker swarm, or from Kubernetes or Marathon files.
+
+    The file ends with a report on each field.  Nothing is deployed.
+    """
+    del session
+    if swarm == bool(args) or (not swarm and (engine or stack)):
+        raise InvalidArgumentError(
+            "name either Kubernetes or Marathon files, or --swarm; --engine and --stack need --swarm"
+        )
+    result = Stack(f"{Path(output).stem}.files", has_network_checks=network_checks)
+    if swarm:
+        import_swarm(result, _read_swarm(engine or ENGINE_HOST), stack or "")
+    else:
+        import_files(result, [(name, text(name)) for given in args for name in _files(given)])
+    content = stack_file(result)
+    if output == STDIN:
+        if result.files:
+            raise InvalidArgumentError("secrets and binary data need files: use --output FILE")
+        click.echo(content, nl=False)
+        return
+    _write(Path(output), content, result)
+    lines = [f"Wrote {output}. Services: {len(result.services)}. Fields: {summary(result)}."]
+    if result.files:
+        lines.append(
+            f"{result.folder}/ beside it may hold secrets: keep it out of version control."
+        )
+    lines += ["", "Read the report at the end of the file. Then:"]
+    deploy = f"swarmd stack deploy -c {shlex.quote(output)} {stack or 'STACK'}"
+    lines += [f"  {step}" for step in (*dict.fromkeys(result.steps), deploy)]
+    click.echo(in_lines("\n".join(lines)))
+
+
+def _files(name: str) -> list[str]:
+    if not Path(name).is_dir():
+        return [name]
+    return sorted(str(f) for f in Path(name).iterdir() if f.suffix in (".yml", ".yaml", ".json"))
+
+
+def _read_swarm(host: str) -> Lists:
+    client = Client(host, _PATIENCE_S)
+    try:
+        lists = {kind: client.list(path(kind)) for kind in LISTS}
+        # Services refer to `host` and `bridge` by ids that the list of networks lacks.
+        known = {one[key] for one in lists["networks"] for key in ("Id", "Name")}
+        specs = [one["Spec"] for one in lists["services"]]
+        used = {
+            one["Target"]
+            for spec in specs
+            for one in spec["TaskTemplate"].get("Networks") or spec.get("Networks") or ()
+        }
+        lists["networks"] += [client.get(path("networks", i)) | {"Id": i} for i in used - known]
+    except (ApiError, UnavailableError) as error:
+        raise PreconditionError(
+            f"cannot read a swarm at {host}: run this on one of its managers, or name a manager's "
+            f"engine with --engine\n{error}"
+        ) from error
+    return lists
+
+
+def _write(file: Path, content: str, stack: Stack) -> None:
+    """Write all files or none, and overwrite nothing."""
+    folder = file.parent / stack.folder
+    for target in (file, folder) if stack.files else (file,):
+        if target.exists():
+            raise PreconditionError(f"{target} exists: remove it, or choose another --output")
+    with contextlib.ExitStack() as undo:
+        file.touch(0o600, exist_ok=False)  # variables often hold passwords
+        undo.callback(file.unlink)
+        file.write_text(content, encoding="utf-8")
+        if stack.files:
+            folder.mkdir(0o700)
+            undo.callback(shutil.rmtree, folder)
+        for name, data in stack.files.items():
+            (folder / name).touch(0o600)
+            (folder / name).write_bytes(data)
+        undo.pop_all()

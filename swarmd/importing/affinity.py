@@ -1,0 +1,131 @@
+"""Translates a pod's node selectors, affinities and tolerations."""
+
+import re
+from collections.abc import Sequence
+
+from swarmd.importing.fields import Field
+from swarmd.importing.manifests import Pod
+from swarmd.model import settings
+
+_REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+_PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
+_KEYS = {
+    "kubernetes.io/hostname": "node.hostname",
+    "kubernetes.io/os": "node.platform.os",
+    "kubernetes.io/arch": "node.platform.arch",
+    "topology.kubernetes.io/zone": "node.labels.zone",
+}
+_MANAGERS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
+#: Engines report the kernel's names.
+_ARCHITECTURES = {"amd64": "x86_64", "arm64": "aarch64"}
+_OPERATORS = {
+    "In": "in ({})",
+    "NotIn": "!in ({})",
+    "Exists": "=~ .*",
+    "DoesNotExist": "!~ .*",
+    "Gt": "> {}",
+    "Lt": "< {}",
+}
+
+
+def translate_placement(pod: Pod, pods: Sequence[Pod]) -> None:
+    """Set the placement of the pod's main service; `pods` are those in its namespace."""
+    for key, value in pod.spec["nodeSelector"].entries().items():
+        pod.main.constrain(value, _comparison(pod, key, "== {}", [value.text()]))
+    if name := pod.spec["nodeName"]:
+        pod.main.constrain(name, f"node.hostname == {name.text()}")
+    _node_affinity(pod, pod.spec["affinity.nodeAffinity"])
+    _tolerations(pod)
+    if pod.mode == "global":
+        return
+    for kind, operator in (("podAffinity", "CLUSTER"), ("podAntiAffinity", "UNIQUE")):
+        pod.spec[f"affinity.{kind}.{_PREFERRED}"].left_out("tasks spread over nodes by default")
+        for term in pod.spec[f"affinity.{kind}.{_REQUIRED}"].each():
+            if [one.main for one in pods if _selects(term["labelSelector"], one)] == [pod.main]:
+                pod.main.constrain(term, f"{_key(pod, term['topologyKey'].required())} {operator}")
+            else:
+                term.left_out("it selects other pods: add NEAR or APART with their full names")
+    for rule in pod.spec["topologySpreadConstraints"].each():
+        _spread(pod, rule)
+
+
+def _key(pod: Pod, label: str) -> str:
+    key = _KEYS.get(label.removeprefix("beta."), "node.labels." + re.sub(r"[^\w.-]", ".", label))
+    if (name := key.removeprefix("node.labels.")) != key:
+        pod.stack.steps.append(f"swarmd node update --label-add {name}=VALUE NODE")
+    return key
+
+
+def _comparison(pod: Pod, label: str, form: str, values: list[str]) -> str:
+    if label in _MANAGERS:
+        return f"node.role IS {'worker' if form.startswith('!') else 'manager'}"
+    key = _key(pod, label)
+    if key == "node.platform.arch":
+        values = [_ARCHITECTURES.get(value, value) for value in values]
+    return f"{key} {form.format(', '.join(values))}"
+
+
+def _expressions(pod: Pod, term: Field) -> list[str]:
+    found = []
+    for one in (*term["matchExpressions"].each(), *term["matchFields"].each()):
+        if (form := _OPERATORS.get(one["operator"].text())) is None:
+            raise one["operator"].error(f"must be one of {', '.join(_OPERATORS)}")
+        label = one["key"].required().replace("metadata.name", "kubernetes.io/hostname")
+        found.append(_comparison(pod, label, form, one["values"].texts()))
+    return found
+
+
+def _node_affinity(pod: Pod, affinity: Field) -> None:
+    source = affinity[f"{_REQUIRED}.nodeSelectorTerms"]
+    terms = [_expressions(pod, term) for term in source.each()]
+    if len(terms) == 1:
+        pod.main.constrain(source, *terms[0])
+    elif terms and all(len(term) == 1 for term in terms):
+        pod.main.constrain(source, " || ".join(term[0] for term in terms))
+    else:
+        source.left_out("each alternative of a constraint can have only one condition")
+    preferences = []
+    for one in affinity[_PREFERRED].each():
+        if len(found := _expressions(pod, one["preference"])) == 1:
+            preferences.append(f"{one['weight'].count(1)}: {found[0]}")
+            pod.main.setting(one, settings.PREFER, "; ".join(preferences))
+        else:
+            one.left_out("a preference can have only one condition")
+
+
+def _tolerations(pod: Pod) -> None:
+    taints = []
+    for one in pod.spec["tolerations"].each():
+        if "kubernetes.io/" in (key := one["key"].text() or "*"):
+            one.left_out("a swarm has no built-in taints")
+        else:
+            for part in ("operator", "effect"):
+                one[part].to("a toleration")
+            taints.append(key.replace("/", "."))
+            pod.main.setting(one, settings.TOLERATE, "*" if "*" in taints else ",".join(taints))
+
+
+def _selects(selector: Field, pod: Pod) -> bool:
+    labels = pod.template["metadata.labels"].pairs()
+    for one in selector["matchExpressions"].each():
+        value, operator = labels.get(one["key"].text()), one["operator"].text()
+        has = value in one["values"].texts() if operator.endswith("In") else value is not None
+        if has == ("Not" in operator):
+            return False
+    return bool(selector) and selector["matchLabels"].pairs().items() <= labels.items()
+
+
+def _spread(pod: Pod, rule: Field) -> None:
+    if not _selects(rule["labelSelector"], pod):
+        rule.left_out("it selects other pods")
+        return
+    key = _key(pod, rule["topologyKey"].required())
+    rule["labelSelector"].to("the tasks of this service")
+    rule["maxSkew"].to("the most even spread")
+    if rule["whenUnsatisfiable"].to("deploy.placement").text() != "ScheduleAnyway":
+        pod.main.constrain(rule["topologyKey"], f"{key} GROUP_BY")
+    elif key.startswith("node.labels."):
+        pod.main.add("deploy.placement.preferences", {"spread": key})
+        rule["topologyKey"].to("deploy.placement.preferences")
+    else:
+        rule.left_out("tasks spread over nodes by default")

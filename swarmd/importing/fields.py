@@ -1,0 +1,163 @@
+"""Typed access to an imported document, with a record of what becomes of each field."""
+
+from collections.abc import Callable, Iterator, Mapping
+from enum import StrEnum
+from typing import Any, NamedTuple, TypeAlias
+
+from swarmd.errors import InvalidArgumentError
+
+
+class Outcome(StrEnum):
+    """What became of a field."""
+
+    KEPT = "kept"
+    TRANSLATED = "translated"
+    LEFT_OUT = "left out"
+
+
+class Line(NamedTuple):
+    """One line of the report."""
+
+    outcome: Outcome
+    path: str
+    #: where the field went, or why it is left out
+    text: str
+
+
+class Field:
+    """A value in a document.  An absent or null field is false, and so are its children.
+
+    The readers raise InvalidArgumentError for a value of the wrong type.  Errors and the report
+    name fields by path and do not quote them, because they may hold passwords.
+    """
+
+    def __init__(self, value: Any, origin: str, path: str = "") -> None:
+        self.value, self.origin, self.path = value, origin, path
+        self._children: dict[object, Field] = {}
+        self._line: Line | None = None
+
+    def __bool__(self) -> bool:
+        return self.value is not None
+
+    def __getitem__(self, path: str) -> "Field":
+        """The descendant at a dotted path."""
+        key, _, rest = path.partition(".")
+        child = self._child(key, self._typed(dict, "a mapping", {}).get(key), f".{key}")
+        return child[rest] if rest else child
+
+    def entries(self) -> dict[str, "Field"]:
+        """The fields of a mapping."""
+        found = self._typed(dict, "a mapping", {})
+        return {str(key): self._child(key, value, f".{key}") for key, value in found.items()}
+
+    def each(self) -> list["Field"]:
+        """The fields of a list."""
+        found = self._typed(list, "a list", [])
+        return [self._child(index, value, f"[{index}]") for index, value in enumerate(found)]
+
+    def _child(self, key: object, value: object, suffix: str) -> "Field":
+        if key not in self._children:
+            self._children[key] = Field(value, self.origin, (self.path + suffix).removeprefix("."))
+        return self._children[key]
+
+    def _typed(self, kind: type | tuple[type, ...], description: str, default: object) -> Any:
+        if self and not isinstance(self.value, kind):
+            raise self.error(f"must be {description}")
+        return self.value if self else default
+
+    def text(self, default: str = "") -> str:
+        """A scalar, as a string."""
+        value = self._typed((str, int, float), "a string", default)
+        return str(value).lower() if isinstance(value, bool) else str(value)
+
+    def required(self) -> str:
+        """A string that must not be empty."""
+        if not self.text():
+            raise self.error("is missing: add it")
+        return self.text()
+
+    def texts(self) -> list[str]:
+        """A list of strings."""
+        return [item.text() for item in self.each()]
+
+    def pairs(self) -> dict[str, str]:
+        """A mapping of strings."""
+        return {key: item.text() for key, item in self.entries().items()}
+
+    def number(self, default: float = 0) -> float:
+        """A finite number that is not negative."""
+        value: float = self._typed((int, float), "a number", default)
+        if not 0 <= value < 2**63:
+            raise self.error("is out of range: write 0 or a positive number")
+        return value
+
+    def count(self, default: int = 0) -> int:
+        """A whole number that is not negative."""
+        if self.number(default) % 1:
+            raise self.error("must be a whole number")
+        return int(self.number(default))
+
+    def seconds(self, default: int = 0) -> str:
+        """A number of seconds, as a Compose duration."""
+        return f"{self.number(default)}s"
+
+    def flag(self) -> bool:
+        """A boolean; false if absent."""
+        return bool(self._typed(bool, "true or false", False))
+
+    def error(self, problem: str) -> InvalidArgumentError:
+        """An error that names this field."""
+        return InvalidArgumentError(f"{self.origin}: {self.path or 'the object'} {problem}")
+
+    def kept(self, where: str) -> "Field":
+        """Record that the stack has the same value at `where`."""
+        return self._mark(Outcome.KEPT, where)
+
+    def to(self, what: str) -> "Field":
+        """Record that the field is translated, with those fields in it that were read."""
+        return self._mark(Outcome.TRANSLATED, what)
+
+    def left_out(self, why: str) -> "Field":
+        """Record why the field, with everything in it, is left out."""
+        return self._mark(Outcome.LEFT_OUT, why)
+
+    def _mark(self, outcome: Outcome, text: str) -> "Field":
+        self._line = Line(outcome, self.path, text)
+        return self
+
+    @property
+    def is_marked(self) -> bool:
+        """Whether an outcome is recorded for this field or for one in it."""
+        children = self._children.values()
+        return bool(self) and (self._line is not None or any(one.is_marked for one in children))
+
+    def lines(self, reasons: Mapping[str, str]) -> Iterator[Line]:
+        """Lines that cover all fields.  `reasons` says by key why an unmarked one is left out."""
+        if self._line is not None:
+            yield self._line
+            if self._line.outcome is not Outcome.LEFT_OUT:
+                yield from self._unread(reasons)
+        elif self.is_marked:
+            for child in self.each() if isinstance(self.value, list) else self.entries().values():
+                if child.value not in (None, [], {}) or child.is_marked:
+                    yield from child.lines(reasons)
+        else:
+            key = self.path.rpartition(".")[2].partition("[")[0]
+            yield Line(Outcome.LEFT_OUT, self.path, reasons.get(key, "a stack has no equivalent"))
+
+    def _unread(self, reasons: Mapping[str, str]) -> Iterator[Line]:
+        """Lines for the fields in a translated one that its translator never looked at."""
+        for child in self._children.values():
+            yield from Field._unread(child, reasons)
+        for key, value in self.value.items() if isinstance(self.value, dict) else ():
+            if key not in self._children and value not in (None, [], {}):
+                yield from Field(value, self.origin, f"{self.path}.{key}").lines(reasons)
+
+
+#: Path in the input → path in the Compose service, and the reader of the value.
+Table: TypeAlias = Mapping[str, tuple[str, Callable[[Field], object]]]
+
+
+def reasons_by_key(reasons: Mapping[str, str]) -> dict[str, str]:
+    """Expand a table whose keys are lists of field names, separated by spaces."""
+    return {key: why for keys, why in reasons.items() for key in keys.split()}

@@ -1,0 +1,228 @@
+"""Translates Kubernetes workloads and their autoscalers."""
+
+import math
+import re
+from collections.abc import Sequence
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.importing.affinity import translate_placement
+from swarmd.importing.exposure import expose
+from swarmd.importing.fields import Field, reasons_by_key
+from swarmd.importing.manifests import Pod, identity, memory, namespace, quantity
+from swarmd.importing.pods import translate_pod
+from swarmd.importing.stack import Stack, cores
+from swarmd.model import settings
+from swarmd.model.schedule import read_schedule
+
+_REASONS = reasons_by_key(
+    {
+        "status uid resourceVersion generation creationTimestamp managedFields selfLink": (
+            "it is state of the old cluster"
+        ),
+        "annotations": "only Kubernetes and its add-ons read annotations",
+        "selector": "a service owns its tasks without a selector",
+        "ports containerPort": "services of a stack reach each other on all ports",
+        "imagePullPolicy": "nodes pull an image once for each version of a service",
+        "imagePullSecrets": "credentials come from `stack deploy --with-registry-auth`",
+        "serviceAccount serviceAccountName automountServiceAccountToken": (
+            "there is no Kubernetes API"
+        ),
+        "livenessProbe readinessProbe startupProbe": "a container has only one health check",
+        "lifecycle": "there are no hooks: move the commands into the entrypoint",
+        "fsGroup": "a new volume gets the owner of its directory in the image",
+        "clusterIP clusterIPs loadBalancerIP externalIPs": "the swarm chooses addresses",
+        "volumes volumeClaimTemplates": "no imported container mounts it",
+        "data stringData binaryData": "no imported container uses it",
+    }
+)
+_UNUSED = {
+    **dict.fromkeys(("ConfigMap", "Secret", "PersistentVolumeClaim"), _REASONS["data"]),
+    "Ingress": "a swarm does not route HTTP: publish the port, or deploy a reverse proxy",
+    "Namespace": "the stack takes its place",
+}
+
+
+def translate(stack: Stack, manifests: Sequence[Field]) -> None:
+    """Add the objects to the stack.  Raises InvalidArgumentError."""
+    spaces: dict[str, list[Field]] = {}
+    for one in manifests:
+        titled = Field(one.value, f"{one.origin}: {' '.join(identity(one))}")
+        stack.objects.append((titled, _REASONS))
+        spaces.setdefault(namespace(one), []).append(titled)
+    for objects in spaces.values():
+        _translate_namespace(stack, objects)
+
+
+def _translate_namespace(stack: Stack, objects: Sequence[Field]) -> None:
+    pods = [pod for one in objects if (pod := _workload(stack, objects, one))]
+    for pod in pods:
+        translate_placement(pod, pods)
+        translate_pod(pod)
+    for one in objects:
+        if one["kind"].text() == "Service":
+            expose(one, pods)
+        elif one["kind"].text() == "HorizontalPodAutoscaler":
+            _autoscaler(one, pods)
+        if not one.is_marked:
+            one.left_out(_UNUSED.get(one["kind"].text(), "a stack has no object of this kind"))
+        for key in ("apiVersion", "kind", "metadata.name", "metadata.namespace"):
+            if not one[key].is_marked:
+                one[key].to("a part of the stack")
+
+
+def _workload(stack: Stack, objects: Sequence[Field], one: Field) -> Pod | None:
+    kind, name = identity(one)
+    if kind not in _WORKLOADS:
+        return None
+    owners = {(o["kind"].text(), o["name"].text()) for o in one["metadata.ownerReferences"].each()}
+    if owners and any(identity(other) in owners for other in objects):
+        one.left_out("its owner is imported")
+        return None
+    path, translate_kind = _WORKLOADS[kind]
+    main = stack.service(one["metadata.name"], name or one["metadata.name"].required())
+    main.copy(one, {"metadata.labels": ("deploy.labels", Field.pairs)})
+    pod = Pod(stack, objects, one, one[path] if path else one, main)
+    translate_kind(pod, one["spec"])
+    return pod
+
+
+def _replicated(pod: Pod, spec: Field) -> None:
+    pod.main.put("deploy.replicas", spec["replicas"].kept("deploy.replicas").count(1))
+    pod.main.copy(spec, {"minReadySeconds": ("deploy.update_config.delay", Field.seconds)})
+
+
+def _deployment(pod: Pod, spec: Field) -> None:
+    _replicated(pod, spec)
+    if deadline := spec["progressDeadlineSeconds"]:
+        pod.main.setting(deadline, settings.PROGRESS_DEADLINE, deadline.seconds())
+    config, replicas = pod.main.at("deploy.update_config"), spec["replicas"].count(1)
+    if spec["strategy.type"].to("deploy.update_config").text() == "Recreate":
+        config.update(order="stop-first", parallelism=0)
+        return
+    surge = math.ceil(_share(spec["strategy.rollingUpdate.maxSurge"], replicas))
+    missing = math.floor(_share(spec["strategy.rollingUpdate.maxUnavailable"], replicas))
+    config.update(order="start-first" if surge else "stop-first", parallelism=surge or missing or 1)
+
+
+def _share(source: Field, whole: int) -> float:
+    match = re.fullmatch("([0-9]{1,9})(%?)", source.to("deploy.update_config").text("25%"))
+    if match is None:
+        raise source.error("must be a count or a percentage")
+    return int(match[1]) * whole / 100 if match[2] else int(match[1])
+
+
+def _stateful_set(pod: Pod, spec: Field) -> None:
+    _replicated(pod, spec)
+    _update_strategy(spec)
+    pod.main.put("hostname", pod.main.name + "-{{ordinal .Task.Slot}}")
+    policy = spec["podManagementPolicy"]
+    pod.main.setting(policy, settings.ORDERED, "no" if policy.text() == "Parallel" else "yes")
+    if (name := spec["serviceName"]).text():
+        pod.main.alias([name.to(f"task names such as {pod.main.name}-0.{name.text()}").text()])
+
+
+def _daemon_set(pod: Pod, spec: Field) -> None:
+    pod.main.put("deploy.mode", "global")
+    _update_strategy(spec)
+
+
+def _update_strategy(spec: Field) -> None:
+    if spec["updateStrategy.type"].text() == "RollingUpdate":
+        spec["updateStrategy.type"].to("the default: one task at a time")
+
+
+def _job(pod: Pod, spec: Field) -> None:
+    total = (spec["completions"] or spec["parallelism"]).count(1)
+    pod.main.at("deploy").update(mode="replicated-job", replicas=total)
+    spec["completions"].to("deploy.replicas; all run at the same time")
+    if spec["parallelism"].to("deploy.replicas").count(1) < total:
+        spec["parallelism"].left_out("a stack file cannot set it: use `--max-concurrent`")
+    retries = spec["backoffLimit"].to("deploy.restart_policy, for each slot").count(6)
+    policy = {"condition": "on-failure", "max_attempts": retries}
+    pod.main.put("deploy.restart_policy", policy if retries else {"condition": "none"})
+
+
+def _cron_job(pod: Pod, spec: Field) -> None:
+    _job(pod, spec["jobTemplate.spec"])
+    schedule = spec["schedule"].required().replace("?", "*")
+    try:
+        read_schedule(schedule, spec["timeZone"].text("UTC"))
+    except InvalidArgumentError as error:
+        raise spec["schedule"].error(f"cannot be used: {error}") from error
+    pod.main.setting(spec["schedule"], settings.SCHEDULE, schedule)
+    if zone := spec["timeZone"]:
+        pod.main.setting(zone, settings.TIME_ZONE, zone.text())
+    if (policy := spec["concurrencyPolicy"]).text() in ("Forbid", "Replace"):
+        pod.main.setting(policy, settings.CONCURRENCY, policy.text().lower())
+    else:
+        policy.left_out("runs do not overlap: one that is due during another is skipped")
+    if not spec["startingDeadlineSeconds"].left_out("a run starts at most five minutes late"):
+        pod.main.at("deploy.labels")[settings.CATCH_UP] = "yes"
+    if spec["suspend"].to("deploy.replicas, which is 0 for a suspended job").flag():
+        pod.main.put("deploy.replicas", 0)
+
+
+def _bare_pod(pod: Pod, spec: Field) -> None:
+    conditions = {"Never": "none", "OnFailure": "on-failure"}
+    condition = conditions.get(spec["restartPolicy"].text(), "any")
+    pod.main.put("deploy.restart_policy.condition", condition)
+
+
+#: Kind → the path of its pod template, and its translator.
+_WORKLOADS = {
+    "Deployment": ("spec.template", _deployment),
+    "ReplicaSet": ("spec.template", _replicated),
+    "ReplicationController": ("spec.template", _replicated),
+    "StatefulSet": ("spec.template", _stateful_set),
+    "DaemonSet": ("spec.template", _daemon_set),
+    "Job": ("spec.template", _job),
+    "CronJob": ("spec.jobTemplate.spec.template", _cron_job),
+    "Pod": ("", _bare_pod),
+}
+
+
+def _autoscaler(one: Field, pods: Sequence[Pod]) -> None:
+    spec = one["spec"]
+    target = spec["scaleTargetRef.kind"].text(), spec["scaleTargetRef.name"].text()
+    pod = next((pod for pod in pods if identity(pod.owner) == target), None)
+    if pod is None or pod.sidecars:
+        one.left_out("sidecars would not scale along" if pod else "its target is not in the input")
+        return
+    spec["scaleTargetRef.apiVersion"].to("the target")
+    least, most = spec["minReplicas"], spec["maxReplicas"]
+    if most.count() < least.count(1):
+        raise most.error("is less than minReplicas: raise it, or swap the two")
+    targets = _targets(pod, spec)
+    if not targets:
+        one.left_out("it needs a CPU or memory target, and resources.requests for a percentage")
+        return
+    pod.main.setting(spec["scaleTargetRef"], settings.AUTOSCALE, ",".join(targets))
+    pod.main.setting(least, settings.MIN, least.count(1))
+    pod.main.setting(most, settings.MAX, most.count())
+    for key, label in (("Up", settings.SCALE_UP_WINDOW), ("Down", settings.SCALE_DOWN_WINDOW)):
+        if window := spec[f"behavior.scale{key}.stabilizationWindowSeconds"]:
+            pod.main.setting(window, label, window.seconds())
+
+
+def _targets(pod: Pod, spec: Field) -> list[str]:
+    reserved = pod.main.at("deploy").get("resources", {}).get("reservations", {})
+    label = f"the label {settings.AUTOSCALE}"
+    if not spec["metrics"].each() and "cpus" in reserved:
+        return [f"cpu={spec['targetCPUUtilizationPercentage'].to(label).count(80)}%"]
+    found = []
+    for metric in spec["metrics"].each():
+        resource = metric.to(label)["resource"]
+        name = resource["name"].text()
+        for kind in (metric["type"], resource["target.type"]):
+            kind.to(label)
+        percent = resource["target.averageUtilization"] or resource["targetAverageUtilization"]
+        value = resource["target.averageValue"] or resource["targetAverageValue"]
+        if name not in ("cpu", "memory"):
+            metric.left_out("there is no metrics API: write a `prometheus=` target")
+        elif value:
+            found.append(f"{name}={cores(quantity(value)) if name == 'cpu' else memory(value)}")
+        elif name.replace("cpu", "cpus") in reserved:
+            found.append(f"{name}={percent.count()}%")
+        else:
+            metric.left_out("a percentage needs resources.requests")
+    return found

@@ -1,0 +1,97 @@
+"""The Kubernetes objects of an import, and the pods that they define."""
+
+import base64
+import math
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from fractions import Fraction
+
+from swarmd.importing.fields import Field
+from swarmd.importing.stack import Entry, Stack, size
+
+_UNITS = {
+    **{unit: Fraction(1000) ** power for power, unit in enumerate([*"num", "", *"kMGTPE"], -3)},
+    **{f"{unit}i": Fraction(1024) ** power for power, unit in enumerate("KMGTPE", 1)},
+}
+
+
+@dataclass
+class Pod:
+    """A workload's pod template, and the services that it becomes."""
+
+    stack: Stack
+    #: all objects in the workload's namespace
+    neighbours: Sequence[Field]
+    owner: Field
+    template: Field
+    #: the service of the first container, which owns the network
+    main: Entry
+    sidecars: list[Entry] = field(default_factory=list)
+
+    @property
+    def spec(self) -> Field:
+        """The pod spec."""
+        return self.template["spec"]
+
+    @property
+    def mode(self) -> str:
+        """The mode of its services."""
+        return str(self.main.at("deploy").get("mode", "replicated"))
+
+    def find(self, kind: str, name: str) -> Field | None:
+        """An object in the pod's namespace."""
+        return next((one for one in self.neighbours if identity(one) == (kind, name)), None)
+
+    def has_labels(self, labels: dict[str, str]) -> bool:
+        """Whether a selector matches; an empty one matches nothing."""
+        return bool(labels) and labels.items() <= self.template["metadata.labels"].pairs().items()
+
+    def port(self, reference: Field) -> int:
+        """The number of a port that is given by number or name; 0 if the name is unknown."""
+        if not isinstance(reference.value, str):
+            return reference.count()
+        for container in self.spec["containers"].each():
+            for port in container["ports"].each():
+                if port["name"].text() == reference.value:
+                    return port["containerPort"].count()
+        return 0
+
+
+def identity(manifest: Field) -> tuple[str, str]:
+    """Kind and name."""
+    name = manifest["metadata.name"] or manifest["metadata.generateName"]
+    return manifest["kind"].text(), name.text()
+
+
+def namespace(manifest: Field) -> str:
+    """The object's namespace."""
+    return manifest["metadata.namespace"].text("default")
+
+
+def data_of(manifest: Field) -> dict[str, tuple[Field, bytes]]:
+    """The decoded entries of a ConfigMap or Secret."""
+    is_secret = manifest["kind"].text() == "Secret"
+    encoded, plain = ("data", "stringData") if is_secret else ("binaryData", "data")
+    found = {}
+    for key, entry in manifest[encoded].entries().items():
+        try:
+            found[key] = entry, base64.b64decode("".join(entry.text().split()), validate=True)
+        except ValueError:
+            raise entry.error(f"is not base64: encode it, or move it to {plain}") from None
+    for key, entry in manifest[plain].entries().items():
+        found[key] = entry, entry.text().encode(errors="replace")
+    return found
+
+
+def quantity(source: Field) -> float:
+    """A quantity such as `100m` or `64Mi`."""
+    match = re.fullmatch(r"(\d{0,19}\.?\d{1,19}(?:[eE][-+]?\d{1,2})?)(\w*)", source.text("0"))
+    if match is None or match[2] not in _UNITS:
+        raise source.error("must be a quantity such as 500m or 64Mi")
+    return float(Fraction(match[1]) * _UNITS[match[2]])
+
+
+def memory(source: Field) -> str:
+    """A quantity of bytes, as a Compose size."""
+    return size(math.ceil(quantity(source)))

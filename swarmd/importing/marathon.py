@@ -1,0 +1,188 @@
+"""Translates Marathon's apps, groups and pods."""
+
+import math
+import posixpath
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from swarmd.importing import marathon_tasks as tasks
+from swarmd.importing.fields import Field, Table, reasons_by_key
+from swarmd.importing.stack import Entry, Stack, cores, image, size
+from swarmd.model import settings
+
+_REASONS = reasons_by_key(
+    {
+        "version versionInfo tasks tasksRunning tasksStaged tasksHealthy tasksUnhealthy "
+        "deployments lastTaskFailure": "it is state of the old cluster",
+        "backoffFactor maxLaunchDelay maxLaunchDelaySeconds": "the restart delay is constant",
+        "fetch uris artifacts storeUrls": "nothing is downloaded: put the files into the image",
+        "secrets": "the secret store is not read: see the steps at the top",
+        "pullConfig": "credentials come from `stack deploy --with-registry-auth`",
+        "disk size": "disk space is not reserved",
+        "forcePullImage forcePull": "nodes pull an image once for each version of a service",
+        "acceptedResourceRoles role": "there are no roles: use taints",
+        "healthChecks readinessChecks": "a container has only one health check",
+    }
+)
+_NO_IMAGE = "it has no Docker image: build one for its command"
+_KEYS = {"hostname": "node.hostname", "@hostname": "node.hostname"}
+_APP: Table = {
+    "labels": ("deploy.labels", Field.pairs),
+    "instances": ("deploy.replicas", Field.count),
+    "user": ("user", Field.text),
+    "args": ("command", Field.texts),
+    "backoffSeconds": ("deploy.restart_policy.delay", Field.seconds),
+    "taskKillGracePeriodSeconds": ("stop_grace_period", Field.seconds),
+    "container.docker.image": ("image", image),
+    "container.docker.privileged": ("privileged", Field.flag),
+}
+_POD: Table = {
+    "labels": ("deploy.labels", Field.pairs),
+    "scaling.instances": ("deploy.replicas", Field.count),
+}
+_EVERY_CONTAINER: Table = {
+    "user": ("user", Field.text),
+    "scheduling.backoff.backoff": ("deploy.restart_policy.delay", Field.seconds),
+}
+_CONTAINER: Table = {
+    "image.id": ("image", image),
+    "user": ("user", Field.text),
+    "labels": ("labels", Field.pairs),
+    "exec.command.argv": ("command", Field.texts),
+    "lifecycle.killGracePeriodSeconds": ("stop_grace_period", Field.seconds),
+}
+
+
+class _Imported(NamedTuple):
+    """An app or pod, with the absolute paths that it and its groups depend on."""
+
+    path: str
+    service: Entry
+    dependencies: list[tuple[Field, str]]
+
+
+def translate(stack: Stack, definitions: Sequence[Field]) -> None:
+    """Add the definitions to the stack.  Raises InvalidArgumentError."""
+    imported: list[_Imported] = []
+    for one in definitions:
+        titled = Field(one.value, f"{one.origin}: {one['id'].text('/')}")
+        stack.objects.append((titled, _REASONS))
+        imported += _walk(stack, titled, "/", [])
+    for _, service, dependencies in imported:
+        for source, path in dependencies:
+            source.left_out("it names no imported app")
+            for other in imported:
+                if f"{other.path}/".startswith(f"{path}/") and other.service is not service:
+                    service.at("depends_on")[other.service.name] = {"condition": "service_healthy"}
+                    source.to("depends_on")
+
+
+def _absolute(base: str, path: str) -> str:
+    return posixpath.normpath(posixpath.join(base, path))
+
+
+def _walk(stack: Stack, one: Field, base: str, above: list[tuple[Field, str]]) -> list[_Imported]:
+    path = _absolute(base, one["id"].text())
+    is_group = any(one[key] for key in ("apps", "pods", "groups"))
+    start = path if is_group else posixpath.dirname(path)
+    needs = [*above, *((d, _absolute(start, d.text())) for d in one["dependencies"].each())]
+    if is_group:
+        one["id"].to("a prefix of service names")
+        members = (member for key in ("apps", "pods", "groups") for member in one[key].each())
+        return [found for member in members for found in _walk(stack, member, path, needs)]
+    containers = one["containers"].each()
+    if not all([c["image.id"] for c in containers] or [one["container.docker.image"]]):
+        one.left_out(_NO_IMAGE)
+        return []
+    one["id"].required()
+    service = stack.service(one["id"], path)
+    # The name that Mesos-DNS gives it.
+    service.alias(["-".join(reversed(path.strip("/").split("/"))) + ".marathon.mesos"])
+    (_pod if containers else _app)(stack, one, service)
+    return [_Imported(path, service, needs)]
+
+
+def _app(stack: Stack, app: Field, service: Entry) -> None:
+    service.copy(app, _APP)
+    app["container.type"].to("a Docker container")
+    _shell(app["cmd"], service)
+    _resources(app, service)
+    stack.ask_grants(service)
+    _upgrade(app["upgradeStrategy"], service)
+    for constraint in app["constraints"].each():
+        _constrain(stack, service, constraint, constraint.texts())
+    ports = tasks.app_ports(app, service)
+    tasks.environment(stack, app["env"], service)
+    tasks.parameters(app["container.docker.parameters"], service)
+    tasks.app_volumes(stack, app, service)
+    for check in app["healthChecks"].each():
+        if "healthcheck" not in service.body:
+            tasks.app_check(stack, check, service, ports)
+
+
+def _pod(stack: Stack, pod: Field, main: Entry) -> None:
+    main.copy(pod, _POD)
+    pod["scaling.kind"].to("deploy.replicas")
+    _upgrade(pod["scheduling.upgrade"], main)
+    for one in pod["scheduling.placement.constraints"].each():
+        words = [one[key].text() for key in ("fieldName", "operator", "value")]
+        _constrain(stack, main, one, words)
+    tasks.networks(pod)
+    for index, container in enumerate(pod["containers"].each()):
+        name, service = container["name"].to(f"the service {main.name}"), main
+        if index:
+            service = stack.service(name, f"{main.name}-{name.required()}")
+            service.follow(main)
+        service.copy(pod, _EVERY_CONTAINER).copy(container, _CONTAINER)
+        container["image.kind"].to("a Docker container")
+        if container["exec.overrideEntrypoint"].to("entrypoint").flag():
+            service.put("entrypoint", service.body.pop("command", []))
+        _shell(container["exec.command.shell"], service)
+        _resources(container["resources"], service)
+        stack.ask_grants(service)
+        for source in (pod, container):
+            tasks.environment(stack, source["environment"], service)
+        ports = tasks.endpoints(container, service, main)
+        tasks.pod_volumes(stack, pod, container, service, main)
+        tasks.pod_check(stack, container["healthCheck"], service, ports)
+
+
+def _shell(command: Field, service: Entry) -> None:
+    if command.to("entrypoint and command").text():
+        service.body.update(entrypoint=["/bin/sh", "-c"], command=[command.text()])
+
+
+def _resources(source: Field, service: Entry) -> None:
+    """Mesos reserves both CPU and memory, and limits only memory."""
+    if cpus := source["cpus"].to("deploy.resources.reservations.cpus").number():
+        service.put("deploy.resources.reservations.cpus", cores(cpus))
+    if megabytes := source["mem"].to("a reservation and a limit of memory").number():
+        for kind in ("reservations", "limits"):
+            service.put(f"deploy.resources.{kind}.memory", size(int(megabytes * 2**20)))
+    if gpus := source["gpus"].to("gpus").count():
+        service.put("gpus", [{"count": gpus}])
+
+
+def _upgrade(strategy: Field, service: Entry) -> None:
+    replicas = service.at("deploy").get("replicas", 1)
+    healthy = strategy["minimumHealthCapacity"]
+    if healthy.number() > 1:
+        raise healthy.error("must be between 0 and 1")
+    if healthy:
+        service.setting(healthy, settings.MIN_RUNNING, f"{round(healthy.number() * 100)}%")
+    extra = int(strategy["maximumOverCapacity"].to("deploy.update_config").number(1) * replicas)
+    spare = replicas - math.ceil(healthy.number(1) * replicas)
+    service.at("deploy.update_config").update(
+        order="stop-first" if spare and not extra else "start-first",
+        parallelism=extra or spare or 1,
+    )
+
+
+def _constrain(stack: Stack, service: Entry, source: Field, words: list[str]) -> None:
+    if len(words) not in (2, 3):
+        raise source.error("must have a field, an operator and at most one value")
+    label = words[0].removeprefix("@")
+    if words[0] not in _KEYS:
+        stack.steps.append(f"swarmd node update --label-add {label}=VALUE NODE")
+    key = _KEYS.get(words[0], f"node.labels.{label}")
+    service.constrain(source, " ".join([key, *words[1:]]).strip())

@@ -1,0 +1,214 @@
+"""Translates the ports, variables, volumes and health checks of Marathon's containers."""
+
+import posixpath
+from collections.abc import Mapping, Sequence
+
+from swarmd.importing.fields import Field
+from swarmd.importing.stack import Entry, Stack, literal, slug
+from swarmd.model.settings import STICKY
+
+#: Where Mesos mounts the task's directory; relative paths start there.
+_SANDBOX = "/mnt/mesos/sandbox"
+#: Replaces the ports that Mesos would choose.  Each task has its own address, so they can repeat.
+_FIRST_PORT = 31000
+#: Flags of `docker run` → keys of a Compose service.
+_SCALARS = {
+    "hostname": "hostname",
+    "user": "user",
+    "workdir": "working_dir",
+    "stop-signal": "stop_signal",
+    "log-driver": "logging.driver",
+}
+_LISTS = {
+    "cap-add": "cap_add",
+    "cap-drop": "cap_drop",
+    "dns": "dns",
+    "dns-search": "dns_search",
+    "add-host": "extra_hosts",
+}
+_PAIRS = {"label": "labels", "env": "environment", "log-opt": "logging.options"}
+
+
+def networks(definition: Field) -> None:
+    """Report the network modes: all become the stack's network."""
+    modes = (one["mode"] for one in definition["networks"].each())
+    for mode in (definition["container.docker.network"], *modes):
+        mode.to("the stack's overlay network; only published ports are open on the nodes")
+
+
+def app_ports(app: Field, service: Entry) -> list[int]:
+    """Publish the app's ports and set `$PORT0` and the like; returns the container's ports."""
+    networks(app)
+    mappings = app["container.portMappings"] or app["container.docker.portMappings"]
+    found: list[int] = []
+    for index, one in enumerate((mappings or app["portDefinitions"] or app["ports"]).each()):
+        is_number = not isinstance(one.value, dict)
+        if mappings:
+            inner, host, outer = (
+                one[key].to("ports").count() for key in ("containerPort", "hostPort", "servicePort")
+            )
+        else:
+            inner = outer = (one if is_number else one["port"]).to("ports").count()
+            host = inner if app["requirePorts"].to("ports").flag() else 0
+        found.append(inner or host or _FIRST_PORT + index)
+        names = [f"PORT{index}", *(["PORT"] if index == 0 else [])]
+        if not is_number and (name := one["name"].to("a PORT_ variable").text()):
+            names.append(f"PORT_{name.upper()}")
+        service.at("environment").update(dict.fromkeys(names, str(found[-1])))
+        protocols = "tcp" if is_number else one["protocol"].to("ports").text("tcp")
+        for protocol in protocols.split(","):
+            if host:
+                _host_port(service, found[-1], host, protocol)
+            if not host or outer not in (0, host):
+                service.publish(found[-1], outer, protocol)
+    return found
+
+
+def _host_port(service: Entry, target: int, published: int, protocol: str) -> None:
+    service.publish(target, published, protocol, "host")
+    service.put("deploy.update_config.order", "stop-first")
+
+
+def endpoints(container: Field, service: Entry, main: Entry) -> dict[str, int]:
+    """Publish the endpoints of a pod's container; returns its ports by name."""
+    found = {}
+    for one in container["endpoints"].each():
+        name, host = one["name"].to("an ENDPOINT_ variable").required(), one["hostPort"].to("ports")
+        free = _FIRST_PORT + len(main.body.get("ports", ()))
+        found[name] = one["containerPort"].to("ports").count() or host.count() or free
+        service.at("environment")[f"ENDPOINT_{name.upper()}"] = str(found[name])
+        for protocol in one["protocol"].to("ports").texts() or ["tcp"]:
+            if host:
+                _host_port(main, found[name], host.count(), "udp" if protocol == "udp" else "tcp")
+    return found
+
+
+def environment(stack: Stack, variables: Field, service: Entry) -> None:
+    """Copy variables.  A mapping in place of a value refers to a secret."""
+    for name, value in variables.entries().items():
+        if isinstance(value.value, dict):
+            stack.ask_variable(service, name, value)
+        else:
+            service.at("environment")[name] = literal(value.kept("environment").text())
+
+
+def parameters(flags: Field, service: Entry) -> None:
+    """Translate flags of `docker run`."""
+    for one in flags.each():
+        key, value = one["key"].text(), one["value"].text()
+        if path := _SCALARS.get(key):
+            service.put(path, value)
+        elif path := _LISTS.get(key):
+            service.add(path, value)
+        elif path := _PAIRS.get(key):
+            name, _, value = value.partition("=")
+            service.at(path)[name] = literal(value) if key == "env" else value
+        else:
+            one.left_out(f"--{key} is not translated: add its Compose key, if there is one")
+            continue
+        one.to(path)
+
+
+def app_volumes(stack: Stack, app: Field, service: Entry) -> None:
+    """Mount an app's volumes.  A relative `hostPath` refers to a persistent volume."""
+    volumes = app["container.volumes"].each()
+    persistent = {one["containerPath"].text() for one in volumes if one["persistent"]}
+    for one in volumes:
+        path, host = one["containerPath"].to("volumes").required(), one["hostPath"].to("volumes")
+        target = posixpath.join(_SANDBOX, path)
+        is_read_only = one["mode"].to("volumes").text() == "RO"
+        if one["persistent"] or host.text() in persistent:
+            one["persistent"].to("an empty volume for each slot, without a size limit")
+            name = stack.volume(f"{service.name}-{host.text(path)}")
+            service.mount("volume", name, target, read_only=is_read_only, per="slot")
+            service.put("deploy.update_config.order", "stop-first")
+        elif external := one["external"]:
+            name = external["name"].to("volumes").required()
+            entry = stack.top.at("volumes")[stack.volume(name)]
+            entry["name"] = name
+            if driver := external["options"].entries().get("dvdi/driver"):
+                entry["driver"] = driver.kept("the volume's driver").text()
+            service.mount("volume", slug(name), target, read_only=is_read_only)
+        elif one["secret"]:
+            _secret(stack, service, one["secret"], target)
+        elif host.text().startswith("/"):
+            _bind(service, host.text(), target, is_read_only=is_read_only)
+        else:
+            one.left_out("it refers to the Mesos sandbox: put the files into the image")
+
+
+def pod_volumes(stack: Stack, pod: Field, container: Field, service: Entry, main: Entry) -> None:
+    """Mount the volumes of a pod's container."""
+    volumes = {one["name"].text(): one for one in pod["volumes"].each()}
+    for mount in container["volumeMounts"].each():
+        name, path = (mount[key].to("volumes").required() for key in ("name", "mountPath"))
+        if name not in volumes:
+            raise mount.error(f"refers to the volume {name}, which the pod lacks: declare it")
+        volume, target = volumes[name], posixpath.join(_SANDBOX, path)
+        is_read_only = mount["readOnly"].to("volumes").flag()
+        if target != path:
+            service.put("working_dir", _SANDBOX)
+        volume["name"].to("volumes")
+        if host := volume["host"].to("a bind mount"):
+            _bind(service, host.text(), target, is_read_only=is_read_only)
+        elif volume["secret"]:
+            _secret(stack, service, volume["secret"], target)
+        elif volume["persistent"].to("an empty volume for each slot, without a size limit"):
+            source = stack.volume(f"{main.name}-{name}")
+            service.mount("volume", source, target, read_only=is_read_only, per="slot")
+            for one in (main, service):
+                one.put("deploy.update_config.order", "stop-first")
+            main.at("deploy.labels")[STICKY] = "yes"
+        else:
+            volume["name"].to("a volume for each slot; it outlives the tasks")
+            source = stack.pod_volume(f"{main.name}-{name}")
+            service.mount("volume", source, target, read_only=is_read_only)
+
+
+def _bind(service: Entry, source: str, target: str, *, is_read_only: bool) -> None:
+    service.mount("bind", source, target, read_only=is_read_only, bind={"create_host_path": True})
+
+
+def _secret(stack: Stack, service: Entry, source: Field, target: str) -> None:
+    name = slug(f"{service.name}-{source.to('an external secret').text()}")
+    stack.external("secrets", name)
+    service.add("secrets", {"source": name, "target": target})
+
+
+def app_check(stack: Stack, check: Field, service: Entry, ports: Sequence[int]) -> None:
+    """Translate one of an app's health checks."""
+    protocol, command, port, index, path = (
+        check[key].to("healthcheck.test")
+        for key in ("protocol", "command.value", "port", "portIndex", "path")
+    )
+    scheme = protocol.text("HTTP").removeprefix("MESOS_").lower()
+    if scheme == "command":
+        _check(check, service, ["CMD-SHELL", command.required()])
+    else:
+        number = port.count() or next(iter(ports[index.count() :]), 0)
+        _check(check, service, stack.network_check(check, scheme, number, path.text()))
+
+
+def pod_check(stack: Stack, check: Field, service: Entry, ports: Mapping[str, int]) -> None:
+    """Translate the health check of a pod's container."""
+    if command := check["exec.command"].to("healthcheck.test"):
+        shell = command["shell"].text()
+        _check(check, service, ["CMD-SHELL", shell] if shell else ["CMD", *command["argv"].texts()])
+    elif action := (check["http"] or check["tcp"]).to("healthcheck.test"):
+        scheme = action["scheme"].text("http").lower() if check["http"] else "tcp"
+        port = ports.get(action["endpoint"].text(), 0)
+        _check(check, service, stack.network_check(check, scheme, port, action["path"].text()))
+
+
+def _check(check: Field, service: Entry, test: list[str] | None) -> None:
+    retries = check["maxConsecutiveFailures"].kept("healthcheck.retries").count(3)
+    if not retries:
+        check.left_out("it must never end the task, and a failed health check does")
+    elif test:
+        service.at("healthcheck").update(
+            test=test,
+            interval=check["intervalSeconds"].to("healthcheck.interval").seconds(60),
+            timeout=check["timeoutSeconds"].to("healthcheck.timeout").seconds(20),
+            start_period=check["gracePeriodSeconds"].to("healthcheck.start_period").seconds(300),
+            retries=retries,
+        )

@@ -1,0 +1,88 @@
+"""Renders an imported stack with its report, and checks that it can be deployed."""
+
+import json
+import posixpath
+from collections import Counter
+from collections.abc import Iterator
+
+from swarmd import compose
+from swarmd.compose.render import to_yaml
+from swarmd.engine.version import NEWEST_API
+from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.importing.fields import Outcome
+from swarmd.importing.stack import Stack
+from swarmd.model.validate import check_service, normalised
+from swarmd.wire.container import check_templates
+from swarmd.wire.service import decode_spec
+
+_LINKS = {Outcome.KEPT: "as", Outcome.TRANSLATED: "to", Outcome.LEFT_OUT: "because"}
+
+
+def stack_file(stack: Stack) -> str:
+    """The text of the stack file.  Raises InvalidArgumentError if it could not be deployed."""
+    if not stack.services:
+        problem = "the input has no workload that can be imported: add the files that define one"
+        raise InvalidArgumentError("\n".join([problem, *map(_one_line, _report(stack))]))
+    head = ["Written by `swarmd import`. The report at the end lists each field of the input."]
+    if stack.steps:
+        head += ["", "Before you deploy:", *(f"  {step}" for step in dict.fromkeys(stack.steps))]
+    services = {
+        name: {"image": service.body.get("image")} | dict(sorted(service.body.items()))
+        for name, service in stack.services.items()
+    }
+    body = to_yaml(_escaped({"services": services, **stack.top.body}))
+    _check(stack, body)
+    return _comment(head) + body + _comment(list(_report(stack)))
+
+
+def summary(stack: Stack) -> str:
+    """How many fields were kept, translated and left out."""
+    counts = Counter(line.outcome for one, reasons in stack.objects for line in one.lines(reasons))
+    return ", ".join(f"{counts[outcome]} {outcome}" for outcome in Outcome)
+
+
+def _report(stack: Stack) -> Iterator[str]:
+    for one, reasons in stack.objects:
+        yield from ("", one.origin)
+        for outcome, path, text in one.lines(reasons):
+            yield f"  {outcome:10}  {path or 'all fields'}  {_LINKS[outcome]} {text}"
+
+
+def _comment(lines: list[str]) -> str:
+    return "".join(f"# {_one_line(line)}".rstrip() + "\n" for line in lines)
+
+
+def _one_line(text: str) -> str:
+    """Keys come from the input, and a line break in one would end the comment."""
+    return "".join(char if char.isprintable() else "?" for char in text)
+
+
+def _escaped(value: object) -> object:
+    """The value with each `$` doubled, so that deploying does not interpolate it."""
+    if isinstance(value, dict):
+        return {key: _escaped(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_escaped(item) for item in value]
+    return value.replace("$", "$$") if isinstance(value, str) else value
+
+
+def _check(stack: Stack, text: str) -> None:
+    """Run the checks of `stack deploy`, and those of a manager that need no cluster."""
+
+    def read(path: str, _kind: str = "") -> bytes:
+        return stack.files[posixpath.basename(path)]
+
+    place = "the stack"
+    try:
+        loaded = compose.load(
+            [("result", text)], {}, read_file=lambda path: read(path).decode(), folder="/"
+        )
+        for name, body in compose.specs(loaded, "s", read_data=read).services.items():
+            place = f"the service {name.removeprefix('s_')}"
+            spec = normalised(decode_spec(json.dumps(body).encode(), NEWEST_API))
+            check_service(spec)
+            check_templates(spec)
+    except SwarmError as error:
+        raise InvalidArgumentError(
+            f"{place} could not be deployed: {error}\nCorrect that in the input, and import again."
+        ) from error

@@ -1,0 +1,161 @@
+"""Translates a pod spec: each container becomes a service."""
+
+from swarmd.importing.fields import Field, Table
+from swarmd.importing.manifests import Pod, memory, quantity
+from swarmd.importing.stack import Entry, cores, image
+from swarmd.importing.storage import Variables, mounts_only_files, translate_mounts
+
+
+def _cpus(source: Field) -> str:
+    return cores(quantity(source))
+
+
+_NETWORK: Table = {
+    "hostname": ("hostname", Field.text),
+    "dnsConfig.nameservers": ("dns", Field.texts),
+    "dnsConfig.searches": ("dns_search", Field.texts),
+}
+_EVERY_CONTAINER: Table = {
+    "metadata.labels": ("labels", Field.pairs),
+    "spec.securityContext.supplementalGroups": ("group_add", Field.texts),
+}
+_CONTAINER: Table = {
+    "workingDir": ("working_dir", Field.text),
+    "tty": ("tty", Field.flag),
+    "stdin": ("stdin_open", Field.flag),
+    "resources.limits.cpu": ("deploy.resources.limits.cpus", _cpus),
+    "resources.limits.memory": ("deploy.resources.limits.memory", memory),
+    "resources.requests.cpu": ("deploy.resources.reservations.cpus", _cpus),
+    "resources.requests.memory": ("deploy.resources.reservations.memory", memory),
+    "securityContext.privileged": ("privileged", Field.flag),
+    "securityContext.readOnlyRootFilesystem": ("read_only", Field.flag),
+    "securityContext.capabilities.add": ("cap_add", Field.texts),
+    "securityContext.capabilities.drop": ("cap_drop", Field.texts),
+}
+
+
+def translate_pod(pod: Pod) -> None:
+    """Fill the main service, and add services for sidecars and init containers."""
+    spec, main = pod.spec, pod.main
+    if not spec["containers"].each():
+        raise spec["containers"].error("is missing: add a container")
+    first, *others = spec["containers"].each()
+    spec["restartPolicy"].to("deploy.restart_policy")
+    _network(pod)
+    first["name"].to(f"the service {main.name}")
+    _container(pod, first, main)
+    previous: dict[str, object] = {}
+    for one in spec["initContainers"].each():
+        if one["restartPolicy"].to("a sidecar, which starts after the first container"):
+            others.append(one)
+        elif job := _init_job(pod, one):
+            job.body.update(previous)
+            previous = {"depends_on": {job.name: {"condition": "service_completed_successfully"}}}
+    main.body.update(previous)
+    for one in others:
+        if pod.mode == "replicated-job":
+            one.left_out("a job has only one container")
+        else:
+            pod.sidecars.append(_extra_service(pod, one))
+            pod.sidecars[-1].follow(main)
+
+
+def _network(pod: Pod) -> None:
+    spec, main = pod.spec, pod.main
+    main.copy(spec, _NETWORK)
+    if spec["hostNetwork"].to("networks").flag():
+        pod.stack.use_host_network(main)
+    for alias in spec["hostAliases"].to("extra_hosts").each():
+        for name in alias["hostnames"].texts():
+            main.add("extra_hosts", f"{name}:{alias['ip'].required()}")
+    for one in spec["securityContext.sysctls"].to("sysctls").each():
+        main.at("sysctls")[one["name"].required()] = one["value"].text()
+
+
+def _extra_service(pod: Pod, container: Field) -> Entry:
+    name = container["name"]
+    service = pod.stack.service(name, f"{pod.main.name}-{name.required()}")
+    _container(pod, container, service)
+    return service
+
+
+def _init_job(pod: Pod, container: Field) -> Entry | None:
+    is_local = container["securityContext.privileged"].flag() or pod.mode != "replicated"
+    if is_local or not mounts_only_files(pod, container):
+        container.left_out("it has to run before each task: move its work into the entrypoint")
+        name = container["name"].text()
+        pod.stack.steps.append(f"Move the init container {name} into {pod.main.name}'s entrypoint.")
+        return None
+    job = _extra_service(pod, container)
+    job.put("deploy.mode", "replicated-job")
+    job.put("deploy.restart_policy.condition", "on-failure")
+    container["name"].to(f"the job {job.name}, which runs once for all tasks")
+    return job
+
+
+def _container(pod: Pod, container: Field, service: Entry) -> None:
+    service.put("image", image(container["image"].kept("image")))
+    service.copy(pod.template, _EVERY_CONTAINER).copy(container, _CONTAINER)
+    grace = pod.spec["terminationGracePeriodSeconds"].to("stop_grace_period")
+    service.put("stop_grace_period", grace.seconds(30))
+    # In Kubernetes a request defaults to the limit.
+    for key, limit in service.at("deploy").get("resources", {}).get("limits", {}).items():
+        service.at("deploy.resources.reservations").setdefault(key, limit)
+    if gpus := container["resources.limits"].entries().get("nvidia.com/gpu"):
+        service.put("gpus", [{"count": int(quantity(gpus.to("gpus, which tasks share")))}])
+    pod.stack.ask_grants(service)
+    variables = Variables(pod, container, service)
+    for key, target in (("command", "entrypoint"), ("args", "command")):
+        if words := container[key].kept(target).texts():
+            service.put(target, [variables.expand(word, container[key]) for word in words])
+    user, group = (
+        container[f"securityContext.{key}"] or pod.spec[f"securityContext.{key}"]
+        for key in ("runAsUser", "runAsGroup")
+    )
+    if user:
+        service.put("user", ":".join(one.to("user").text() for one in (user, group) if one))
+    for port in container["ports"].each():
+        if port["hostPort"].count() and not pod.main.is_on_host_network:
+            target_port, published = (port[k].to("ports") for k in ("containerPort", "hostPort"))
+            protocol = port["protocol"].to("ports").text("tcp")
+            pod.main.publish(target_port.count(), published.count(), protocol, "host")
+            pod.main.put("deploy.update_config.order", "stop-first")
+    translate_mounts(pod, container, service)
+    _health_check(pod, container, service)
+
+
+def _health_check(pod: Pod, container: Field, service: Entry) -> None:
+    """A failed health check restarts the task, so the liveness probe is the closer match."""
+    for key in ("livenessProbe", "readinessProbe"):
+        probe = container[key]
+        if probe and (test := _test(pod, probe)):
+            break
+    else:
+        return
+    start = probe["initialDelaySeconds"].to("healthcheck.start_period").count()
+    if startup := container["startupProbe"]:
+        delay, period, tries = (
+            startup[name].to("healthcheck.start_period")
+            for name in ("initialDelaySeconds", "periodSeconds", "failureThreshold")
+        )
+        start += delay.count() + period.count(10) * tries.count(3)
+    service.at("healthcheck").update(
+        test=test,
+        interval=probe["periodSeconds"].to("healthcheck.interval").seconds(10),
+        timeout=probe["timeoutSeconds"].to("healthcheck.timeout").seconds(1),
+        retries=probe["failureThreshold"].kept("healthcheck.retries").count(3),
+        start_period=f"{start}s",
+    )
+
+
+def _test(pod: Pod, probe: Field) -> list[str] | None:
+    target = "healthcheck.test; a task that fails it is replaced"
+    if command := probe["exec.command"]:
+        return ["CMD", *command.to(target).texts()]
+    action = probe["httpGet"] or probe["tcpSocket"]
+    if not action:
+        probe.left_out("only exec, HTTP and TCP probes can be translated")
+        return None
+    scheme = action["scheme"].to(target).text("http").lower() if probe["httpGet"] else "tcp"
+    port, path = pod.port(action["port"].to(target)), action["path"].to(target).text()
+    return pod.stack.network_check(probe, scheme, port, path)

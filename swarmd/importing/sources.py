@@ -1,0 +1,85 @@
+"""Parses the files of an import, and passes each object to the translator of its system."""
+
+import json
+from collections.abc import Iterator, Sequence
+
+import yaml
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.importing import kubernetes, marathon
+from swarmd.importing.fields import Field
+from swarmd.importing.stack import Stack
+
+_SUPPORTED = "import reads Kubernetes manifests and Marathon's app, group and pod files"
+#: A top-level key → what the file is, and what to do.
+_OTHERS = {
+    "services": "a Compose file: deploy it directly with `swarmd stack deploy -c`",
+    "Spec": "output of `docker inspect`: use `swarmd import --swarm` on a manager",
+    "Job": f"a Nomad job, but {_SUPPORTED}",
+    "containerDefinitions": f"an ECS task definition, but {_SUPPORTED}",
+}
+
+
+class _Loader(yaml.SafeLoader):
+    """Reads dates and `=` as strings, as Kubernetes does."""
+
+
+for _tag in ("timestamp", "value"):
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", lambda _, node: node.value)
+
+
+def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
+    """Translate (name, text) pairs into the stack.  Raises InvalidArgumentError."""
+    manifests, definitions = [], []
+    for name, text in files:
+        try:
+            found = list(_objects(_parse(name, text.removeprefix("\ufeff")), name))
+        except RecursionError:
+            raise InvalidArgumentError(f"{name} is nested too deeply: {_SUPPORTED}") from None
+        for one in found:
+            if one["kind"].value == "Kustomization":
+                raise InvalidArgumentError(
+                    f"{name} is a kustomization: run `kubectl kustomize DIR | swarmd import -`"
+                )
+            if one["kind"]:
+                manifests.append(one)
+            elif one["id"] or one["apps"] or one["groups"]:
+                definitions.append(one)
+            else:
+                known = (what for key, what in _OTHERS.items() if one[key])
+                what = next(known, f"of an unknown format: {_SUPPORTED}")
+                raise InvalidArgumentError(f"{name} is {what}")
+    kubernetes.translate(stack, manifests)
+    marathon.translate(stack, definitions)
+
+
+def _parse(name: str, text: str) -> object:
+    try:
+        return json.loads(text)
+    except ValueError as error:
+        if name.endswith(".json"):
+            raise InvalidArgumentError(f"{name} is not valid JSON: {error}") from error
+    try:
+        return list(yaml.load_all(text, _Loader))
+    except (yaml.YAMLError, ValueError) as error:
+        mark = getattr(error, "problem_mark", None)
+        place = f"{name}:{mark.line + 1}" if mark else name
+        problem = getattr(error, "problem", "an invalid character or number")
+        advice = "render templates first, as with `helm template`" if "{{" in text else _SUPPORTED
+        raise InvalidArgumentError(f"{place}: invalid YAML ({problem}): {advice}") from error
+
+
+def _objects(value: object, name: str) -> Iterator[Field]:
+    """The objects in a file, without the lists and envelopes that APIs put around them."""
+    if isinstance(value, list):
+        for item in value:
+            yield from _objects(item, name)
+    elif not isinstance(value, dict):
+        if value is not None:
+            raise InvalidArgumentError(f"{name} is of an unknown format: {_SUPPORTED}")
+    elif str(value.get("kind")).endswith("List") and "items" in value:
+        yield from _objects(value["items"], name)
+    elif value.keys() == {"app"}:
+        yield from _objects(value["app"], name)
+    else:
+        yield Field(value, name)

@@ -1,0 +1,217 @@
+"""The stack that an import builds, and the translations that all systems share."""
+
+import copy
+import re
+import shlex
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from swarmd.dispatcher.scheduler.expressions import parse
+from swarmd.errors import InvalidArgumentError
+from swarmd.importing.fields import Field, Table
+from swarmd.model.names import NAMESPACE_LABEL, is_image
+
+_STACK_NAME = f'{{{{index .Service.Labels "{NAMESPACE_LABEL}"}}}}'
+
+
+class Entry:
+    """A mapping of the stack file, such as a service.  Paths are dotted."""
+
+    def __init__(self, name: str = "") -> None:
+        self.name = name
+        self.body: dict[str, Any] = {}
+
+    def at(self, path: str) -> dict[str, Any]:
+        """The mapping at the path, created if necessary."""
+        found = self.body
+        for key in filter(None, path.split(".")):
+            found = found.setdefault(key, {})
+        return found
+
+    def put(self, path: str, value: object) -> None:
+        """Set a value."""
+        parent, _, key = path.rpartition(".")
+        self.at(parent)[key] = value
+
+    def add(self, path: str, value: object) -> None:
+        """Append to a list, unless it has the value already."""
+        parent, _, key = path.rpartition(".")
+        if value not in (values := self.at(parent).setdefault(key, [])):
+            values.append(value)
+
+    def copy(self, source: Field, table: Table) -> "Entry":
+        """Translate the fields that the table lists."""
+        for key, (path, read) in table.items():
+            if (found := source[key]) and (value := read(found)) not in ([], {}):
+                self.put(path, value)
+                (found.kept if value == found.value else found.to)(path)
+        return self
+
+    def setting(self, source: Field, label: str, value: object) -> None:
+        """Translate a field to a service label."""
+        self.at("deploy.labels")[label] = str(value)
+        source.to(f"the label {label}")
+
+    def constrain(self, source: Field, *expressions: str) -> None:
+        """Translate a field to constraints, or leave it out if the scheduler would refuse one."""
+        try:
+            for expression in expressions:
+                parse(expression)
+        except InvalidArgumentError as error:
+            source.left_out(str(error))
+            return
+        for expression in expressions:
+            self.add("deploy.placement.constraints", expression)
+        source.to(f"the constraint {' and '.join(expressions)}")
+
+    def mount(self, kind: str, source: str, target: str, **options: object) -> None:
+        """Add a mount; options that are false or empty are omitted."""
+        mount = {"type": kind, "source": source, "target": target, **options}
+        self.add("volumes", {key: value for key, value in mount.items() if value})
+
+    def publish(self, target: int, published: int, protocol: str, mode: str = "ingress") -> None:
+        """Publish a port; with 0, the swarm chooses the number."""
+        port = {"target": target, "published": published, "protocol": protocol.lower()}
+        self.add("ports", {key: value for key, value in port.items() if value} | {"mode": mode})
+
+    def alias(self, names: Iterable[str]) -> None:
+        """Give a service more names in the stack's network."""
+        for name in names:
+            if name != self.name:
+                self.add("networks.default.aliases", name)
+
+    def follow(self, main: "Entry") -> None:
+        """Make this service a sidecar: one task beside each task of `main`, in its network."""
+        self.put("network_mode", f"service:{main.name}")
+        deploy = main.at("deploy")
+        is_global = deploy.get("mode") == "global"
+        for key in ("mode", "placement") if is_global else ("replicas",):
+            if key in deploy:
+                self.put(f"deploy.{key}", copy.deepcopy(deploy[key]))
+
+    @property
+    def is_on_host_network(self) -> bool:
+        """Whether the service uses the network of its node."""
+        return "host" in self.body.get("networks", ())
+
+
+@dataclass
+class Stack:
+    """A stack file, the files that it refers to, and the input that the report covers."""
+
+    #: the directory for `files`, relative to the stack file
+    folder: str
+    #: whether HTTP and TCP checks become commands, which need tools in the image
+    has_network_checks: bool = False
+    services: dict[str, Entry] = field(default_factory=dict)
+    #: networks, volumes, secrets and configs
+    top: Entry = field(default_factory=Entry)
+    files: dict[str, bytes] = field(default_factory=dict, repr=False)
+    #: each imported object, with its system's reasons for unmarked fields
+    objects: list[tuple[Field, Mapping[str, str]]] = field(default_factory=list)
+    #: what the user has to do before deploying
+    steps: list[str] = field(default_factory=list)
+
+    def service(self, source: Field, name: str) -> Entry:
+        """Add a service.  Raises InvalidArgumentError if the name is taken."""
+        name = slug(name)
+        if name in self.services:
+            raise source.error(
+                f"gives a second service named {name}: rename it, or import it into another stack"
+            )
+        source.to(f"the service {name}")
+        return self.services.setdefault(name, Entry(name))
+
+    def file(self, name: str, data: bytes) -> str:
+        """Add a file, and return its path from the stack file."""
+        self.files[name] = data
+        return f"./{self.folder}/{name}"
+
+    def payload(self, section: str, name: str, data: bytes) -> dict[str, Any]:
+        """Declare a secret or config.  Only the text of configs goes into the stack file."""
+        text = data.decode(errors="replace")
+        if section == "configs" and text.encode() == data:
+            entry = {"content": text}
+        else:
+            entry = {"file": self.file(f"{section[:-1]}-{name}", data)}
+        self.top.at(section)[name] = entry
+        return entry
+
+    def external(self, section: str, name: str) -> None:
+        """Declare a secret or config whose data is not in the input."""
+        self.top.at(section)[name] = {"external": True}
+        self.steps.append(f"swarmd {section[:-1]} create {name} FILE")
+
+    def ask_variable(self, service: Entry, name: str, source: Field) -> None:
+        """Take a variable whose value is not in the input from the deploying shell."""
+        service.at("environment")[name] = None
+        source.to("environment; the value comes from the shell that deploys")
+        self.steps.append(f"export {name}=VALUE")
+
+    def ask_grants(self, service: Entry) -> None:
+        """Add a step for each kind of host access that the service needs."""
+        for grant in ("privileged", "gpus"):
+            if service.body.get(grant):
+                self.steps.append(f"Start the nodes' daemons with `--allow {grant}`.")
+
+    def volume(self, name: str) -> str:
+        """Declare a volume, and return its key."""
+        self.top.at("volumes").setdefault(slug(name), {})
+        return slug(name)
+
+    def pod_volume(self, name: str) -> str:
+        """Declare a volume that tasks with the same slot number share, and return its key."""
+        key = self.volume(name)
+        self.top.at("volumes")[key]["name"] = f"{_STACK_NAME}_{key}-{{{{.Task.Slot}}}}"
+        return key
+
+    def use_host_network(self, service: Entry) -> None:
+        """Put a service into the network of its node."""
+        service.put("networks", {"host": None})
+        self.top.put("networks.host", {"external": True})
+
+    def network_check(self, source: Field, scheme: str, port: int, path: str) -> list[str] | None:
+        """The command for an HTTP or TCP check; None if the check is left out."""
+        if not port:
+            source.left_out("its port is not declared")
+            return None
+        if not self.has_network_checks:
+            tools = "nc" if scheme == "tcp" else "curl or wget"
+            source.left_out(f"it needs sh and {tools} in the image: if so, use --network-checks")
+            return None
+        if scheme == "tcp":
+            return ["CMD-SHELL", f"nc -w 1 127.0.0.1 {port} </dev/null"]
+        url = shlex.quote(f"{scheme}://127.0.0.1:{port}/{path.removeprefix('/')}")
+        wget = "wget --no-check-certificate" if scheme == "https" else "wget"
+        return ["CMD-SHELL", f"curl -fsko /dev/null {url} || {wget} -qO /dev/null {url}"]
+
+
+def image(source: Field) -> str:
+    """An image reference.  Raises InvalidArgumentError, for example for a placeholder."""
+    if not is_image(source.required()):
+        raise source.error("is not a valid image: write [REGISTRY/]NAME[:TAG] in lower case")
+    return source.text()
+
+
+def slug(name: str) -> str:
+    """A name that is valid for services and volumes."""
+    return re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-_")
+
+
+def literal(text: str) -> str:
+    """Escape a variable's value, which a swarm would expand as a template."""
+    return text.replace("{{", '{{"{{"}}')
+
+
+def size(count: int) -> str:
+    """Bytes in the largest exact unit."""
+    for unit, shift in (("G", 30), ("M", 20), ("K", 10)):
+        if count and not count % (1 << shift):
+            return f"{count >> shift}{unit}"
+    return str(count)
+
+
+def cores(count: float) -> str:
+    """A number of CPUs without an exponent."""
+    return f"{count:.9f}".rstrip("0").rstrip(".")

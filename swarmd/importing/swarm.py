@@ -1,0 +1,309 @@
+"""Translates the objects of a Docker swarm, as its API lists them."""
+
+import base64
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.importing.fields import Field, Table, reasons_by_key
+from swarmd.importing.stack import Entry, Stack, cores, size, slug
+from swarmd.lib.golang import duration_text
+from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
+
+#: The lists that an import reads from the API.
+LISTS = ("services", "networks", "configs", "secrets", "nodes", "tasks")
+
+_REASONS = reasons_by_key(
+    {
+        "Id Created Scope Peers Containers ForceUpdate": "it is state of the old swarm",
+        "Platforms": "the image determines the platforms",
+        "Runtime": "tasks are always containers",
+        "Privileges": "a stack file cannot set security options",
+        "MaxConcurrent": "a stack file runs all tasks of a job at once: use `--max-concurrent`",
+    }
+)
+
+
+def _duration(source: Field) -> str:
+    return duration_text(source.count())
+
+
+def _same(source: Field) -> object:
+    return source.pairs() if isinstance(source.value, dict) else source.value
+
+
+def _labels(source: Field) -> dict[str, str]:
+    source.to("labels; a deployment sets those of its stack")
+    return {k: v for k, v in source.pairs().items() if not k.startswith("com.docker.stack.")}
+
+
+def _network_options(source: Field) -> dict[str, str]:
+    source.to("driver_opts; the new swarm chooses the VXLAN id")
+    return {key: value for key, value in source.pairs().items() if "vxlanid_list" not in key}
+
+
+def _hosts(source: Field) -> list[str]:
+    return [f"{name}:{line.split()[0]}" for line in source.texts() for name in line.split()[1:]]
+
+
+def _ulimits(source: Field) -> dict[str, object]:
+    return {one["Name"]: {"soft": one["Soft"], "hard": one["Hard"]} for one in source.value}
+
+
+def _unchanged(**paths: str) -> Table:
+    return {key: (path, _same) for key, path in paths.items()}
+
+
+def _below(source: str, target: str, table: Table) -> Table:
+    return {f"{source}.{key}": (f"{target}.{path}", read) for key, (path, read) in table.items()}
+
+
+_UPDATE: Table = {
+    **_unchanged(Parallelism="parallelism", FailureAction="failure_action", Order="order"),
+    "MaxFailureRatio": ("max_failure_ratio", _same),
+    "Delay": ("delay", _duration),
+    "Monitor": ("monitor", _duration),
+}
+_RESOURCES: Table = {
+    "NanoCPUs": ("cpus", lambda source: cores(source.count() / 1e9)),
+    "MemoryBytes": ("memory", lambda source: size(source.count())),
+    "Pids": ("pids", _same),
+}
+_SERVICE: Table = {
+    "Labels": ("deploy.labels", _labels),
+    "Mode.Replicated.Replicas": ("deploy.replicas", _same),
+    "Mode.ReplicatedJob.TotalCompletions": ("deploy.replicas", _same),
+    "EndpointSpec.Mode": ("deploy.endpoint_mode", _same),
+    **_below("UpdateConfig", "deploy.update_config", _UPDATE),
+    **_below("RollbackConfig", "deploy.rollback_config", _UPDATE),
+}
+_TASK: Table = {
+    **_below("Resources.Limits", "deploy.resources.limits", _RESOURCES),
+    **_below("Resources.Reservations", "deploy.resources.reservations", _RESOURCES),
+    **_below("LogDriver", "logging", _unchanged(Name="driver", Options="options")),
+    "RestartPolicy.Condition": ("deploy.restart_policy.condition", _same),
+    "RestartPolicy.MaxAttempts": ("deploy.restart_policy.max_attempts", _same),
+    "RestartPolicy.Delay": ("deploy.restart_policy.delay", _duration),
+    "RestartPolicy.Window": ("deploy.restart_policy.window", _duration),
+    "Placement.MaxReplicas": ("deploy.placement.max_replicas_per_node", _same),
+}
+_CONTAINER: Table = {
+    **_unchanged(Image="image", Command="entrypoint", Args="command", Env="environment"),
+    **_unchanged(Hostname="hostname", Dir="working_dir", User="user", Groups="group_add"),
+    **_unchanged(Init="init", StopSignal="stop_signal", TTY="tty", OpenStdin="stdin_open"),
+    **_unchanged(ReadOnly="read_only", Isolation="isolation", Sysctls="sysctls"),
+    **_unchanged(CapabilityAdd="cap_add", CapabilityDrop="cap_drop", OomScoreAdj="oom_score_adj"),
+    **_below("Healthcheck", "healthcheck", _unchanged(Test="test", Retries="retries")),
+    "Healthcheck.Interval": ("healthcheck.interval", _duration),
+    "Healthcheck.Timeout": ("healthcheck.timeout", _duration),
+    "Healthcheck.StartPeriod": ("healthcheck.start_period", _duration),
+    "Healthcheck.StartInterval": ("healthcheck.start_interval", _duration),
+    "DNSConfig.Nameservers": ("dns", _same),
+    "DNSConfig.Search": ("dns_search", _same),
+    "DNSConfig.Options": ("dns_opt", _same),
+    "StopGracePeriod": ("stop_grace_period", _duration),
+    "Labels": ("labels", _labels),
+    "Hosts": ("extra_hosts", _hosts),
+    "Ulimits": ("ulimits", _ulimits),
+}
+_MOUNT: Table = {
+    **_unchanged(Type="type", Source="source", Target="target", ReadOnly="read_only"),
+    **_below("VolumeOptions", "volume", _unchanged(NoCopy="nocopy", Subpath="subpath")),
+    **_below("TmpfsOptions", "tmpfs", _unchanged(SizeBytes="size", Mode="mode")),
+    "BindOptions.Propagation": ("bind.propagation", _same),
+    "BindOptions.CreateMountpoint": ("bind.create_host_path", _same),
+}
+_VOLUME: Table = {
+    "Source": ("name", _same),
+    "VolumeOptions.Labels": ("labels", _labels),
+    "VolumeOptions.DriverConfig.Name": ("driver", _same),
+    "VolumeOptions.DriverConfig.Options": ("driver_opts", _same),
+}
+_NETWORK: Table = {
+    **_unchanged(Name="name", Driver="driver", Internal="internal", Attachable="attachable"),
+    "EnableIPv6": ("enable_ipv6", _same),
+    "Options": ("driver_opts", _network_options),
+    "Labels": ("labels", _labels),
+}
+_CONFIG: Table = {
+    "Name": ("name", _same),
+    "Labels": ("labels", _labels),
+    "Templating.Name": ("template_driver", _same),
+}
+_PORT = _unchanged(
+    TargetPort="target", PublishedPort="published", Protocol="protocol", PublishMode="mode"
+)
+_FILE = _unchanged(Name="target", UID="uid", GID="gid", Mode="mode")
+_MODES = {"Global": "global", "ReplicatedJob": "replicated-job", "GlobalJob": "global-job"}
+
+Lists = Mapping[str, Sequence[dict[str, Any]]]
+
+
+def import_swarm(stack: Stack, lists: Lists, only: str) -> None:
+    """Translate the stack named `only`, or all services.  Raises InvalidArgumentError."""
+    services = [one for one in lists["services"] if only in ("", _stack_of(one["Spec"]))]
+    if not services:
+        raise InvalidArgumentError(
+            f"the swarm has no stack {only}: `docker stack ls` lists its stacks"
+            if only
+            else "the swarm has no services, so there is nothing to import"
+        )
+    swarm = _Swarm(stack, lists, only)
+    for one in sorted(services, key=lambda one: one["Spec"]["Name"]):
+        swarm.add_service(one)
+    swarm.add_rest()
+
+
+def _stack_of(spec: Mapping[str, Any]) -> str:
+    return str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, ""))
+
+
+class _Swarm:
+    """One import of a swarm."""
+
+    def __init__(self, stack: Stack, lists: Lists, only: str) -> None:
+        self._stack, self._lists, self._only = stack, lists, only
+        self._hostnames = {
+            node["ID"]: node.get("Description", {}).get("Hostname", node["ID"])
+            for node in lists["nodes"]
+        }
+
+    def _report(self, kind: str, spec: Mapping[str, Any]) -> Field:
+        found = Field(spec, f"{kind} {spec['Name']}")
+        self._stack.objects.append((found, _REASONS))
+        return found
+
+    def _is_own(self, spec: Mapping[str, Any]) -> bool:
+        return self._only in ("", _stack_of(spec))
+
+    def add_service(self, record: Mapping[str, Any]) -> None:
+        """Translate a service, and declare what it uses."""
+        spec = self._report("service", record["Spec"])
+        task, container = spec["TaskTemplate"], spec["TaskTemplate.ContainerSpec"]
+        if not container:
+            spec.left_out("swarmd does not run plugins")
+            return
+        name = spec["Name"].text().removeprefix(f"{self._only}_")
+        service = self._stack.service(spec["Name"], name)
+        service.copy(spec, _SERVICE).copy(task, _TASK).copy(container, _CONTAINER)
+        for key, mode in _MODES.items():
+            if found := spec["Mode"][key]:
+                service.put("deploy.mode", mode)
+                if not found.value:
+                    found.to("deploy.mode")
+        for port in spec["EndpointSpec.Ports"].each():
+            service.add("ports", Entry().copy(port, _PORT).body)
+        for one in (task["Networks"] or spec["Networks"]).each():
+            self._attach(service, one)
+        self._placement(service, task)
+        self._files(service, container)
+        for mount in container["Mounts"].each():
+            self._mount(service, mount, record["ID"])
+
+    def _placement(self, service: Entry, task: Field) -> None:
+        for one in task["Placement.Constraints"].each():
+            match = re.fullmatch(r"\s*node\.id\s*([=!]=)\s*(\w+)\s*", one.text())
+            if match and match[2] in self._hostnames:  # nodes get new ids
+                service.constrain(one, f"node.hostname {match[1]} {self._hostnames[match[2]]}")
+            else:
+                service.add("deploy.placement.constraints", one.kept("a constraint").text())
+        for one in task["Placement.Preferences"].each():
+            spread = one["Spread.SpreadDescriptor"].kept("a preference").text()
+            service.add("deploy.placement.preferences", {"spread": spread})
+        for one in task["Resources.Reservations.GenericResources"].each():
+            if unit := one["DiscreteResourceSpec"]:
+                body = Entry().copy(unit, _unchanged(Kind="kind", Value="value")).body
+                path = "deploy.resources.reservations.generic_resources"
+                service.add(path, {"discrete_resource_spec": body})
+
+    def _attach(self, service: Entry, attachment: Field) -> None:
+        target = attachment["Target"].to("networks").text()
+        known = (one for one in self._lists["networks"] if target in (one["Id"], one["Name"]))
+        network = next(known)
+        name, declared = network["Name"], self._stack.top.at("networks")
+        options = Entry().copy(attachment, _unchanged(DriverOpts="driver_opts"))
+        for alias in attachment["Aliases"].kept("aliases").texts():
+            if alias != service.name:
+                options.add("aliases", alias)
+        service.at("networks")[name] = options.body or None
+        if name in declared:
+            return
+        declared[name] = {"external": True}
+        if name in PREDEFINED_NETWORKS:
+            return
+        source = self._report("network", network)
+        if self._is_own(network) and network["Driver"] == "overlay":
+            declared[name] = Entry().copy(source, _NETWORK).body
+            source["IPAM"].left_out("the new swarm chooses a free subnet: add `ipam` to fix one")
+        else:
+            source.left_out("the stack does not own it: create it with the same options")
+            self._stack.steps.append(f"swarmd network create -d {network['Driver']} {name}")
+
+    def _files(self, service: Entry, container: Field) -> None:
+        for noun, section in (("Secret", "secrets"), ("Config", "configs")):
+            for one in container[f"{noun}s"].each():
+                if one["File"]:
+                    one[f"{noun}ID"].to("a reference by name")
+                    name = one[f"{noun}Name"].kept(section).text()
+                    service.add(section, {"source": name, **Entry().copy(one["File"], _FILE).body})
+                    self._stack.top.at(section)[name] = {"external": True}
+
+    def _mount(self, service: Entry, mount: Field, service_id: str) -> None:
+        body = {"type": "bind"} | Entry().copy(mount, _MOUNT).body
+        if body["type"] == "volume" and body.get("source"):
+            volume, declared = Entry().copy(mount, _VOLUME).body, self._stack.top.at("volumes")
+            key = slug(body["source"])
+            while declared.setdefault(key, volume) != volume:
+                key += "_"
+            body["source"] = key
+            is_local = volume.get("driver", "local") == "local" and "driver_opts" not in volume
+            if is_local and "global" not in service.at("deploy").get("mode", ""):
+                self._pin(service, mount["Source"], service_id)
+        service.add("volumes", body)
+
+    def _pin(self, service: Entry, source: Field, service_id: str) -> None:
+        """Keep a service on the host that has its data: the new scheduler does not know it."""
+        hosts = {
+            self._hostnames[task["NodeID"]]
+            for task in self._lists["tasks"]
+            if (task.get("ServiceID"), task["DesiredState"]) == (service_id, "running")
+            and task.get("NodeID") in self._hostnames
+        }
+        if len(hosts) == 1:
+            service.add("deploy.placement.constraints", f"node.hostname == {min(hosts)}")
+            source.to(f"the same volume, and a constraint to {min(hosts)}, which has its data")
+        else:
+            where = ", ".join(sorted(hosts)) or "unknown"
+            self._stack.steps.append(f"Constrain {service.name} to its volumes' hosts ({where}).")
+
+    def add_rest(self) -> None:
+        """Declare configs and secrets, and report unused networks and the labels of nodes."""
+        stack = self._stack
+        for section in ("configs", "secrets"):
+            for spec in (one["Spec"] for one in self._lists[section]):
+                if self._is_own(spec) or spec["Name"] in stack.top.body.get(section, ()):
+                    self._payload(section, self._report(section[:-1], spec))
+        for network in self._lists["networks"]:
+            is_used = network["Name"] in stack.top.body.get("networks", ()) or network["Ingress"]
+            if network["Scope"] == "swarm" and self._is_own(network) and not is_used:
+                self._report("network", network).left_out("no imported service uses it")
+        for node in self._lists["nodes"]:
+            for key, value in (node["Spec"].get("Labels") or {}).items():
+                words = shlex.join([f"{key}={value}", self._hostnames[node["ID"]]])
+                stack.steps.append(f"swarmd node update --label-add {words}")
+
+    def _payload(self, section: str, spec: Field) -> None:
+        name = spec["Name"].text()
+        if section == "secrets":
+            spec["Name"].to("an external secret; Docker's API does not reveal its data")
+            self._stack.external(section, name)
+            return
+        data = base64.b64decode(spec["Data"].to("the config's data").text())
+        if self._is_own(spec.value):
+            self._stack.payload(section, name, data).update(Entry().copy(spec, _CONFIG).body)
+        else:
+            spec["Name"].to("an external config; the stack does not own it")
+            path = self._stack.file(f"config-{name}", data)
+            self._stack.steps.append(f"swarmd config create {name} {shlex.quote(path)}")

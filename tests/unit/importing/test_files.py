@@ -1,0 +1,154 @@
+"""`swarmd import` of Kubernetes and Marathon files."""
+
+import contextlib
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from swarmd.cli.main import run
+from swarmd.errors import InvalidArgumentError
+from swarmd.importing.fields import Outcome
+from swarmd.importing.sources import import_files
+from swarmd.importing.stack import Stack
+
+FOLDER = Path(__file__).parent
+SHOP, GROUP = ((FOLDER / name).read_text() for name in ("shop.yml", "group.json"))
+
+
+@pytest.fixture(autouse=True)
+def elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def imported(text: str) -> tuple[dict[str, Any], str]:
+    Path("in.yml").write_text(text)
+    assert run(["import", "in.yml"]) == 0
+    assert run(["stack", "check", "stack.yml"]) == 0
+    result = Path("stack.yml").read_text()
+    return yaml.safe_load(result)["services"], result
+
+
+def test_kubernetes_workloads_become_services() -> None:
+    services, text = imported(SHOP)
+    web, db = services["web"], services["db"]
+    assert web["entrypoint"][-1] == "/www"
+    assert web["ports"] == [
+        {"target": 80, "published": 30080, "protocol": "tcp", "mode": "ingress"}
+    ]
+    assert web["depends_on"] == {"web-wait": {"condition": "service_completed_successfully"}}
+    assert "healthcheck" not in web
+    assert "use --network-checks" in text
+    assert services["web-copy"]["network_mode"] == "service:web"
+    assert db["volumes"][0]["per"] == "slot"
+    assert db["deploy"]["resources"]["reservations"] == {"cpus": "0.1", "memory": "64M"}
+    assert db["deploy"]["placement"]["constraints"] == ["node.hostname UNIQUE"]
+    assert db["deploy"]["labels"]["swarmd.autoscale"] == "memory=90%"
+    assert services["nightly"]["deploy"]["labels"]["swarmd.time-zone"] == "Europe/Berlin"
+
+
+def test_secrets_go_only_into_private_files(capsys: pytest.CaptureFixture[str]) -> None:
+    assert "hunter2" not in imported(SHOP)[1] + capsys.readouterr().out
+    assert [file.stat().st_mode & 0o777 for file in Path("stack.files").iterdir()] == [0o600] * 2
+    assert run(["import", "-o", "-", "in.yml"]) == 1
+
+
+def test_a_marathon_group_becomes_services() -> None:
+    services, text = imported(GROUP)
+    assert services.keys() == {"m-api", "m-logs"}
+    assert services["m-api"]["depends_on"] == {"m-logs": {"condition": "service_healthy"}}
+    assert services["m-api"]["environment"]["PORT0"] == "81"
+    assert "$$PORT0" in services["m-api"]["command"][0]
+    assert "apps[1]  because it has no Docker image" in text
+
+
+def test_nothing_is_overwritten() -> None:
+    Path("stack.yml").write_text("mine")
+    assert run(["import", str(FOLDER)]) == 1
+    assert [file.read_text() for file in Path().iterdir()] == ["mine"]
+
+
+def test_a_key_cannot_end_the_comment() -> None:
+    text = imported(GROUP.replace("backoffFactor", r"a\nnetworks: 1 #"))[1]
+    assert "networks" not in yaml.safe_load(text)
+
+
+BAD = {
+    "in.yml is a Compose file: deploy it": "services: {}",
+    "is a Nomad job": '{"Job": {}}',
+    "unknown format": 'job "a" {}',
+    "`helm template`": "kind: {{ .Values.kind }}",
+    "no workload": "",
+    "nested too deeply": "&a [*a]",
+    "db: spec.maxReplicas is less than": SHOP.replace("maxReplicas: 3", "maxReplicas: 1"),
+    "CronJob nightly: spec.schedule": SHOP.replace("0 3 * * *", "0 3 30 2 *"),
+    "limits.memory must be a quantity": SHOP.replace("64Mi", "64MB"),
+    "the service db could not be deployed": SHOP.replace("64Mi", "64Ki"),
+    "second service named web": SHOP.replace("name: nightly", "name: web"),
+    "containers[0].image is not a valid": SHOP.replace("busybox", "<image>"),
+}
+
+
+@pytest.mark.parametrize("message", BAD)
+def test_bad_input_writes_nothing(message: str, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("in.yml").write_text(BAD[message])
+    assert run(["import", "in.yml"]) == 1
+    assert message in capsys.readouterr().err
+    assert list(Path().iterdir()) == [Path("in.yml")]
+
+
+def mappings(value: object) -> Iterator[dict[str, Any]]:
+    if isinstance(value, dict):
+        yield value
+        value = list(value.values())
+    for item in value if isinstance(value, list) else ():
+        yield from mappings(item)
+
+
+def translated(documents: object) -> Stack:
+    stack = Stack("files", has_network_checks=True)
+    import_files(stack, [("in", json.dumps(documents))])
+    return stack
+
+
+@pytest.mark.parametrize("text", [SHOP, GROUP], ids=["kubernetes", "marathon"])
+def test_an_unknown_field_is_used_or_reported_wherever_it_is(text: str) -> None:
+    documents = list(yaml.safe_load_all(text))
+    before = translated(documents)
+
+    def outcome(stack: Stack) -> object:
+        lines = [list(one.lines(reasons)) for one, reasons in stack.objects]
+        return lines, [service.body for service in stack.services.values()]
+
+    left_out = [
+        mapping
+        for one, reasons in before.objects
+        for line in one.lines(reasons)
+        if line.outcome is Outcome.LEFT_OUT
+        for mapping in mappings(at(one.value, line.path))
+    ]
+    for mapping in [one for one in mappings(documents) if one not in left_out]:
+        mapping["novel"] = "1"
+        assert outcome(translated(documents)) != outcome(before), mapping
+        del mapping["novel"]
+
+
+def at(value: Any, path: str) -> object:
+    for key in path.replace("[", ".").replace("]", "").split("."):
+        value = value[int(key) if key.isdecimal() else key]
+    return value
+
+
+@pytest.mark.parametrize("text", [SHOP, GROUP], ids=["kubernetes", "marathon"])
+def test_a_value_of_the_wrong_type_causes_no_crash(text: str) -> None:
+    documents = list(yaml.safe_load_all(text))
+    for mapping in list(mappings(documents)):
+        for key, right in list(mapping.items()):
+            for wrong in (None, -1, [[]]):
+                mapping[key] = wrong
+                with contextlib.suppress(InvalidArgumentError):
+                    assert translated(documents).objects
+            mapping[key] = right
