@@ -1,7 +1,9 @@
 import base64
 
+import msgspec
 import pytest
 
+from swarmd.store.entry import PutCluster
 from tests.unit.api_nouns.parts import service
 from tests.unit.console.parts import Daemon, Page
 
@@ -72,11 +74,10 @@ async def test_an_upload_sees_its_own_variables_only(
     assert await page.status("/api/stacks/apply", agreed) == 404
 
 
-async def test_a_plan_that_cannot_be_saved_is_refused(page: Page) -> None:
-    configs = "    configs: [a, b, c]\nconfigs: {a: {file: big}, b: {file: big}, c: {file: big}}"
-    status, answer = await page.call(
-        "/api/stacks/plan", upload(WEB + configs, {"app/big": "x" * 700_000})
-    )
+async def test_a_plan_that_cannot_be_saved_is_refused(daemon: Daemon, page: Page) -> None:
+    old = msgspec.structs.replace(daemon.cluster.view().cluster, feature_level=5)
+    await daemon.cluster.commit(PutCluster(record=old))
+    status, answer = await page.call("/api/stacks/plan", upload(WEB))
     assert status == 409
     assert "Deploy this file with swarmd stack deploy" in answer["message"]
 
