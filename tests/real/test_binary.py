@@ -1,15 +1,21 @@
 """The program that `make package` built: what it asks of a host, and its daemon on one."""
 
+import asyncio
+import base64
+import contextlib
 import re
 import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+import aiohttp
 import pytest
 
+from tests.browser import console
 from tests.real.alone import Alone
 from tests.real.packages import newest
+from tests.unit.console.parts import Daemon, Page
 from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.real
@@ -100,3 +106,17 @@ def test_a_container_runs_on_while_the_daemon_is_restarted_from_the_binary(alone
     alone.daemon.end()
     alone.check()
     assert alone.daemon.pid() != pid
+
+
+async def test_the_console_has_its_files_and_plans_an_upload(folder: Path, tmp_path: Path) -> None:
+    files = {"a.yml": base64.b64encode(b"services: {web: {image: busybox}}").decode()}
+    async with Daemon(tmp_path).serving() as daemon, contextlib.AsyncExitStack() as stack:
+        starting = console(daemon.host, program=[str(folder / "swarmd")])
+        served = await asyncio.to_thread(stack.enter_context, starting)
+        origin, _, code = served.url.partition("/#login=")
+        page = Page(await stack.enter_async_context(aiohttp.ClientSession(origin)))
+        async with page.http.get("/vendor/xterm.js") as script:
+            assert "Terminal" in await script.text()
+        await page.log_in(code=code)
+        plan = await page.ok("/api/stacks/plan", {"stack": "a", "main": "a.yml", "files": files})
+    assert "a_web" in [one["Name"] for one in plan["differences"]]

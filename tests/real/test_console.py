@@ -1,0 +1,236 @@
+"""The web console in Chromium, on a swarm of three managers.  The last test kills the leader."""
+
+import json
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+from playwright.sync_api import Browser, Page, expect
+
+from tests.browser import chromium, console
+from tests.real.swarm import LONGEST_S, SLEEP, RealSwarm
+
+pytestmark = pytest.mark.real
+
+MARKUP = "<img src=x> says"
+STACK = f"""
+services:
+  web:
+    image: busybox
+    command: [sh, -c, "echo '{MARKUP}' $$WORD; {SLEEP[-1]}"]
+    hostname: "on-{{{{.Node.Hostname}}}}"
+    environment: [WORD=one]
+    deploy:
+      replicas: 2
+      restart_policy: {{delay: 0s}}
+      update_config: {{parallelism: 0, monitor: 1s}}
+      rollback_config: {{parallelism: 0, monitor: 1s}}
+"""
+DROP = """text => {
+    const dataTransfer = new DataTransfer();
+    dataTransfer.items.add(new File([text], "shop.yml"));
+    document.body.dispatchEvent(new DragEvent("drop", {dataTransfer, bubbles: true}));
+}"""
+SET_HIDDEN = """value => {
+    Object.defineProperty(document, "hidden", {value, configurable: true});
+    document.dispatchEvent(new Event("visibilitychange", {bubbles: true}));
+}"""
+
+
+@pytest.fixture(scope="module")
+def swarm(hosts: RealSwarm) -> RealSwarm:
+    hosts.reset()
+    hosts.form(managers=3)
+    return hosts
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    expect.set_options(timeout=LONGEST_S * 1000)
+    with chromium() as launched:
+        yield launched
+
+
+@pytest.fixture
+def page(browser: Browser) -> Iterator[Page]:
+    """A page that must throw nothing, and request nothing from anywhere else."""
+    errors, origins = [], set()
+    with browser.new_context(ignore_https_errors=True) as context:
+        context.set_default_timeout(LONGEST_S * 1000)
+        opened = context.new_page()
+        opened.on("pageerror", lambda error: errors.append(error.stack))
+        opened.on("request", lambda request: origins.add(urlsplit(request.url).netloc))
+        yield opened
+    assert errors == []
+    assert len(origins) == 1
+
+
+def press(page: Page, name: str) -> None:
+    page.get_by_role("button", name=name, exact=True).last.click()
+
+
+def follow(page: Page, name: str) -> None:
+    page.get_by_role("link", name=name, exact=True).first.click()
+
+
+def sees(page: Page, text: str) -> None:
+    expect(page.get_by_role("main")).to_contain_text(text)
+
+
+def confirm(page: Page, planned: str, verb: str) -> None:
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_contain_text(planned)
+    dialog.get_by_role("button", name=verb, exact=True).click()
+    expect(dialog).to_have_count(0)
+
+
+def test_a_reader_logs_in_over_tls_until_removed(
+    swarm: RealSwarm, page: Page, tmp_path: Path
+) -> None:
+    password = "correct horse battery"
+    user = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url, "user"]
+    subprocess.run(
+        [*user, "create", "--password-stdin", "bob"], input=password.encode(), check=True
+    )
+    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=console -keyout key -out cert"
+    subprocess.run(request.split(), cwd=tmp_path, check=True)
+    flags = (f"--tls-cert={tmp_path}/cert", f"--tls-key={tmp_path}/key")
+    with console(swarm.daemons[2].url, *flags) as served:
+        page.goto(served.url)
+        page.get_by_label("Name").fill("bob")
+        for attempt, answer in (("wrong", "password is wrong"), (password, "3 nodes")):
+            page.get_by_label("Password").fill(attempt)
+            page.keyboard.press("Enter")
+            sees(page, answer)
+        follow(page, swarm.host(3))
+        sees(page, "What fits")
+        expect(page.get_by_role("button", name=re.compile("Drain|Deploy"))).to_have_count(0)
+        subprocess.run([*user, "rm", "bob"], check=True)
+        sees(page, "Your session has ended.")
+
+
+def test_a_hidden_tab_disconnects_and_catches_up(swarm: RealSwarm, page: Page) -> None:
+    with console(swarm.daemons[1].url) as served:
+        page.goto(served.url.partition("#")[0])
+        sees(page, "To log in, open the link")
+        with page.expect_websocket() as opened:
+            page.evaluate("url => { location = url }", served.url)
+        follow(page, "Networks")
+        sees(page, "ingress")
+        with opened.value.expect_event("close"):
+            page.evaluate(SET_HIDDEN, True)
+        swarm.docker(1, "network", "create", "--driver", "overlay", "meanwhile")
+        page.evaluate(SET_HIDDEN, False)
+        sees(page, "meanwhile")
+    expect(page.get_by_role("status")).to_contain_text("This page is out of date.")
+
+
+def test_a_page_reconnects_after_an_hour_asleep(swarm: RealSwarm, page: Page) -> None:
+    page.clock.install()
+    with console(swarm.daemons[1].url) as served:
+        page.goto(served.url)
+        follow(page, "Networks")
+        sees(page, "ingress")
+        page.clock.pause_at(page.evaluate("Date.now()") / 1000 + 3600)
+        expect(page.get_by_role("status")).to_contain_text("This page is out of date.")
+        swarm.docker(1, "network", "create", "--driver", "overlay", "overnight")
+        page.clock.resume()
+        sees(page, "overnight")
+        expect(page.get_by_role("status")).to_be_empty()
+
+
+def test_a_stack_from_its_file_to_a_lost_leader(swarm: RealSwarm, page: Page) -> None:
+    leader = swarm.leader(1)
+    follower = leader % 3 + 1
+    with console(swarm.daemons[follower].url) as served:
+        page.goto(served.url)
+        sees(page, "There are no services yet.")
+        deploy_and_scale(swarm, page)
+        read_logs(page)
+        use_a_shell(swarm, page, leader)
+        update_and_roll_back(page)
+        for name in ("Services", "Stacks", "shop", "Networks", "History"):
+            follow(page, name)
+            sees(page, "shop_web")
+
+        follow(page, "Overview")
+        follow(page, swarm.host(leader))
+        press(page, "Drain")
+        expect(page.get_by_role("dialog")).to_contain_text(f"moves from {swarm.host(leader)}")
+        page.keyboard.press("Escape")
+
+        follow(page, "Overview")
+        swarm.lab.poweroff(swarm.host(leader))
+        sees(page, f"{swarm.host(leader)} is down")
+        expect(page.locator(".node.ready .block:not(.changing)")).to_have_count(3)
+        expect(page.get_by_role("status")).to_be_empty()
+
+        follow(page, "Stacks")
+        follow(page, "shop")
+        press(page, "Roll back to 1")
+        confirm(page, "3 → 2", "Roll back")
+        sees(page, "2/2 running")
+
+        swarm.lab.poweroff(swarm.host(follower % 3 + 1))
+        expect(page.get_by_role("status")).to_contain_text("This page is out of date.")
+
+
+def deploy_and_scale(swarm: RealSwarm, page: Page) -> None:
+    press(page, "Deploy")
+    page.evaluate(DROP, STACK)
+    press(page, "Show plan")
+    confirm(page, "shop_web.2 starts on", "Deploy")
+    sees(page, "2 tasks running")
+    follow(page, "shop_web")
+    press(page, "Scale")
+    page.get_by_label("Replicas").fill("3")
+    press(page, "Show plan")
+    confirm(page, "shop_web.3 starts on", "Scale")
+    sees(page, "3/3 running")
+    assert len(swarm.containers("shop_web")) == 3
+
+
+def read_logs(page: Page) -> None:
+    follow(page, "Logs")
+    lines = page.get_by_role("log").get_by_text(f"{MARKUP} one")
+    expect(lines).to_have_count(3)
+    page.get_by_label("Search the logs").fill("web.2")
+    expect(lines).to_have_count(1)
+
+
+def use_a_shell(swarm: RealSwarm, page: Page, host: int) -> None:
+    follow(page, "Terminal")
+    page.get_by_role("row").filter(has_text=swarm.host(host)).get_by_role("button").click()
+    sees(page, "/ #")
+    page.keyboard.type("hostname; sleep 4242\n")
+    sees(page, f"on-{swarm.host(host)}")
+    (container,) = swarm.containers("shop_web", [host])
+
+    def is_sleeping() -> bool:
+        return "sleep 4242" in swarm.docker(host, "exec", container, "ps")
+
+    swarm.eventually("the command runs", is_sleeping)
+    press(page, "Close")
+    swarm.eventually("the command has ended with its terminal", lambda: not is_sleeping())
+
+
+def update_and_roll_back(page: Page) -> None:
+    follow(page, "Tasks")
+    press(page, "Update")
+    page.get_by_text("Edit the whole spec").click()
+    spec = json.loads(page.get_by_label("Spec").input_value())
+    spec["TaskTemplate"]["ContainerSpec"]["Env"] = ["WORD=two"]
+    page.get_by_label("Spec").fill(json.dumps(spec))
+    press(page, "Show plan")
+    confirm(page, "one → two", "Update")
+    sees(page, "update completed")
+    press(page, "Roll back")
+    confirm(page, "two → one", "Roll back")
+    sees(page, "rollback completed")
+    sees(page, "3 of 3 up to date")
+    follow(page, "Spec")
+    sees(page, '"WORD=one"')
