@@ -1,0 +1,118 @@
+"""The web console: its bytes, its first paint, and its memory with 20 pages open.
+
+    python -m benchmarks.console
+
+The swarm is simulated behind the API's real handlers.  The console and Chromium are real.
+"""
+
+import asyncio
+import contextlib
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from statistics import median
+
+import psutil
+from playwright.sync_api import Page
+
+from swarmd.console import assets
+from swarmd.store.entry import PutNode
+from tests.browser import chromium, console
+from tests.unit.api_nouns.parts import service, worker
+from tests.unit.console.parts import Daemon
+
+SERVICES = 10
+PAGES = 20
+IDLE_S = 10
+
+_DRAWN = """async () => {
+    while (!document.querySelector(".tile, .node")) await new Promise(requestAnimationFrame);
+    await new Promise(requestAnimationFrame);
+    const drawn = performance.now();
+    const paint = () => performance.getEntriesByName("first-contentful-paint")[0];
+    while (!paint()) await new Promise(requestAnimationFrame);
+    return [paint().startTime, drawn];
+}"""
+_ONE_MORE_PAGE = """async () => {
+    const {openSocket} = await import("/api.js");
+    await new Promise(resolve => openSocket("/state", resolve));
+}"""
+
+
+async def populate(daemon: Daemon, nodes: int) -> None:
+    """Each node runs one task of each service."""
+    await daemon.cluster.commit(*(PutNode(record=worker(f"n{n}")) for n in range(2, nodes + 1)))
+    for number in range(SERVICES):
+        await daemon.api.create(service(f"app{number}", nodes))
+        await daemon.cluster.settle()
+
+
+def _change_ms(page: Page, add_service: Callable[[str], None]) -> float:
+    """CPU time of the page's main thread for one new service."""
+    session = page.context.new_cdp_session(page)
+    session.send("Performance.enable", {"timeDomain": "threadTicks"})
+
+    def busy_s() -> float:
+        metrics = session.send("Performance.getMetrics")["metrics"]
+        return next(one["value"] for one in metrics if one["name"] == "TaskDuration")
+
+    taken = []
+    for number in range(1, 4):
+        before = busy_s()
+        add_service(f"new{number}")
+        facts = "document.querySelector('.facts').textContent"
+        while f"{SERVICES + number} services" not in page.evaluate(facts):
+            page.wait_for_timeout(500)
+        page.wait_for_timeout(500)
+        taken.append(busy_s() - before)
+    return median(taken) * 1000
+
+
+def _measure(host: str, add_service: Callable[[str], None]) -> None:
+    with console(host) as served, chromium() as browser:
+        process, page = psutil.Process(served.pid), browser.new_page()
+        page.goto(served.url)
+        paint_ms, drawn_ms = page.evaluate(_DRAWN)
+        print(f"  first paint {paint_ms:.0f} ms, all nodes drawn {drawn_ms:.0f} ms")
+        print(f"  a change takes the page {_change_ms(page, add_service):.0f} ms of CPU")
+        one = process.memory_info().rss
+        for _ in range(PAGES - 1):
+            page.evaluate(_ONE_MORE_PAGE)
+        process.cpu_percent()
+        page.wait_for_timeout(IDLE_S * 1000)
+        print(
+            f"  console: {one >> 20} MiB with 1 page, {process.memory_info().rss >> 20} MiB with {PAGES}"
+        )
+        print(f"  console: {process.cpu_percent():.1f} % of a core while nothing changes")
+
+
+async def _run(nodes: int) -> None:
+    loop = asyncio.get_running_loop()
+    async with contextlib.AsyncExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        daemon = await stack.enter_async_context(Daemon(folder).serving())
+        await populate(daemon, nodes)
+
+        async def add(name: str) -> None:
+            await daemon.api.create(service(name))
+            await daemon.cluster.settle()
+
+        await asyncio.to_thread(
+            _measure,
+            daemon.host,
+            lambda name: asyncio.run_coroutine_threadsafe(add(name), loop).result(),
+        )
+
+
+def main() -> None:
+    """Run and print."""
+    sizes = {path: len(asset.compressed) / 1000 for path, asset in assets.load().items()}
+    terminal = sum(size for path, size in sizes.items() if "xterm" in path or "addon" in path)
+    print(f"all files: {sum(sizes.values()):.0f} KB compressed, {terminal:.0f} KB for the terminal")
+    for nodes in (3, 1000):
+        print(f"{nodes} nodes, {nodes * SERVICES} tasks")
+        asyncio.run(_run(nodes))
+
+
+if __name__ == "__main__":
+    main()
