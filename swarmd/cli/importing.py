@@ -22,7 +22,12 @@ _PATIENCE_S = 60.0
 
 
 @command("import", "[FILE|DIRECTORY...]", count=(0, None))
-@click.option("-o", "--output", default="stack.yml", help='File to write, or "-" for stdout')
+@click.option(
+    "-o",
+    "--output",
+    default="stack.yml",
+    help='File to write (default stack.yml), or "-" for stdout',
+)
 @switch("--swarm", text="Read the running Docker swarm instead of files")
 @click.option("--engine", help=f"With --swarm: a manager's engine (default {ENGINE_HOST})")
 @click.option("--stack", help="With --swarm: import only this stack")

@@ -56,7 +56,8 @@ def app_ports(app: Field, service: Entry) -> list[int]:
             names.append(f"PORT_{name.upper()}")
         service.at("environment").update(dict.fromkeys(names, str(found[-1])))
         protocols = "tcp" if is_number else one["protocol"].to("ports").text("tcp")
-        for protocol in protocols.split(","):
+        is_private = mappings and not (outer or one["hostPort"])
+        for protocol in () if is_private else protocols.split(","):
             if host:
                 _host_port(service, found[-1], host, protocol)
             if not host or outer not in (0, host):

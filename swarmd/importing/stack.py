@@ -10,6 +10,7 @@ from typing import Any
 from swarmd.dispatcher.scheduler.expressions import parse
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Field, Table
+from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, is_image
 
 _STACK_NAME = f'{{{{index .Service.Labels "{NAMESPACE_LABEL}"}}}}'
@@ -130,6 +131,8 @@ class Stack:
 
     def payload(self, section: str, name: str, data: bytes) -> dict[str, Any]:
         """Declare a secret or config.  Only the text of configs goes into the stack file."""
+        if problem := payload_problem(section[:-1], len(data)):
+            raise InvalidArgumentError(f"{name}: {problem}. Split it, or put it into a volume")
         text = data.decode(errors="replace")
         if section == "configs" and text.encode() == data:
             entry = {"content": text}

@@ -24,6 +24,7 @@ class Variables:
         #: the values that are known now and are not secret
         self._known: dict[str, str] = {}
         self._secret: dict[str, str] = {}
+        self._declared = {one["name"].text() for one in container["env"].each()}
         for source in container["envFrom"].each():
             self._add_all(source)
         for variable in container["env"].each():
@@ -40,7 +41,7 @@ class Variables:
             if name is None or name in self._known:
                 source.to("the same text with variables expanded")
                 return self._known[name] if name else "$"
-            if name in self._secret or name in self._service.body.get("environment", ()):
+            if name in self._secret or name in self._declared:
                 self._pod.stack.steps.append(
                     f"Replace $({name}) in {self._service.name}: let a shell expand the variable."
                 )
@@ -157,6 +158,7 @@ def _directory(pod: Pod, service: Entry, mount: Field, volume: Field, target: st
             options["bind"] = {"create_host_path": True}
     elif volume["metadata"]:
         source, options["per"] = stack.volume(name), "slot"
+        pod.main.at("deploy.labels")[settings.STICKY] = "yes"  # also for a sidecar's volume
         volume["spec"].left_out("a local volume has no size, class or access mode")
     elif claim := volume["persistentVolumeClaim.claimName"]:
         source = stack.volume(f"{claim.text()}-{part}")

@@ -160,6 +160,14 @@ def _stack_of(spec: Mapping[str, Any]) -> str:
     return str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, ""))
 
 
+def _assigned(port: Mapping[str, Any], service: Mapping[str, Any]) -> dict[str, int]:
+    """The published port that the old swarm chose, because clients already use it."""
+    for actual in service.get("Endpoint", {}).get("Ports") or ():
+        if port.items() <= actual.items() and actual.get("PublishedPort"):
+            return {"published": actual["PublishedPort"]}
+    return {}
+
+
 class _Swarm:
     """One import of a swarm."""
 
@@ -194,7 +202,7 @@ class _Swarm:
                 if not found.value:
                     found.to("deploy.mode")
         for port in spec["EndpointSpec.Ports"].each():
-            service.add("ports", Entry().copy(port, _PORT).body)
+            service.add("ports", Entry().copy(port, _PORT).body | _assigned(port.value, record))
         for one in (task["Networks"] or spec["Networks"]).each():
             self._attach(service, one)
         self._placement(service, task)
@@ -286,9 +294,13 @@ class _Swarm:
                 if self._is_own(spec) or spec["Name"] in stack.top.body.get(section, ()):
                     self._payload(section, self._report(section[:-1], spec))
         for network in self._lists["networks"]:
-            is_used = network["Name"] in stack.top.body.get("networks", ()) or network["Ingress"]
+            is_used = network["Name"] in stack.top.body.get("networks", ())
             if network["Scope"] == "swarm" and self._is_own(network) and not is_used:
-                self._report("network", network).left_out("no imported service uses it")
+                self._report("network", network).left_out(
+                    "the new swarm has its own"
+                    if network["Ingress"]
+                    else "no imported service uses it"
+                )
         for node in self._lists["nodes"]:
             for key, value in (node["Spec"].get("Labels") or {}).items():
                 words = shlex.join([f"{key}={value}", self._hostnames[node["ID"]]])

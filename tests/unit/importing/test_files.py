@@ -65,6 +65,14 @@ def test_a_marathon_group_becomes_services() -> None:
     assert "apps[1]  because it has no Docker image" in text
 
 
+def test_a_private_port_stays_private() -> None:
+    assert "ports" not in imported(GROUP.replace(', "servicePort": 10080', ""))[0]["m-api"]
+
+
+def test_a_suspended_job_has_no_tasks() -> None:
+    assert imported(SHOP + "  suspend: true")[0]["nightly"]["deploy"]["replicas"] == 0
+
+
 def test_nothing_is_overwritten() -> None:
     Path("stack.yml").write_text("mine")
     assert run(["import", str(FOLDER)]) == 1
