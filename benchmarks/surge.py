@@ -1,6 +1,6 @@
 """Seconds from a surge of load to steady answers, and from zero replicas to the first answer.
 
-    python -m benchmarks.surge [--seconds 45]
+    python -m benchmarks.surge [--seconds 40]
 
 A task takes 0.3 s for a request and refuses others meanwhile.  The service has one task when eight
 requests per second begin to arrive.  It is steady from the first of ten seconds without a refusal.
@@ -23,7 +23,7 @@ _HEALTH = (
 )
 _SERVER = (
     r"mkdir /var/www/cgi-bin; cd /var/www/cgi-bin; printf '#!/bin/sh\necho\n"
-    rf"flock -n /tmp/lock sleep 0.3 && echo ok\n' >work; chmod +x work; {WEB}"
+    rf"mkdir /busy && sleep 0.3 && rmdir /busy && echo ok\n' >work; chmod +x work; {WEB}"
 )
 #: Prints when each refused request was sent.
 _CLIENT = """
@@ -46,7 +46,7 @@ while (at := time.monotonic() - began) < int(sys.argv[2]):
 
 def main() -> int:
     """Run and print; status 1 if the answers never became steady."""
-    seconds = arguments(__doc__, seconds=45).seconds
+    seconds = arguments(__doc__, seconds=40).seconds
     with hosts(3) as lab, tempfile.TemporaryDirectory() as folder:
         swarm = RealSwarm(lab, Path(dockerd()).with_name("docker"), Path(folder))
         swarm.form(managers=1)
