@@ -11,6 +11,7 @@ import msgspec
 
 from swarmd.console.access import require
 from swarmd.console.client import ID, Client, HttpError, Json
+from swarmd.model.settings import autoscaled_hint, is_autoscaled
 from swarmd.model.user import User, UserRole
 
 log = logging.getLogger(__name__)
@@ -57,9 +58,12 @@ async def plan(client: Client, user: User, action: Action) -> Json:
     (answer,) = planned["Answers"]
     if answer["Status"] >= 400:
         raise _explained(HttpError(answer["Status"], answer["Body"]["message"]))
+    notes = (answer["Body"] or {}).get("Warnings") or []
+    if not planned["IsExact"]:
+        notes.append("Some tasks may start on other nodes than shown.")
     return {
         "differences": planned["Differences"],
-        "notes": "" if planned["IsExact"] else "Some tasks may start on other nodes than shown.",
+        "notes": "\n".join(notes),
         "version": int(request["Query"]["version"]),
     }
 
@@ -100,6 +104,8 @@ def _changed(spec: Json, action: Action) -> Json:
         case Scale():
             if "Replicated" not in spec["Mode"]:
                 raise HttpError(400, "Only a replicated service can be scaled.")
+            if is_autoscaled(spec.get("Labels") or {}):
+                raise HttpError(400, autoscaled_hint(spec["Name"]))
             return {**spec, "Mode": {"Replicated": {"Replicas": action.replicas}}}
         case Restart():
             template = spec["TaskTemplate"]

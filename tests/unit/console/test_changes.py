@@ -3,7 +3,8 @@ import base64
 import msgspec
 import pytest
 
-from swarmd.store.entry import PutCluster
+from swarmd.model.service import Scaling
+from swarmd.store.entry import PutCluster, PutService
 from tests.unit.api_nouns.parts import service
 from tests.unit.console.parts import Daemon, Page
 
@@ -95,3 +96,16 @@ async def test_bad_uploads(page: Page, files: object, words: str) -> None:
     status, answer = await page.call("/api/stacks/plan", files)
     assert status == 400
     assert words in answer["message"]
+
+
+async def test_an_autoscaled_service_says_why_its_replicas_stay(daemon: Daemon, page: Page) -> None:
+    labels = {"swarmd.autoscale": "cpu=0.5", "swarmd.max": "9"}
+    web = await daemon.api.create(service(Labels=labels))
+    scaled = msgspec.structs.replace(
+        daemon.cluster.view().service(web), scaling=Scaling(replicas=3)
+    )
+    await daemon.cluster.commit(PutService(record=scaled))
+    scale = {"action": "scale", "id": "web", "replicas": 5}
+    assert await page.status("/api/actions/plan", scale) == 400
+    update = {"action": "update", "id": "web", "spec": service(replicas=5, Labels=labels)}
+    assert "replicas is ignored" in (await page.ok("/api/actions/plan", update))["notes"]
