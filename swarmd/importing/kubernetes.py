@@ -155,7 +155,7 @@ def _cron_job(pod: Pod, spec: Field) -> None:
     if (policy := spec["concurrencyPolicy"]).text() in ("Forbid", "Replace"):
         pod.main.setting(policy, settings.CONCURRENCY, policy.text().lower())
     else:
-        policy.left_out("runs do not overlap: one that is due during another is skipped")
+        pod.main.setting(policy, settings.CONCURRENCY, "allow")  # the default in Kubernetes
     if not spec["startingDeadlineSeconds"].left_out("a run starts at most five minutes late"):
         pod.main.at("deploy.labels")[settings.CATCH_UP] = "yes"
     if spec["suspend"].to("deploy.replicas, which is 0 for a suspended job").flag():
