@@ -24,7 +24,8 @@ def serving(hosts: RealSwarm) -> RealSwarm:
     return hosts
 
 
-@pytest.mark.parametrize("move", MOVES)
+# Ten rounds: the last two find a swarm that has been through everything.
+@pytest.mark.parametrize("move", [*MOVES, "update", "drain"])
 def test_no_request_is_lost(serving: RealSwarm, move: str) -> None:
     """Over TCP and UDP, new and kept connections, through every node and the virtual address."""
     with steady.asking(serving) as ways:
