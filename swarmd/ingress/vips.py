@@ -25,7 +25,7 @@ from swarmd.ingress.lingering import (
 )
 from swarmd.ingress.listed import listed_tables
 from swarmd.ingress.vip import NO_TABLE, ContainerRules, ContainerTable
-from swarmd.lib.bell import Bell
+from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.ruleset import removal
 from swarmd.lib.settled import Settled
 from swarmd.lib.upkeep import Upkeep, pause_after
@@ -101,8 +101,8 @@ class VipLoop:
         self._settled = Settled()
         #: on the loop's clock: when tables that can wait have waited; None = none waits
         self._gathered_at: Seconds | None = None
-        #: set, and replaced, whenever tables were written
-        self._news = asyncio.Event()
+        #: notified whenever tables were written
+        self._news = Broadcast()
 
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane, which must exclude backends known to be dead."""
@@ -218,8 +218,7 @@ class VipLoop:
             writes = [group.create_task(self._write(i, wanted)) for i, wanted in missing]
         if writes:
             self._are_first = False
-            self._news.set()
-            self._news = asyncio.Event()
+            self._news.notify()
         results = [write.result() for write in writes]
         if False not in results:
             self._settled.end(number)

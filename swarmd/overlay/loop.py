@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 import msgspec
 
 from swarmd.errors import EngineError
-from swarmd.lib.bell import Bell
+from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.upkeep import Upkeep, pause_after
 from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
 from swarmd.model.ids import NetworkID, TaskID
@@ -77,8 +77,8 @@ class OverlayLoop:
         self._is_tidy = True
         #: None = to be asked
         self._quirks: Quirks | None = None
-        #: set, and replaced, at the end of each round
-        self._news = asyncio.Event()
+        #: notified at the end of each round
+        self._news = Broadcast()
 
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane."""
@@ -228,8 +228,7 @@ class OverlayLoop:
         return pause_s
 
     def _tell(self) -> None:
-        self._news.set()
-        self._news = asyncio.Event()
+        self._news.notify()
 
     def _repaired(self, plane: DataPlane, work: Work, outcome: Outcome) -> list[str]:
         """What was to be done although nothing else was wanted than before."""
