@@ -13,7 +13,7 @@ from swarmd.api.read import Filters
 from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.devices import engine_name
 from swarmd.model.ids import NetworkID
-from swarmd.wire.container import NOBODY
+from swarmd.wire.container_networks import NOBODY
 
 #: So many networks that this node has left are known still: events of them may come.
 _REMEMBERED = 256

@@ -26,6 +26,7 @@ Entering and leaving a swarm:
 Every node:
 
     node         a node in a swarm
+    node_settings  what it is started with
     identity     the node's identity on disk
     sealing      encrypts its keys with the unlock key
     renewing     renews its certificate
@@ -47,6 +48,8 @@ Managers:
 
     managing      starts and stops the manager as the node's role changes
     manager       what a manager adds to a node
+    leading       the leader's loops
+    enlisting     the rules for becoming a Raft member
     membership    keeps Raft's members in sync with the node records
     handing_over  transfers leadership
     authority     the CA's calls

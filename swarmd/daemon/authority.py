@@ -13,7 +13,7 @@ from swarmd.ca.former import is_former_manager, last_end
 from swarmd.ca.issue import facts_of_node, role_of_token
 from swarmd.daemon import methods
 from swarmd.daemon.issuing import Issuing
-from swarmd.dispatcher.server import managers_of
+from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import NoLeaderError, NotFoundError, NotPermittedError, UnavailableError
 from swarmd.lib.discreet import discreet
 from swarmd.model.assignment import ManagerAddress

@@ -28,7 +28,8 @@ from swarmd.daemon.life import Life
 from swarmd.daemon.manager import Manager
 from swarmd.daemon.measuring import Collector
 from swarmd.daemon.moving import placed
-from swarmd.daemon.node import Node, NodeSettings
+from swarmd.daemon.node import Node
+from swarmd.daemon.node_settings import NodeSettings
 from swarmd.daemon.plain import PlainLoop
 from swarmd.daemon.ports import Ports
 from swarmd.doctor.facts import Answered, Examined

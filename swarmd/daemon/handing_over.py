@@ -10,7 +10,7 @@ import logging
 
 from swarmd.daemon.life import Life
 from swarmd.daemon.manager import Manager
-from swarmd.dispatcher.server import managers_of
+from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import (
     ConflictError,
     NoLeaderError,

@@ -11,7 +11,8 @@ from contextlib import contextmanager
 
 from swarmd.daemon.hooks import ApiHooks, NodeHooks
 from swarmd.daemon.identity import Identity, wipe
-from swarmd.daemon.node import Node, NodeSettings
+from swarmd.daemon.node import Node
+from swarmd.daemon.node_settings import NodeSettings
 from swarmd.daemon.ports import Ports
 from swarmd.daemon.sealing import opened
 from swarmd.errors import StateError, UnavailableError

@@ -37,7 +37,7 @@ from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.exporting import exporting
 from swarmd.daemon.logs import set_up
 from swarmd.daemon.nameservers import nameservers
-from swarmd.daemon.node import NodeSettings
+from swarmd.daemon.node_settings import NodeSettings
 from swarmd.daemon.ports import Ports
 from swarmd.daemon.visits import Visits
 from swarmd.dns.probe import is_answered

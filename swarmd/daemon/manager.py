@@ -12,34 +12,31 @@ import msgspec
 from swarmd.daemon import methods
 from swarmd.daemon.anew import first_changes
 from swarmd.daemon.authority import Authority
-from swarmd.daemon.autoscaling import Autoscaling
+from swarmd.daemon.enlisting import EnlistCall, demand_level, enlisted_member
 from swarmd.daemon.following import Directory
-from swarmd.daemon.gossip_keys import GossipKeys
-from swarmd.daemon.hooks import ManagerHooks, ManagingHooks
+from swarmd.daemon.hooks import ManagerHooks
 from swarmd.daemon.identity import Identity
 from swarmd.daemon.issuing import Issuing
+from swarmd.daemon.leading import Leading
 from swarmd.daemon.links import Links
-from swarmd.daemon.membership import Membership, remembering
+from swarmd.daemon.membership import remembering
 from swarmd.daemon.ports import Ports
-from swarmd.daemon.rotating import Rotating
 from swarmd.daemon.secret_keys import SecretKeys
-from swarmd.daemon.stack_cleanup import clean_up
-from swarmd.daemon.summoning import Summoning
-from swarmd.dispatcher.control.loop import ControlLoop
 from swarmd.dispatcher.nodes import left
-from swarmd.dispatcher.server import Dispatcher, DispatcherPorts, managers_of
+from swarmd.dispatcher.server import Dispatcher
+from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import NoLeaderError, NotFoundError, NotPermittedError, SwarmError
 from swarmd.lib.tasks import supervise
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.ids import NodeID, RequestID
-from swarmd.model.node import Member, Role
+from swarmd.model.node import Role
 from swarmd.net.serve import Handler
 from swarmd.ports import Connection, Peer, Timestamp
 from swarmd.raft.interface import NotLeaderError, RaftConfig, RaftID, RefusedError
 from swarmd.raft.member import RaftDriver, RaftPorts
 from swarmd.raft.seal import KeySealer
 from swarmd.store.apply import Touched, touches
-from swarmd.store.entry import Change, Kind, PutNode, level_of
+from swarmd.store.entry import Change, Kind, PutNode
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
@@ -48,15 +45,6 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 FORWARD_S = 20.0
-
-
-class EnlistCall(msgspec.Struct, frozen=True, kw_only=True):
-    """A request by a node with a manager's certificate to become a Raft member."""
-
-    raft_id: str
-    address: str
-    #: the newest records and fields that its swarmd understands
-    feature_level: int
 
 
 class RaftLog:
@@ -86,40 +74,6 @@ class RaftLog:
 
 def _in_docker_s_words(error: RefusedError) -> SwarmError:
     return NoLeaderError() if isinstance(error, NotLeaderError) else error
-
-
-class Leading:
-    """The loops that run during one term in which this manager is the leader."""
-
-    def __init__(
-        self, store: Store, raft: RaftDriver, ports: Ports, term: int, node: ManagingHooks
-    ) -> None:
-        self.term = term
-        effects = DispatcherPorts(clock=ports.clock, random=ports.random, crypto=ports.crypto)
-        self.dispatcher = Dispatcher(store, effects, term, node.witness)
-        self._control = ControlLoop(store)
-        self._store = store
-        self._membership = Membership(store, raft)
-        self._gossip_keys = GossipKeys(store, ports.random)
-        self._rotating = Rotating(store, ports.random, ports.crypto)
-        self.summoning = Summoning(store, self.dispatcher.has_session, node.summon)
-        self.autoscaling = Autoscaling(store, node.usage, ports.prometheus)
-        self._uniform = ports.random.uniform
-
-    async def run(self) -> None:
-        """Run the leader's loops until cancelled, restarting any that fails."""
-        async with asyncio.TaskGroup() as group:
-            for name, run in (
-                ("control", self._control.run),
-                ("dispatcher", self.dispatcher.run),
-                ("membership", self._membership.run),
-                ("gossip keys", self._gossip_keys.run),
-                ("root rotation", self._rotating.run),
-                ("stack cleanup", lambda: clean_up(self._store)),
-                ("summons", self.summoning.run),
-                ("autoscaling", self.autoscaling.run),
-            ):
-                group.create_task(supervise(name, run, self._uniform))
 
 
 class Manager:
@@ -407,8 +361,8 @@ class Manager:
                 raise NotFoundError("node", node_id)
             if node.role is not Role.MANAGER:  # demoted, and has not heard of it
                 raise NotPermittedError(f"node {node_id} is no longer a manager")
-            _demand_level(view, node_id, call.feature_level)
-            member = _member(node.member, call)
+            demand_level(view, node_id, call.feature_level)
+            member = enlisted_member(node.member, call)
             if member == node.member:
                 return ()
             return [PutNode(record=msgspec.structs.replace(node, member=member))]
@@ -419,7 +373,7 @@ class Manager:
         """Whether the local copy of this node's record already matches `call`."""
         node = self.store.glance().node(self._identity.node_id)
         member = None if node is None else node.member
-        return member is not None and _member(member, call) == member
+        return member is not None and enlisted_member(member, call) == member
 
     async def _retire(self, peer: Peer, _payload: bytes) -> bytes:
         """The node has left: its member goes at once, and its tasks move."""
@@ -437,27 +391,3 @@ class Manager:
             )
         )
         return b""
-
-
-def _member(known: Member | None, call: EnlistCall) -> Member:
-    """What the record is to say: a disk that is known keeps its vote, another has yet to earn it."""
-    if known is not None and known.raft_id == call.raft_id:
-        return msgspec.structs.replace(
-            known, address=call.address, feature_level=call.feature_level
-        )
-    return Member(
-        raft_id=call.raft_id,
-        address=call.address,
-        is_learner=True,
-        feature_level=call.feature_level,
-    )
-
-
-def _demand_level(view: View, node_id: str, level: int) -> None:
-    """A manager that cannot read the log would stop at its first entry."""
-    needed = level_of(view.cluster)
-    if level < needed:
-        raise NotPermittedError(
-            f"the swarmd of node {node_id} is too old to be a manager of this swarm (it knows "
-            f"feature level {level}, the swarm uses {needed}): upgrade it"
-        )

@@ -10,11 +10,12 @@ import msgspec
 
 from swarmd.daemon import methods
 from swarmd.daemon.anew import first_term
+from swarmd.daemon.enlisting import EnlistCall
 from swarmd.daemon.hooks import ManagerHooks, ManagingHooks
 from swarmd.daemon.identity import RAFT_KEY_BYTES, Identity
 from swarmd.daemon.links import Links
 from swarmd.daemon.locking import Locking
-from swarmd.daemon.manager import EnlistCall, Manager
+from swarmd.daemon.manager import Manager
 from swarmd.daemon.ports import Ports
 from swarmd.errors import SwarmError
 from swarmd.model.assignment import ManagerAddress

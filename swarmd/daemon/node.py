@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import msgspec
 
@@ -11,7 +11,6 @@ from swarmd.agent.executor import NodeNetworks
 from swarmd.agent.loop import Agent, AgentHooks, AgentPorts
 from swarmd.agent.presence import LocalContainer
 from swarmd.ca.rotate import needs_renewal
-from swarmd.config import AgentConfig
 from swarmd.daemon import methods, visits
 from swarmd.daemon.addresses import gossip_address, port_of
 from swarmd.daemon.anew import Summoned, Summons, following
@@ -25,18 +24,17 @@ from swarmd.daemon.links import Links
 from swarmd.daemon.managing import Managing
 from swarmd.daemon.measuring import Collector, Sampler
 from swarmd.daemon.moving import elsewhere, placed
+from swarmd.daemon.node_settings import NodeSettings
 from swarmd.daemon.ports import Ports
 from swarmd.daemon.renewing import Renewing
 from swarmd.daemon.sealing import save
 from swarmd.daemon.trust import Trust
 from swarmd.daemon.withdrawals import TOLD_S, Withdrawn
 from swarmd.daemon.witness import NodeWitness
-from swarmd.dns.upstreams import Upstreams
 from swarmd.errors import UnavailableError
 from swarmd.gossip.keyring import keyring
 from swarmd.gossip.loop import Gossip, GossipPorts
 from swarmd.gossip.messages import GossipMember, Status
-from swarmd.gossip.settings import DEFAULTS, GossipSettings
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import supervise
 from swarmd.model.assignment import ManagerAddress, SessionMessage
@@ -48,7 +46,6 @@ from swarmd.model.node import TLSInfo
 from swarmd.net.addresses import join_address, split_address
 from swarmd.net.serve import Handler, serve
 from swarmd.ports import Address, Connection, Peer, Seconds
-from swarmd.raft.interface import RaftConfig
 from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
@@ -61,21 +58,6 @@ LOOK_S: Seconds = 1.0
 STAYS_S: Seconds = 10.0
 #: Retry interval after the identity could not be written.
 SAVE_AGAIN_S: Seconds = 1.0
-
-
-class NodeSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """What a node is started with, beside its identity."""
-
-    facts: NodeFacts
-    #: where it keeps its files
-    state_dir: str = ""
-    #: the path of a unix socket on which it serves the API
-    api_socket: str = ""
-    #: returns the current name servers for external names
-    upstreams: Callable[[], Upstreams] = Upstreams
-    raft: RaftConfig = RaftConfig()
-    agent: AgentConfig = AgentConfig()
-    gossip: GossipSettings = DEFAULTS
 
 
 class Node:

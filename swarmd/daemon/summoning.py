@@ -11,7 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection
 
 from swarmd.daemon.anew import Summoned, Summons
-from swarmd.dispatcher.server import managers_of
+from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import SwarmError
 from swarmd.model.ids import NodeID
 from swarmd.net.addresses import ip_in

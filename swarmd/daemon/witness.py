@@ -14,7 +14,7 @@ from swarmd.ports import Network
 
 
 class NodeWitness:
-    """`dispatcher.server.Witness` of a manager."""
+    """`dispatcher.witness.Witness` of a manager."""
 
     def __init__(
         self,

@@ -2,6 +2,7 @@
 
 server        the loop: sessions, heartbeats, streams, commits
 sessions      tracks which nodes are alive (pure)
+session_facts managers, roles and periods, from the records (pure)
 witness       checks made before a node is marked down early
 twins         detects cloned hosts that share a node identity (pure)
 nodes         updates node records from sessions (pure)

@@ -12,7 +12,6 @@ from functools import partial
 
 import msgspec
 
-from swarmd.ca.former import is_former_manager, issued_at
 from swarmd.dispatcher.assignments import AssignmentFeed
 from swarmd.dispatcher.digesting import DigestLoop
 from swarmd.dispatcher.logs import LogBroker, SubscriptionFeed
@@ -35,6 +34,12 @@ from swarmd.dispatcher.plain import (
     record_of,
 )
 from swarmd.dispatcher.plane import PlaneFeed, PlaneLog
+from swarmd.dispatcher.session_facts import (
+    announced_role,
+    heartbeat_period_s,
+    held_lost,
+    managers_of,
+)
 from swarmd.dispatcher.sessions import CONFIRM_S, TICK_S, Sessions
 from swarmd.dispatcher.statuses import accepted, first_images
 from swarmd.dispatcher.twins import Twins
@@ -53,11 +58,9 @@ from swarmd.model.assignment import (
     SessionRequest,
     StatusReport,
 )
-from swarmd.model.cluster import Cluster
 from swarmd.model.ids import NodeID, RequestID, id_of
-from swarmd.model.node import Node, NodeDescription, NodeState, Role
+from swarmd.model.node import NodeDescription, NodeState
 from swarmd.model.plain import Attached, AttachRequest, PlainContainers
-from swarmd.model.spec import SECOND
 from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind
@@ -70,8 +73,6 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 PRINCIPAL = "dispatcher"
-#: For this long after a recovery or restore, the former managers count as lost.
-BEGINNING: Timestamp = 600 * SECOND
 
 
 #: Node → events, in the order in which they came: a set of them would be woken in any order.
@@ -93,7 +94,7 @@ class Dispatcher:
         self._store, self._term = store, term
         self._clock, self._random, self._crypto = ports.clock, ports.random, ports.crypto
         self._witness = witness
-        self._sessions = Sessions(_period_s(store.view()))
+        self._sessions = Sessions(heartbeat_period_s(store.view()))
         self._twins = Twins()
         self.logs = LogBroker(self._wake_everybody)
         #: node → set when something changed that its streams may have to tell
@@ -178,7 +179,7 @@ class Dispatcher:
             was_in_doubt = self._sessions.is_in_doubt
             gone = [(one.node_id, one.cause.value) for one in expired]
             view = self._store.view()
-            self._sessions.period_s = _period_s(view)
+            self._sessions.period_s = heartbeat_period_s(view)
             gone += [(node_id, ENGINE_AWAY) for node_id in without_engine(view, self._store.now())]
             async with asyncio.TaskGroup() as group:  # the store commits them as one batch
                 for node_id, cause in gone:
@@ -429,8 +430,8 @@ class Dispatcher:
             term=self._term,
             cluster_id=cluster.id,
             managers=self._managers_in(view),
-            heartbeat_period_s=_period_s(view),
-            role=_role_told(node, peer, cluster),
+            heartbeat_period_s=heartbeat_period_s(view),
+            role=announced_role(node, peer, cluster),
             availability=node.spec.availability,
             trusted=cluster.trusted,
             gossip_keys=cluster.gossip_keys,
@@ -439,45 +440,10 @@ class Dispatcher:
         )
 
 
-def _role_told(node: Node, peer: Peer, cluster: Cluster) -> Role:
-    """The node's role; a worker's to one that was demoted and promoted and has heard of neither.
-
-    The certificate that it shows is its newest, and a worker's by now: told so, it renews it.  One
-    that heard of neither promotion shows a worker's certificate, and is told that it is a manager.
-    """
-    is_newest = node.certificate_serial in ("", peer.serial)
-    says_manager = peer.role == Role.MANAGER
-    if says_manager and is_newest and is_former_manager(node.id, issued_at(peer), cluster.demoted):
-        return Role.WORKER
-    return node.role
-
-
 def _down(node_id: NodeID, message: str, view: View, now: Timestamp) -> Sequence[Change]:
     return down(view, node_id, message, now)
-
-
-def held_lost(cluster: Cluster | None, now: Timestamp) -> frozenset[NodeID]:
-    """The managers demoted by a recovery or restore within the last `BEGINNING`."""
-    if cluster is None or not cluster.begun_at or now > cluster.begun_at + BEGINNING:
-        return frozenset()
-    return frozenset(one.node_id for one in cluster.demoted if one.at >= cluster.begun_at)
-
-
-def managers_of(view: View) -> tuple[ManagerAddress, ...]:
-    """The addresses of all managers, which an agent may ask for the leader."""
-    return tuple(
-        ManagerAddress(node_id=n.id, raft_id=n.member.raft_id, address=n.member.address)
-        for n in view.nodes().values()
-        if n.member is not None
-    )
 
 
 def _session_id(payload: bytes) -> str:
     """What is none is nobody's."""
     return payload.decode("ascii", "replace")
-
-
-def _period_s(view: View) -> float:
-    """Between two heartbeats; no less than deadlines are looked at, whatever the operator asks for."""
-    period_s = view.cluster.spec.dispatcher.heartbeat_period / 1e9 if view.cluster else 5.0
-    return max(period_s, TICK_S)

@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from pathlib import Path
 
-from swarmd.net.netlink import Place, links_gone, nft_counters, rules_touched
+from swarmd.net.netlink import ChainName, links_gone, nft_counters, rules_touched
 from swarmd.net.nftables import CrowdedError, Nftables
 from swarmd.ports import Seconds
 
@@ -133,7 +133,7 @@ class LinuxKernel:
             async for name in names:
                 yield name
 
-    async def rules_touched(self) -> AsyncGenerator[Place, None]:
+    async def rules_touched(self) -> AsyncGenerator[ChainName, None]:
         """As `Kernel.rules_touched`, by nfnetlink and without a child process."""
         async with aclosing(rules_touched()) as places:
             async for place in places:

@@ -49,7 +49,7 @@ _ALIGN = 4
 _BUFFER_BYTES = 65536
 
 #: (table, chain) of a rule; without a chain the table itself.
-Place = tuple[str, str]
+ChainName = tuple[str, str]
 
 
 def own_addresses() -> frozenset[ipaddress.IPv4Address | ipaddress.IPv6Address]:
@@ -110,7 +110,7 @@ async def links_gone() -> AsyncGenerator[str, None]:
             yield name
 
 
-async def rules_touched() -> AsyncGenerator[Place, None]:
+async def rules_touched() -> AsyncGenerator[ChainName, None]:
     """Yield (table, chain) for each change of nftables rules and each deleted table.
 
     ("", "") means that anything may have changed.  Raises OSError.
@@ -146,12 +146,12 @@ def deleted(data: bytes) -> Iterator[str]:
             yield ""
 
 
-def touched(data: bytes, gone: set[str]) -> Iterator[Place]:
+def touched(data: bytes, gone: set[str]) -> Iterator[ChainName]:
     """The nftables changes in a netlink datagram; each (table, chain) once.
 
     `gone` has the tables that the transaction under way has deleted and not made again.
     """
-    rules: dict[Place, None] = {}
+    rules: dict[ChainName, None] = {}
     for kind, body in _messages(data):
         attributes = body[_NFGEN_BYTES:]
         if kind == _DELTABLE:

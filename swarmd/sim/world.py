@@ -12,7 +12,7 @@ from random import Random
 from swarmd.agent.description import NodeFacts
 from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.manager import Manager
-from swarmd.daemon.node import NodeSettings
+from swarmd.daemon.node_settings import NodeSettings
 from swarmd.daemon.ports import Ports
 from swarmd.errors import StateError
 from swarmd.lib.tasks import leaves

@@ -10,9 +10,6 @@ before the start; they derive the MAC address from the address as we do.
 Source: moby daemon/cluster/executor/container/container.go.
 """
 
-import ipaddress
-import re
-
 import msgspec
 
 from swarmd.errors import InvalidArgumentError
@@ -20,8 +17,7 @@ from swarmd.lib.gotemplate.literals import quoted
 from swarmd.lib.gotemplate.values import Struct
 from swarmd.model.base import Labels, Record
 from swarmd.model.container_options import options_of
-from swarmd.model.devices import engine_name
-from swarmd.model.ids import ClusterID, NetworkID, NodeID, ServiceID, TaskID, Version
+from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.labels import (
     NODE_ID_LABEL,
     SERVICE_ID_LABEL,
@@ -29,7 +25,6 @@ from swarmd.model.labels import (
     TASK_ID_LABEL,
     TASK_NAME_LABEL,
 )
-from swarmd.model.names import PREDEFINED_NETWORKS
 from swarmd.model.node import Node, NodeDescription
 from swarmd.model.spec import (
     SECOND,
@@ -38,20 +33,25 @@ from swarmd.model.spec import (
     GenericResource,
     Limits,
     Mount,
-    NetworkAttachmentConfig,
     Platform,
     ServiceSpec,
 )
 from swarmd.model.task import Task, task_name
 from swarmd.wire.container_body import (
     CreateBody,
-    EndpointIPAMConfig,
-    EndpointSettings,
     HostConfig,
     LogConfig,
     NetworkingConfig,
     PortBinding,
     RestartPolicy,
+)
+from swarmd.wire.container_networks import (
+    _ALONE,
+    ALL_NETWORKS_AT_CREATE,
+    dns_options,
+    endpoint_settings,
+    name_servers,
+    with_engine_networks,
 )
 from swarmd.wire.container_options import with_options
 from swarmd.wire.mounts import check_known
@@ -65,27 +65,10 @@ from swarmd.wire.volumes import wished_driver
 #: Label of the cluster a container belongs to: those of another, or of none, are never touched.
 CLUSTER_LABEL = "swarmd.cluster"
 
-#: API version from which all networks are given at create, with their MAC addresses.
-ALL_NETWORKS_AT_CREATE = (1, 44)
-#: API version from which an endpoint has a priority for the default route.
-GATEWAY_PRIORITY = (1, 48)
-
-#: Those of which a container can be in one alone.
-_ALONE = ("host", "none")
-
-#: Clients outside are reached by a node-local network before an overlay, as in Docker; answers to
-#: those of published ports leave by the ingress network.
-_LOCAL_PRIORITY = 500
 
 #: What Linux takes (HOST_NAME_MAX).
 MOST_HOSTNAME_BYTES = 64
 
-#: Says what is so without it; no option at all would stand for those of the host.
-_HARMLESS = ("attempts:2",)
-
-#: Never a container's name, which must start with a letter or a digit.
-NOBODY = "-"
-_LINKABLE = re.compile(r"[\w.-]+", re.ASCII)
 
 #: How Docker's complaint of a mount's template begins.
 _MOUNT = "mounts failed: expanding mount"
@@ -119,7 +102,10 @@ class ContainerRequest(Record, frozen=True, kw_only=True):
             (
                 network,
                 msgspec.json.encode(
-                    {"Container": container_id, "EndpointConfig": _endpoint(endpoint, (0, 0))}
+                    {
+                        "Container": container_id,
+                        "EndpointConfig": endpoint_settings(endpoint, (0, 0)),
+                    }
                 ),
             )
             for network, endpoint in self.later
@@ -145,7 +131,7 @@ def container_request(
     container = _container_spec(spec)
     check_known(container.mounts, place.api_version)
     fields = template_fields(task, spec, place)
-    networks = _with_engine_s(task, spec, networks)
+    networks = with_engine_networks(task, spec, networks)
     is_modern = place.api_version >= ALL_NETWORKS_AT_CREATE
     joined = tuple(e for e in networks.endpoints if e.network not in _ALONE)
     at_create = joined if is_modern else joined[:1]
@@ -155,7 +141,7 @@ def container_request(
         labels=_labels(task, spec, place),
         host_config=with_options(host_config, options_of(spec), task, place.description.grants),
         networking_config=NetworkingConfig(
-            {e.network: _endpoint(e, place.api_version, networks.names) for e in at_create}
+            {e.network: endpoint_settings(e, place.api_version, networks.names) for e in at_create}
         )
         if at_create
         else None,
@@ -178,40 +164,6 @@ def container_request(
         later=tuple((e.network, e) for e in joined[len(at_create) :]),
         volumes=tuple(_mount(mount, fields) for mount in container.mounts if wished_driver(mount)),
         node_local=node_local(spec),
-    )
-
-
-def _with_engine_s(task: Task, spec: ServiceSpec, networks: TaskNetworks) -> TaskNetworks:
-    """With the engine's own networks that the spec names: they come first, as in Docker.
-
-    Raises InvalidArgumentError for one that leaves no room for others: the engine would take the
-    others' interfaces into the host's own namespace.
-    """
-    named = tuple(
-        _local_endpoint(task, spec, config)
-        if config.node_local
-        else TaskEndpoint(network=config.target)
-        for config in spec.task_template.networks
-        if config.node_local or config.target in PREDEFINED_NETWORKS
-    )
-    endpoints = (*named, *networks.endpoints)
-    alone = next((endpoint.network for endpoint in named if endpoint.network in _ALONE), None)
-    if alone is not None and len(endpoints) > 1:
-        raise InvalidArgumentError(
-            f"a container in network {alone} cannot join others: "
-            "leave the other networks out, and publish ports with mode=host"
-        )
-    return msgspec.structs.replace(networks, endpoints=endpoints)
-
-
-def _local_endpoint(task: Task, spec: ServiceSpec, config: NetworkAttachmentConfig) -> TaskEndpoint:
-    """The engine answers for the service's names, as far as it has its containers."""
-    given = (a.addresses for a in task.local_attachments if a.network_id == config.target)
-    return TaskEndpoint(
-        network=engine_name(NetworkID(config.target)),
-        addresses=next(given, ()),
-        gateway_priority=_LOCAL_PRIORITY,
-        aliases=(spec.name, *config.aliases),
     )
 
 
@@ -365,26 +317,6 @@ def _host_config(
     )
 
 
-def name_servers(wished: tuple[str, ...], networks: TaskNetworks) -> tuple[str, ...]:
-    """A container's DNS servers: our resolver, if any, then the user's or else the host's."""
-    if not networks.resolver:
-        return wished
-    return (networks.resolver, *(wished or networks.upstreams))
-
-
-def dns_options(wished: tuple[str, ...], networks: TaskNetworks) -> tuple[str, ...]:
-    """A container's DNS options; if empty, the engine uses the host's.
-
-    With our resolver, `ndots` is removed, even the host's: with it, engines ask no server for names
-    without a dot.
-    """
-    options = wished or networks.dns_options
-    others = tuple(option for option in options if not option.startswith("ndots"))
-    if not networks.resolver or others == options:
-        return wished
-    return others or _HARMLESS
-
-
 def _mount(mount: Mount, fields: Struct) -> Mount:
     """A mount with its templates expanded; the record has the engine's own names."""
     options = mount.volume_options
@@ -439,28 +371,3 @@ def _stop_timeout(container: ContainerSpec) -> int | None:
     """Whole seconds, rounded up: an engine that shuts down gives at least the user's grace."""
     grace = container.stop_grace_period
     return None if grace is None else -(-grace // SECOND)
-
-
-def _endpoint(
-    endpoint: TaskEndpoint, api_version: tuple[int, int], names: tuple[str, ...] = ()
-) -> EndpointSettings:
-    """The endpoint's settings, without what an older engine does not know."""
-    families = {ipaddress.ip_address(a).version: a for a in endpoint.addresses}
-    return EndpointSettings(
-        ipam_config=EndpointIPAMConfig(families.get(4, ""), families.get(6, ""))
-        if families
-        else None,
-        mac_address=endpoint.mac if api_version >= ALL_NETWORKS_AT_CREATE else "",
-        links=unanswered(names) if api_version >= ALL_NETWORKS_AT_CREATE else (),
-        gw_priority=endpoint.gateway_priority if api_version >= GATEWAY_PRIORITY else 0,
-        aliases=endpoint.aliases,
-    )
-
-
-def unanswered(names: tuple[str, ...]) -> tuple[str, ...]:
-    """Links that make `names` aliases of a container that does not exist.
-
-    From API 1.44 engines resolve the hostname of any local container to that container alone.  They
-    pass a linked name on to the node's resolver instead.
-    """
-    return tuple(f"{NOBODY}:{name}" for name in names if _LINKABLE.fullmatch(name))

@@ -10,7 +10,12 @@ from typing import Any
 import msgspec
 
 from swarmd.wire.codec import parse
-from swarmd.wire.container import ALL_NETWORKS_AT_CREATE, dns_options, name_servers, unanswered
+from swarmd.wire.container_networks import (
+    ALL_NETWORKS_AT_CREATE,
+    dns_options,
+    name_servers,
+    unanswered,
+)
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 
 Document = dict[str, Any]

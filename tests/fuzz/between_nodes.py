@@ -6,8 +6,8 @@ from swarmd.api.leader import ForwardedRequest, ForwardedResponse
 from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.anew import Summoned, Summons
 from swarmd.daemon.authority import Issued, JoinCall, RenewCall
+from swarmd.daemon.enlisting import EnlistCall
 from swarmd.daemon.following import Directory
-from swarmd.daemon.manager import EnlistCall
 from swarmd.daemon.withdrawals import Withdrawn
 from swarmd.doctor.facts import Asked, Examined
 from swarmd.errors import InvalidArgumentError, WireError

@@ -61,7 +61,7 @@ class Execution:
         self._parts = parts
         self._budget = Budget(program.limits)
         self._template = program.name
-        self._place: tree.Place = tree.Dot(0)
+        self._place: tree.Located = tree.Dot(0)
         self._variables: list[tuple[str, object]] = []
         self._depth = 0
 
@@ -285,7 +285,7 @@ class Execution:
 
     # ---- functions
 
-    def _function(self, node: tree.Name, arguments: _Arguments, place: tree.Place) -> object:
+    def _function(self, node: tree.Name, arguments: _Arguments, place: tree.Located) -> object:
         function = self._program.functions[node.name]
         if node.name in ("and", "or") and len(arguments):
             return self._first(arguments, is_true_wanted=node.name == "or")
@@ -301,7 +301,7 @@ class Execution:
         return value if arguments.piped is _NOTHING else arguments.piped
 
     def _call(
-        self, function: Function, name: str, arguments: _Arguments, place: tree.Place
+        self, function: Function, name: str, arguments: _Arguments, place: tree.Located
     ) -> object:
         self._check_count(function, name, len(arguments))
         types = (*function.takes, *[function.rest or ""] * len(arguments))

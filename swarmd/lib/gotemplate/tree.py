@@ -145,7 +145,7 @@ class Include:
 Node: TypeAlias = str | Action | Branches | Range | Leave | Include
 Body: TypeAlias = tuple[Node, ...]
 #: The nodes that an error can refer to.
-Place: TypeAlias = Operand | Command | Include
+Located: TypeAlias = Operand | Command | Include
 
 
 def shown(operand: str | Operand) -> str:

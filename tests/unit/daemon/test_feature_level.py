@@ -5,7 +5,8 @@ import asyncio
 import msgspec
 import pytest
 
-from swarmd.daemon.manager import EnlistCall, Manager
+from swarmd.daemon.enlisting import EnlistCall
+from swarmd.daemon.manager import Manager
 from swarmd.errors import NotPermittedError
 from swarmd.model.ids import RequestID
 from swarmd.model.node import Node

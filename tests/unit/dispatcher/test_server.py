@@ -9,7 +9,8 @@ import pytest
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.ca.former import with_demoted
-from swarmd.dispatcher.server import Dispatcher, DispatcherPorts, _role_told
+from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
+from swarmd.dispatcher.session_facts import announced_role
 from swarmd.dispatcher.sessions import GRACE_PERIODS
 from swarmd.dispatcher.witness import Answer
 from swarmd.errors import InvalidArgumentError, NoLeaderError, NotPermittedError
@@ -224,7 +225,7 @@ def test_a_node_whose_certificate_is_older_than_its_demotion_is_told_a_role_that
     node = msgspec.structs.replace(tables.node("n1"), role=record)
     cluster = with_demoted(tables.cluster, node, 10**15)
     peer = Peer(node_id="n1", role=certificate, valid_from=1)
-    assert _role_told(node, peer, cluster) is is_told
+    assert announced_role(node, peer, cluster) is is_told
 
 
 def test_nodes_that_die_together_are_marked_down_in_one_batch() -> None:

@@ -1,0 +1,41 @@
+"""A manager's request to become a Raft member, and the rules for it."""
+
+import msgspec
+
+from swarmd.errors import NotPermittedError
+from swarmd.model.node import Member
+from swarmd.store.entry import level_of
+from swarmd.store.view import View
+
+
+class EnlistCall(msgspec.Struct, frozen=True, kw_only=True):
+    """A request by a node with a manager's certificate to become a Raft member."""
+
+    raft_id: str
+    address: str
+    #: the newest records and fields that its swarmd understands
+    feature_level: int
+
+
+def enlisted_member(known: Member | None, call: EnlistCall) -> Member:
+    """What the record is to say: a disk that is known keeps its vote, another has yet to earn it."""
+    if known is not None and known.raft_id == call.raft_id:
+        return msgspec.structs.replace(
+            known, address=call.address, feature_level=call.feature_level
+        )
+    return Member(
+        raft_id=call.raft_id,
+        address=call.address,
+        is_learner=True,
+        feature_level=call.feature_level,
+    )
+
+
+def demand_level(view: View, node_id: str, level: int) -> None:
+    """A manager that cannot read the log would stop at its first entry."""
+    needed = level_of(view.cluster)
+    if level < needed:
+        raise NotPermittedError(
+            f"the swarmd of node {node_id} is too old to be a manager of this swarm (it knows "
+            f"feature level {level}, the swarm uses {needed}): upgrade it"
+        )

@@ -1,0 +1,51 @@
+"""The loops that only the leader runs."""
+
+import asyncio
+
+from swarmd.daemon.autoscaling import Autoscaling
+from swarmd.daemon.gossip_keys import GossipKeys
+from swarmd.daemon.hooks import ManagingHooks
+from swarmd.daemon.membership import Membership
+from swarmd.daemon.ports import Ports
+from swarmd.daemon.rotating import Rotating
+from swarmd.daemon.stack_cleanup import clean_up
+from swarmd.daemon.summoning import Summoning
+from swarmd.dispatcher.control.loop import ControlLoop
+from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
+from swarmd.lib.tasks import supervise
+from swarmd.raft.member import RaftDriver
+from swarmd.store.store import Store
+
+
+class Leading:
+    """The loops that run during one term in which this manager is the leader."""
+
+    def __init__(
+        self, store: Store, raft: RaftDriver, ports: Ports, term: int, node: ManagingHooks
+    ) -> None:
+        self.term = term
+        effects = DispatcherPorts(clock=ports.clock, random=ports.random, crypto=ports.crypto)
+        self.dispatcher = Dispatcher(store, effects, term, node.witness)
+        self._control = ControlLoop(store)
+        self._store = store
+        self._membership = Membership(store, raft)
+        self._gossip_keys = GossipKeys(store, ports.random)
+        self._rotating = Rotating(store, ports.random, ports.crypto)
+        self.summoning = Summoning(store, self.dispatcher.has_session, node.summon)
+        self.autoscaling = Autoscaling(store, node.usage, ports.prometheus)
+        self._uniform = ports.random.uniform
+
+    async def run(self) -> None:
+        """Run the leader's loops until cancelled, restarting any that fails."""
+        async with asyncio.TaskGroup() as group:
+            for name, run in (
+                ("control", self._control.run),
+                ("dispatcher", self.dispatcher.run),
+                ("membership", self._membership.run),
+                ("gossip keys", self._gossip_keys.run),
+                ("root rotation", self._rotating.run),
+                ("stack cleanup", lambda: clean_up(self._store)),
+                ("summons", self.summoning.run),
+                ("autoscaling", self.autoscaling.run),
+            ):
+                group.create_task(supervise(name, run, self._uniform))

@@ -1,0 +1,26 @@
+"""The settings that the daemon passes to its node."""
+
+from collections.abc import Callable
+
+import msgspec
+
+from swarmd.agent.description import NodeFacts
+from swarmd.config import AgentConfig
+from swarmd.dns.upstreams import Upstreams
+from swarmd.gossip.settings import DEFAULTS, GossipSettings
+from swarmd.raft.interface import RaftConfig
+
+
+class NodeSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """What a node is started with, beside its identity."""
+
+    facts: NodeFacts
+    #: where it keeps its files
+    state_dir: str = ""
+    #: the path of a unix socket on which it serves the API
+    api_socket: str = ""
+    #: returns the current name servers for external names
+    upstreams: Callable[[], Upstreams] = Upstreams
+    raft: RaftConfig = RaftConfig()
+    agent: AgentConfig = AgentConfig()
+    gossip: GossipSettings = DEFAULTS

@@ -1,0 +1,121 @@
+"""The networks and name servers in the request that creates a container."""
+
+import ipaddress
+import re
+
+import msgspec
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.devices import engine_name
+from swarmd.model.ids import NetworkID
+from swarmd.model.names import PREDEFINED_NETWORKS
+from swarmd.model.spec import (
+    NetworkAttachmentConfig,
+    ServiceSpec,
+)
+from swarmd.model.task import Task
+from swarmd.wire.container_body import (
+    EndpointIPAMConfig,
+    EndpointSettings,
+)
+from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
+
+#: API version from which all networks are given at create, with their MAC addresses.
+ALL_NETWORKS_AT_CREATE = (1, 44)
+
+#: API version from which an endpoint has a priority for the default route.
+GATEWAY_PRIORITY = (1, 48)
+
+#: Those of which a container can be in one alone.
+_ALONE = ("host", "none")
+
+#: Clients outside are reached by a node-local network before an overlay, as in Docker; answers to
+#: those of published ports leave by the ingress network.
+_LOCAL_PRIORITY = 500
+
+#: Says what is so without it; no option at all would stand for those of the host.
+_HARMLESS = ("attempts:2",)
+
+#: Never a container's name, which must start with a letter or a digit.
+NOBODY = "-"
+
+_LINKABLE = re.compile(r"[\w.-]+", re.ASCII)
+
+
+def with_engine_networks(task: Task, spec: ServiceSpec, networks: TaskNetworks) -> TaskNetworks:
+    """With the engine's own networks that the spec names: they come first, as in Docker.
+
+    Raises InvalidArgumentError for one that leaves no room for others: the engine would take the
+    others' interfaces into the host's own namespace.
+    """
+    named = tuple(
+        _local_endpoint(task, spec, config)
+        if config.node_local
+        else TaskEndpoint(network=config.target)
+        for config in spec.task_template.networks
+        if config.node_local or config.target in PREDEFINED_NETWORKS
+    )
+    endpoints = (*named, *networks.endpoints)
+    alone = next((endpoint.network for endpoint in named if endpoint.network in _ALONE), None)
+    if alone is not None and len(endpoints) > 1:
+        raise InvalidArgumentError(
+            f"a container in network {alone} cannot join others: "
+            "leave the other networks out, and publish ports with mode=host"
+        )
+    return msgspec.structs.replace(networks, endpoints=endpoints)
+
+
+def _local_endpoint(task: Task, spec: ServiceSpec, config: NetworkAttachmentConfig) -> TaskEndpoint:
+    """The engine answers for the service's names, as far as it has its containers."""
+    given = (a.addresses for a in task.local_attachments if a.network_id == config.target)
+    return TaskEndpoint(
+        network=engine_name(NetworkID(config.target)),
+        addresses=next(given, ()),
+        gateway_priority=_LOCAL_PRIORITY,
+        aliases=(spec.name, *config.aliases),
+    )
+
+
+def name_servers(wished: tuple[str, ...], networks: TaskNetworks) -> tuple[str, ...]:
+    """A container's DNS servers: our resolver, if any, then the user's or else the host's."""
+    if not networks.resolver:
+        return wished
+    return (networks.resolver, *(wished or networks.upstreams))
+
+
+def dns_options(wished: tuple[str, ...], networks: TaskNetworks) -> tuple[str, ...]:
+    """A container's DNS options; if empty, the engine uses the host's.
+
+    With our resolver, `ndots` is removed, even the host's: with it, engines ask no server for names
+    without a dot.
+    """
+    options = wished or networks.dns_options
+    others = tuple(option for option in options if not option.startswith("ndots"))
+    if not networks.resolver or others == options:
+        return wished
+    return others or _HARMLESS
+
+
+def endpoint_settings(
+    endpoint: TaskEndpoint, api_version: tuple[int, int], names: tuple[str, ...] = ()
+) -> EndpointSettings:
+    """The endpoint's settings, without what an older engine does not know."""
+    families = {ipaddress.ip_address(a).version: a for a in endpoint.addresses}
+    return EndpointSettings(
+        ipam_config=EndpointIPAMConfig(families.get(4, ""), families.get(6, ""))
+        if families
+        else None,
+        mac_address=endpoint.mac if api_version >= ALL_NETWORKS_AT_CREATE else "",
+        links=unanswered(names) if api_version >= ALL_NETWORKS_AT_CREATE else (),
+        gw_priority=endpoint.gateway_priority if api_version >= GATEWAY_PRIORITY else 0,
+        aliases=endpoint.aliases,
+    )
+
+
+def unanswered(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Links that make `names` aliases of a container that does not exist.
+
+    From API 1.44 engines resolve the hostname of any local container to that container alone.  They
+    pass a linked name on to the node's resolver instead.
+    """
+    return tuple(f"{NOBODY}:{name}" for name in names if _LINKABLE.fullmatch(name))
