@@ -21,7 +21,8 @@ class _Tagged(msgspec.Struct, frozen=True, kw_only=True):
 class Pull(_Tagged, frozen=True, kw_only=True):
     """Fetch an image, once for all tasks that wait for it.
 
-    Cancelled when its task is no longer wanted.
+    Cancelled when its task is no longer wanted.  The leader also sends it to nodes for a pre-pull,
+    so its fields are a wire format.
     """
 
     image: str
@@ -31,6 +32,10 @@ class Pull(_Tagged, frozen=True, kw_only=True):
     is_needed: bool = False
     #: value of X-Registry-Auth, or empty
     registry_auth: str = ""
+    #: if the pull fails, the image is copied from a manager
+    is_shared: bool = False
+    #: percent of the disk above which the image is removed once it is unneeded; 0 for never
+    prune_at: int = 0
 
     def __repr__(self) -> str:
         """Without the credentials: actions are logged."""
@@ -113,6 +118,8 @@ class Pulled(_Tagged, frozen=True, kw_only=True):
     is_late: bool = False
     #: digest of the pulled image
     digest: str = ""
+    #: id of a copy from a manager, which has no name in the engine
+    image_id: str = ""
 
 
 class NetworksReady(_Tagged, frozen=True, kw_only=True):

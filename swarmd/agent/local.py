@@ -70,6 +70,8 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     image: Image = Image.UNASKED
     #: why the last pull failed; becomes the task's error if there is no local image
     pull_error: str = ""
+    #: see `Pulled.image_id`
+    image_id: str = ""
     #: the digest that the first node pulled for this spec version; empty = unknown or unavailable
     digest: str = ""
     #: value of X-Registry-Auth; None = needed, but lost with the last process

@@ -21,7 +21,7 @@ from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.observe import EngineWatch
 from swarmd.agent.orders import Order
 from swarmd.agent.presence import LocalContainer
-from swarmd.agent.pulls import Pulls
+from swarmd.agent.pulls import FetchImage, Pulls
 from swarmd.agent.session import Connect, NodeView, SessionLoop
 from swarmd.agent.state import Writer, erase, load
 from swarmd.agent.task import Rules
@@ -68,6 +68,7 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     #: what the daemon knows of the node; asked before each description
     facts: Callable[[], NodeFacts]
     networks: NodeNetworks
+    fetch_image: FetchImage
     #: every message of the session, the first one included
     on_session: Callable[[SessionMessage], None]
     #: called with all local task containers when one changes; the first call comes after the
@@ -132,7 +133,7 @@ class Agent:
                 group.create_task(self._keep_session(session, clock))
                 group.create_task(self._save(worker, clock))
                 group.create_task(self._sweep(worker, files))
-                pulls = Pulls(ports.engine, config, group)
+                pulls = Pulls(self._hooks.fetch_image, config, group)
                 executor = Executor(
                     ports.engine, config, self._hooks.networks, files, pulls, self._place
                 )

@@ -62,7 +62,7 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
         case Lost():
             return _lost(local, action, outcome, now)
         case Pulled():
-            change = _pulled(local, outcome)
+            change = _pulled(local, outcome) | {"image_id": outcome.image_id}
         case NetworksReady(networks=networks):
             change = {"networks": networks}
         case FilesReady(files_at=files_at):
@@ -80,6 +80,8 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
 
 def _pulled(local: Local, pulled: Pulled) -> dict[str, object]:
     """The create decides, as an image of that name may be here."""
+    if pulled.image_id:
+        return {"image": Image.TRIED}
     if local.image is Image.STALE and not pulled.is_late:
         return {"image": Image.TRIED if pulled.digest == local.digest else Image.MISSING}
     if local.digest and (pulled.error or pulled.is_late):

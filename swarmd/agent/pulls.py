@@ -7,16 +7,18 @@ engine decides how many layers to fetch at once.
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable
 
 from swarmd.agent.actions import Lost, Pull, Pulled
 from swarmd.agent.assigned import SpecKey
 from swarmd.config import AgentConfig
 from swarmd.errors import EngineError
-from swarmd.ports import Engine
 
 log = logging.getLogger(__name__)
 
 _Key = tuple[SpecKey, str]
+#: Gets an image, and calls back once the registry has answered.  Raises EngineError.
+FetchImage = Callable[[Pull, Callable[[], None]], Awaitable[Pulled]]
 
 
 class _UnderWay:
@@ -44,8 +46,8 @@ class _UnderWay:
 class Pulls:
     """The pulls of one node; `group` is where they run."""
 
-    def __init__(self, engine: Engine, config: AgentConfig, group: asyncio.TaskGroup) -> None:
-        self._engine, self._config, self._group = engine, config, group
+    def __init__(self, fetch: FetchImage, config: AgentConfig, group: asyncio.TaskGroup) -> None:
+        self._fetch, self._config, self._group = fetch, config, group
         #: by the version of a spec, and the name that it has for its image
         self._under_way: dict[_Key, _UnderWay] = {}
 
@@ -91,9 +93,7 @@ class Pulls:
 
     async def _pull(self, action: Pull, pull: _UnderWay) -> Pulled | Lost:
         try:
-            digest = await self._engine.pull_image(
-                action.image, action.registry_auth, pull.is_answered.set
-            )
+            return await self._fetch(action, pull.is_answered.set)
         except EngineError as error:
             if error.is_unreachable:
                 return Lost(message=error.message)
@@ -101,7 +101,6 @@ class Pulls:
                 "could not pull an image", extra={"image": action.image, "reason": error.message}
             )
             return Pulled(error=error.message)
-        return Pulled(digest=digest)
 
 
 def _key(action: Pull) -> _Key:

@@ -32,6 +32,7 @@ from swarmd.agent.local import Image, Local, Memory, Stopping, container_spec, i
 from swarmd.defaults import STOP_GRACE
 from swarmd.model.base import Record
 from swarmd.model.ids import ClusterID
+from swarmd.model.settings import prune_threshold, shares_image
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.task import ContainerStatus, HostPort, Task, TaskState, TaskStatus
 from swarmd.ports import Container, Timestamp
@@ -120,7 +121,7 @@ def _make(local: Local) -> Step:
     create = Create(
         task=local.task,
         spec=local.spec,
-        image=local.image_name,
+        image=local.image_id or local.image_name,
         networks=local.networks,
         files_at=local.files_at,
     )
@@ -140,6 +141,8 @@ def _pull(local: Local) -> Pull | None:
         # Without the one of that digest there may still be one of that name.
         is_needed=is_missing and not local.digest,
         registry_auth=local.registry_auth,
+        is_shared=shares_image(local.spec.labels),
+        prune_at=prune_threshold(local.spec.labels),
     )
 
 

@@ -36,6 +36,7 @@ from swarmd.model.autoscale import policy_of
 from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.features import (
     CONTAINER_OPTIONS_LEVEL,
+    IMAGES_LEVEL,
     JOBS_LEVEL,
     NAMED_UNITS_LEVEL,
     PAYLOADS_LEVEL,
@@ -49,7 +50,15 @@ from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
 from swarmd.model.schedule import overlaps_runs
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import SCHEDULE, STRATEGY, is_stateful, rebalance_moves
+from swarmd.model.settings import (
+    SCHEDULE,
+    STRATEGY,
+    is_stateful,
+    pre_pull_timeout,
+    prune_threshold,
+    rebalance_moves,
+    shares_image,
+)
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
@@ -162,6 +171,8 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
         check_level(view, SCALING_LEVEL, "autoscaling")
     if rebalance_moves(spec.labels):
         check_level(view, SCALING_LEVEL, "rebalancing")
+    if pre_pull_timeout(spec.labels) or shares_image(spec.labels) or prune_threshold(spec.labels):
+        check_level(view, IMAGES_LEVEL, "image settings")
 
 
 def _kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:

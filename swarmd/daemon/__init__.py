@@ -23,6 +23,13 @@ Entering and leaving a swarm:
     anew        the effect of both on records and nodes
     summoning   sends the new leader's address to the nodes
 
+Images:
+
+    images         pulls them, or copies them from a manager
+    image_source   a manager's answers about them
+    image_pruning  removes unneeded ones when the disk fills
+    pre_pull       the leader has nodes pull them before an update
+
 Every node:
 
     node         a node in a swarm

@@ -7,6 +7,7 @@ from swarmd.daemon.gossip_keys import GossipKeys
 from swarmd.daemon.hooks import ManagingHooks
 from swarmd.daemon.membership import Membership
 from swarmd.daemon.ports import Ports
+from swarmd.daemon.pre_pull import PrePulls
 from swarmd.daemon.rotating import Rotating
 from swarmd.daemon.stack_cleanup import clean_up
 from swarmd.daemon.summoning import Summoning
@@ -33,6 +34,7 @@ class Leading:
         self._rotating = Rotating(store, ports.random, ports.crypto)
         self.summoning = Summoning(store, self.dispatcher.has_session, node.summon)
         self.autoscaling = Autoscaling(store, node.usage, ports.prometheus)
+        self._pre_pulls = PrePulls(store, node.pull_on)
         self._uniform = ports.random.uniform
 
     async def run(self) -> None:
@@ -47,5 +49,6 @@ class Leading:
                 ("stack cleanup", lambda: clean_up(self._store)),
                 ("summons", self.summoning.run),
                 ("autoscaling", self.autoscaling.run),
+                ("pre-pulls", self._pre_pulls.run),
             ):
                 group.create_task(supervise(name, run, self._uniform))

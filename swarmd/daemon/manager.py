@@ -16,6 +16,7 @@ from swarmd.daemon.enlisting import EnlistCall, demand_level, enlisted_member
 from swarmd.daemon.following import Directory
 from swarmd.daemon.hooks import ManagerHooks
 from swarmd.daemon.identity import Identity
+from swarmd.daemon.image_source import answer_needed, send_image
 from swarmd.daemon.issuing import Issuing
 from swarmd.daemon.leading import Leading
 from swarmd.daemon.links import Links
@@ -286,6 +287,10 @@ class Manager:
             methods.ENLIST: self._enlist,
             methods.RETIRE: self._retire,
             methods.WAKE: self._wake,
+            methods.NEEDED_IMAGES: self._needed_images,
+            methods.COPY_IMAGE: lambda p, b: send_image(
+                self._ports.engine, self.store.view(), self.store.now(), p, b
+            ),
             methods.HEARTBEAT: lambda p, b: self._dispatcher().heartbeat(p, b),
             methods.GOODBYE: lambda p, b: self._dispatcher().goodbye(p, b),
             methods.DESCRIBE: lambda p, b: self._dispatcher().describe(p, b),
@@ -342,6 +347,11 @@ class Manager:
             raise NoLeaderError
         await self.leading.autoscaling.wake(payload.decode("ascii", "replace"))
         return b""
+
+    async def _needed_images(self, _peer: Peer, payload: bytes) -> bytes:
+        if self.leading is None:
+            raise NoLeaderError
+        return answer_needed(self.store.view(), payload)
 
     async def _enlist(self, peer: Peer, payload: bytes) -> bytes:
         if self.leading is None:

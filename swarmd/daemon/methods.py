@@ -25,6 +25,9 @@ LOG_SUBSCRIPTIONS = "dispatcher.log_subscriptions"
 PUBLISH_LOGS = "dispatcher.publish_logs"
 DATA_PLANE = "dispatcher.data_plane"
 WAKE = "autoscaler.wake"
+PRE_PULL = "images.pull"
+COPY_IMAGE = "images.copy"
+NEEDED_IMAGES = "images.needed"
 WITHDRAWN = "node.withdrawn"
 EXAMINE = "node.examine"
 USAGE = "node.usage"
@@ -58,6 +61,9 @@ RULES: Mapping[str, Access] = {
     PUBLISH_LOGS: Access.NODES,
     DATA_PLANE: Access.NODES,
     WAKE: Access.NODES,
+    PRE_PULL: Access.MANAGERS,
+    COPY_IMAGE: Access.NODES,
+    NEEDED_IMAGES: Access.NODES,
     WITHDRAWN: Access.NODES,
     EXAMINE: Access.MANAGERS,
     USAGE: Access.MANAGERS,

@@ -19,6 +19,8 @@ from swarmd.daemon.examining import Examiner
 from swarmd.daemon.following import Following
 from swarmd.daemon.hooks import ManagingHooks, NodeHooks
 from swarmd.daemon.identity import RAFT_KEY_BYTES, Identity
+from swarmd.daemon.image_pruning import Pruner
+from swarmd.daemon.images import Images
 from swarmd.daemon.incoming import Incoming
 from swarmd.daemon.links import Links
 from swarmd.daemon.managing import Managing
@@ -95,6 +97,7 @@ class Node:
                 believes=self.trust.believes_member,
                 summon=self._summon,
                 usage=lambda view: self.collector.current(view),  # noqa: PLW0108 - made below
+                pull_on=lambda node, pull: self.images.pull_on(node, pull),  # noqa: PLW0108
                 renew_certificate=self.renewing.renew_now,
                 on_store=hooks.api.on_store,
                 on_change=hooks.on_change,
@@ -114,6 +117,10 @@ class Node:
         self.planes.tunnel.port = settings.facts.tunnel_port
         self.sampler = Sampler(ports, self.planes.connection_counts)
         self.collector = Collector(lambda: self.identity, self.peers, self.sampler)
+        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, self._needed_images)
+        self.images: Images = Images(
+            ports.engine, lambda: self.identity, self.links, self.peers, self._pruner
+        )
         self.agent = Agent(
             AgentPorts(
                 engine=ports.engine,
@@ -130,6 +137,7 @@ class Node:
                     led_away=self.planes.led_away,
                     local=self.planes.local,
                 ),
+                fetch_image=self.images.fetch,
                 on_session=self._on_session,
                 on_local=self._on_local,
                 on_engine=self.planes.look,
@@ -177,6 +185,7 @@ class Node:
                     ("address", self._stay_found),
                     ("data plane", self.planes.run),
                     ("usage", self.sampler.run),
+                    ("image pruning", self._pruner.run),
                 ):
                     group.create_task(supervise(name, run, self._ports.random.uniform))
         finally:
@@ -306,18 +315,24 @@ class Node:
             await visits.admit(connection, self._settings.api_socket, self.trust.permit)
 
     def _handler(self, method: str) -> Handler | None:
-        if method == methods.FORWARD:
-            return self._hooks.api.forward
-        if method == methods.WITHDRAWN:
-            return self.planes.withdrawn
-        if method == methods.EXAMINE:
-            return self.examiner.answer
-        if method == methods.USAGE:
-            return self.sampler.answer
-        if method == methods.SUMMON:
-            return self._summoned
+        own: dict[str, Handler] = {
+            methods.FORWARD: self._hooks.api.forward,
+            methods.WITHDRAWN: self.planes.withdrawn,
+            methods.EXAMINE: self.examiner.answer,
+            methods.USAGE: self.sampler.answer,
+            methods.PRE_PULL: self.images.answer,
+            methods.SUMMON: self._summoned,
+        }
+        if method in own:
+            return own[method]
         manager = self.managing.manager
         return None if manager is None else manager.handlers.get(method)
+
+    async def _needed_images(self, names: bytes) -> bytes:
+        leader, timeout_s = self.following.leader, self._settings.agent.manager_call_s
+        if not leader:
+            raise UnavailableError("this node knows no leader")
+        return await self.links.call(leader, methods.NEEDED_IMAGES, names, timeout_s=timeout_s)
 
     async def visit(self, node: NodeRecord) -> Connection:
         """A connection to another node's API.  Raises UnavailableError."""

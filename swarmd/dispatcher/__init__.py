@@ -16,6 +16,7 @@ digesting     sends these digests
 plain         addresses of plain containers (pure)
 logs          passes log lines from agents to readers
 autoscaler    chooses the number of replicas (pure)
+images        which nodes get an image, and which images are needed (pure)
 forecast      predicts the effect of changes (pure)
 hasten        shortens long updates in a forecast (pure)
 differences   compares the states before and after, object by object (pure)

@@ -49,6 +49,8 @@ REASONS: Mapping[Cause, str] = {
     Cause.ROLLBACK: "the service was rolled back",
     Cause.UPDATE_FAILED: "too many new tasks failed",
     Cause.UPDATE_STALLED: "the progress deadline passed",
+    Cause.PULL_ENDED: "the pre-pull ended",
+    Cause.PULL_FAILED: "a node could not pull the new image",
     Cause.UPDATE_DONE: "all tasks were replaced",
     Cause.NEW_REVISION: "a secret or config got new data",
     Cause.RUN_DUE: "the job's scheduled time came",

@@ -14,6 +14,7 @@ import msgspec
 from swarmd.dispatcher.control.agenda import Agenda
 from swarmd.dispatcher.control.control import control
 from swarmd.dispatcher.control.slots import roster, running_count
+from swarmd.dispatcher.images import pre_pull_ended
 from swarmd.model.dependencies import Condition, dependencies
 from swarmd.model.ids import RequestID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeState
@@ -22,7 +23,7 @@ from swarmd.model.spec import SECOND
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.store.apply import apply
-from swarmd.store.entry import Change, Entry, Kind, PatchTask
+from swarmd.store.entry import Change, Entry, Kind, PatchTask, PutService
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
@@ -108,6 +109,9 @@ class Forecast:
         if plan.changes:
             self.change(*plan.changes)
         self._agenda.planned(plan)
+        for put in plan.changes:
+            if isinstance(put, PutService) and (ended := pre_pull_ended(self._tables, put.record)):
+                self.change(*ended)  # simulated nodes pull at once
         self._count()
 
     def _agents(self) -> Generator[None, None, bool]:

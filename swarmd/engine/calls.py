@@ -88,6 +88,15 @@ class EngineCalls:
                 data: bytes = await answer.read()
                 return data
 
+    async def upload(self, path: str, query: Query, body: AsyncIterator[bytes]) -> bytes:
+        """POST a body of any size, and return the response body.  The caller sets the timeout."""
+        path = f"/v{await self.api_version()}{path}"
+        with self._reaching():
+            async with await self._request("POST", path, query, body=body) as answer:
+                await self._check(answer)
+                data: bytes = await answer.read()
+                return data
+
     @contextlib.asynccontextmanager
     async def stream(
         self,
@@ -115,14 +124,14 @@ class EngineCalls:
         path: str,
         query: Query = NO_QUERY,
         *,
-        body: bytes | None = None,
+        body: bytes | AsyncIterator[bytes] | None = None,
         headers: Mapping[str, str] = NO_QUERY,
         silence_s: float | None = None,
     ) -> aiohttp.ClientResponse:
         """The head of the answer; its body is read, or not, by whoever enters it."""
         assert self._pool is not None, "used outside of its `async with`"
         url = URL(f"http://engine{path}?{urlencode(query)}", encoded=True)
-        if body is not None:
+        if isinstance(body, bytes):
             headers = {**headers, "Content-Type": "application/json"}
         timeout = aiohttp.ClientTimeout(total=None, sock_read=silence_s)
         return await self._pool.request(

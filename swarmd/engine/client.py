@@ -8,7 +8,7 @@ generator is collected.
 """
 
 import contextlib
-from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
 from typing import Self
 from urllib.parse import quote
 
@@ -20,6 +20,7 @@ from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
+from swarmd.ports.engine import EngineImage
 
 #: From here on the content type of a log tells whether it is framed.
 _FRAMING_TOLD = ApiVersion(1, 42)
@@ -170,6 +171,45 @@ class DockerEngine:
                         raise EngineError(500, error)
                     digest = status.removeprefix(_DIGEST) if status.startswith(_DIGEST) else digest
         return digest
+
+    async def list_images(self) -> Sequence[str]:
+        """The ids of all images."""
+        return observe.identifiers(await self._calls.call("GET", "/images/json", {"all": "1"}))
+
+    async def inspect_image(self, reference: str) -> EngineImage | None:
+        """Inspect an image by name or id; None if it does not exist."""
+        try:
+            data = await self._calls.call("GET", f"/images/{_quoted(reference)}/json")
+        except EngineError as error:
+            if error.status == 404:
+                return None
+            raise
+        return observe.image(data)
+
+    async def remove_image(self, image_id: str) -> bool:
+        """Remove an image, but not its parents.  False if it is in use."""
+        try:
+            await self._calls.call("DELETE", f"/images/{_quoted(image_id)}", {"noprune": "1"})
+        except EngineError as error:
+            if error.status == 409:
+                return False
+            raise
+        return True
+
+    async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
+        """The archive of `docker save`, in chunks."""
+        path = f"/images/{_quoted(image_id)}/get"
+        async with self._calls.stream("GET", path, NO_QUERY, silence_s=_PULL_SILENCE_S) as answer:
+            async for chunk in answer.content.iter_any():
+                yield chunk
+
+    async def load_image(self, archive: AsyncIterator[bytes]) -> None:
+        """Add the image in an archive from `save_image`."""
+        for line in (
+            await self._calls.upload("/images/load", {"quiet": "1"}, archive)
+        ).splitlines():
+            if error := observe.pull_progress(line)[1]:
+                raise EngineError(500, error)
 
     async def inspect_volume(self, name: str) -> Volume | None:
         """Inspect a volume; None if it does not exist."""

@@ -20,6 +20,7 @@ from swarmd.ports import (
     Timestamp,
     Volume,
 )
+from swarmd.ports.engine import EngineImage
 from swarmd.wire.times import parse_rfc3339
 
 S = TypeVar("S")
@@ -363,6 +364,17 @@ def problem(data: bytes) -> str:
         return msgspec.json.decode(data, type=_Problem).message
     except (msgspec.DecodeError, UnicodeDecodeError):
         return data.decode(errors="replace").strip()
+
+
+class _Image(msgspec.Struct, frozen=True, rename="pascal"):
+    id: str
+    repo_tags: tuple[str, ...] | None = None
+
+
+def image(data: bytes) -> EngineImage:
+    """The answer to `GET /images/NAME/json`."""
+    found = decoded(data, _Image)
+    return EngineImage(id=found.id, tags=found.repo_tags or ())
 
 
 def pull_progress(line: bytes) -> tuple[str, str]:

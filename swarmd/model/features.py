@@ -59,6 +59,8 @@ SCALING_LEVEL = 6
 RUNS_LEVEL = 6
 #: From which level on the cluster's record holds the console's users.
 USERS_LEVEL = 6
+#: Adds pre-pulls, copies of images from managers, and pruning.
+IMAGES_LEVEL = 6
 
 
 def feature_level_needed(spec: ServiceSpec) -> int:

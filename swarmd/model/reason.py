@@ -37,6 +37,8 @@ class Cause(StrEnum):
     ROLLBACK = "rollback"
     UPDATE_FAILED = "update-failed"
     UPDATE_STALLED = "update-stalled"
+    PULL_ENDED = "pull-ended"
+    PULL_FAILED = "pull-failed"
     UPDATE_DONE = "update-done"
     NEW_REVISION = "new-revision"
     # Jobs

@@ -2,12 +2,16 @@
 
 from enum import StrEnum
 
+import msgspec
+
 from swarmd.lib.discreet import discreet
 from swarmd.model.base import Record
 from swarmd.model.ids import NetworkID, ServiceID, TaskID, Version
 from swarmd.model.meta import Meta
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
+
+UPDATE_IN_PROGRESS = "update in progress"
 
 
 class UpdateState(StrEnum):
@@ -42,6 +46,16 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
     slots: int = 0
     #: tasks of this update that failed, in the order in which they were counted
     failed_tasks: tuple[TaskID, ...] = ()
+    #: the update waits for a pre-pull; from `model.features.IMAGES_LEVEL` on
+    is_pulling: bool = False
+    #: the node on which the pre-pull failed, and why; from the same level on
+    pull_error: str = ""
+
+    def after_pull(self, error: str = "") -> "UpdateStatus":
+        """The status once the wait for the pre-pull is over."""
+        return msgspec.structs.replace(
+            self, is_pulling=False, pull_error=error, message=UPDATE_IN_PROGRESS
+        )
 
 
 class JobStatus(Record, frozen=True, kw_only=True):

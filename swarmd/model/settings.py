@@ -46,6 +46,12 @@ STICKY = "swarmd.sticky"
 MOVE_AFTER = "swarmd.move-after"
 #: `yes` or `no`: whether slots start in ascending and stop in descending order, one at a time.
 ORDERED = "swarmd.ordered"
+#: An update waits at most this long for its nodes to pull the image.
+PRE_PULL = "swarmd.pre-pull"
+#: `yes` or `no`: whether a node whose pull fails copies the image from a manager.
+SHARE_IMAGE = "swarmd.share-image"
+#: A node whose disk is fuller than this removes the service's unneeded images: `85%`.
+PRUNE_IMAGES = "swarmd.prune-images"
 _PERCENT = 100
 _SHARE_DIGITS = 9
 
@@ -144,6 +150,25 @@ def progress_deadline(labels: Mapping[str, str]) -> int | None:
         return None  # written before the label had a meaning
 
 
+def pre_pull_timeout(labels: Mapping[str, str]) -> int:
+    """Nanoseconds that an update may wait for its image; 0 if the label is absent or invalid."""
+    try:
+        return _duration(labels, PRE_PULL) or 0
+    except InvalidArgumentError:
+        return 0
+
+
+def shares_image(labels: Mapping[str, str]) -> bool:
+    """Whether nodes may copy the service's image from a manager."""
+    return labels.get(SHARE_IMAGE) == "yes"
+
+
+def prune_threshold(labels: Mapping[str, str]) -> int:
+    """The percentage of the disk above which images are pruned; 0 for never."""
+    text = labels.get(PRUNE_IMAGES, "")
+    return int(text[:-1]) if re.fullmatch("[0-9]{1,2}%", text) else 0
+
+
 def check_settings(labels: Mapping[str, str]) -> None:
     """Raise InvalidArgumentError if a setting in a service's labels is invalid."""
     _duration(labels, PROGRESS_DEADLINE)
@@ -151,6 +176,13 @@ def check_settings(labels: Mapping[str, str]) -> None:
     _check_choice(labels, CATCH_UP)
     _check_choice(labels, STICKY)
     _check_choice(labels, ORDERED)
+    _duration(labels, PRE_PULL)
+    _check_choice(labels, SHARE_IMAGE)
+    if labels.get(PRUNE_IMAGES) and not prune_threshold(labels):
+        raise InvalidArgumentError(
+            f"label {PRUNE_IMAGES}={labels[PRUNE_IMAGES]}: write how full the disk may get, "
+            "from 1% to 99%"
+        )
     if _duration(labels, MOVE_AFTER) and not is_sticky(labels):
         raise InvalidArgumentError(f"label {MOVE_AFTER} needs {STICKY}=yes: add it, or omit both")
     if labels.get(REBALANCE, "") not in ("", "0") and not rebalance_moves(labels):

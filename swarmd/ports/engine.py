@@ -1,6 +1,6 @@
 """The local Docker Engine, and what it says of its containers, networks and events."""
 
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from typing import Protocol
 
 import msgspec
@@ -116,6 +116,13 @@ class EngineNetwork(msgspec.Struct, frozen=True, kw_only=True):
     options: Mapping[str, str] = {}
 
 
+class EngineImage(msgspec.Struct, frozen=True, kw_only=True):
+    """An image in the engine's store."""
+
+    id: str
+    tags: tuple[str, ...] = ()
+
+
 class Volume(msgspec.Struct, frozen=True, kw_only=True):
     """A volume of the engine (`GET /volumes/{name}`)."""
 
@@ -170,6 +177,26 @@ class Engine(Protocol):
         Calls `answered` once the registry has responded.
         `registry_auth` is the value of X-Registry-Auth, or empty.
         """
+        ...
+
+    async def list_images(self) -> Sequence[str]:
+        """The ids of all images."""
+        ...
+
+    async def inspect_image(self, reference: str) -> EngineImage | None:
+        """Inspect an image by name or id; None if it does not exist."""
+        ...
+
+    async def remove_image(self, image_id: str) -> bool:
+        """Remove an image, but not its parents.  False if it is in use."""
+        ...
+
+    def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
+        """The archive of `docker save`, in chunks."""
+        ...
+
+    async def load_image(self, archive: AsyncIterator[bytes]) -> None:
+        """Add the image in an archive from `save_image`."""
         ...
 
     async def inspect_volume(self, name: str) -> Volume | None:

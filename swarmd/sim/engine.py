@@ -1,7 +1,7 @@
 """The simulated Engine port: a daemon's calls to the `EngineState` of its host."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 
 import msgspec
 
@@ -15,6 +15,7 @@ from swarmd.ports import (
     LogChunk,
     Volume,
 )
+from swarmd.ports.engine import EngineImage
 from swarmd.sim.engine_state import EngineState
 from swarmd.wire.bridge import BRIDGE_OPTION
 
@@ -204,6 +205,28 @@ class SimEngine:
         await self._call(0.1, 4.0)
         state.images |= {reference, f"{reference.partition('@')[0]}@{digest}"}
         return digest
+
+    async def list_images(self) -> Sequence[str]:
+        """As `Engine.list_images`."""
+        return sorted((await self._call()).images)
+
+    async def inspect_image(self, reference: str) -> EngineImage | None:
+        """As `Engine.inspect_image`."""
+        return EngineImage(id=reference) if reference in (await self._call()).images else None
+
+    async def remove_image(self, image_id: str) -> bool:
+        """As `Engine.remove_image`."""
+        (await self._call()).images.discard(image_id)
+        return True
+
+    async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
+        """As `Engine.save_image`."""
+        await self._call()
+        yield image_id.encode()
+
+    async def load_image(self, archive: AsyncIterator[bytes]) -> None:
+        """As `Engine.load_image`."""
+        (await self._call()).images.add(b"".join([chunk async for chunk in archive]).decode())
 
     async def inspect_volume(self, name: str) -> Volume | None:
         """As `Engine.inspect_volume`."""

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.daemon.image_pruning import PERIOD_S
 from tests.real.registry import PASSWORD, USER, registry
 from tests.real.swarm import SLEEP, RealSwarm
 
@@ -60,3 +61,59 @@ def test_a_tag_that_moved_brings_new_code_to_all_nodes(swarm: RealSwarm, tmp_pat
     swarm.docker(1, *update, "app")
     assert not before & {task.task_id for task in swarm.settled("app", 3)}
     assert _versions(swarm, "app") == ["VERSION=3", "VERSION=2", "VERSION=2"]
+
+
+def _images(swarm: RealSwarm, number: int) -> set[str]:
+    return set(swarm.engine_docker(number, "images", "-aq", "--no-trunc").split())
+
+
+def _id(swarm: RealSwarm, image: str) -> str:
+    return swarm.engine_docker(1, "inspect", "-f", "{{.Id}}", image).strip()
+
+
+def test_images_are_pre_pulled_copied_and_pruned(swarm: RealSwarm, tmp_path: Path) -> None:
+    labels = ("-lswarmd.pre-pull=5m", "-lswarmd.share-image=yes", "-lswarmd.prune-images=1%")
+    create = (*CREATE, "-d", *labels, "--update-parallelism=0", "--name", "shop")
+    update = ("service", "update", "-d", "--no-resolve-image", "shop", "--image")
+
+    def runs(tag: str) -> None:
+        def look() -> bool:
+            ps = ("ps", "-q", "--filter", f"ancestor={ids[tag]}")
+            return all(swarm.engine_docker(number, *ps) for number in swarm.numbers)
+
+        swarm.eventually(f"all nodes run {tag}", look)
+        swarm.settled("shop", 3)
+
+    def status() -> str:
+        return swarm.docker(1, "service", "inspect", "-f", "{{json .UpdateStatus}}", "shop")
+
+    with registry(swarm, tmp_path) as address:
+        name = f"{address}/private/shop"
+        swarm.docker(1, "login", "-u", USER, "-p", PASSWORD, address)
+        for tag in "abcd":
+            _push(swarm, f"{name}:{tag}", tag)
+        ids = {tag: _id(swarm, f"{name}:{tag}") for tag in "abcd"}
+        swarm.docker(1, *create, f"{name}:a", *SLEEP[1:])
+        runs("a")
+
+        before = set(swarm.containers("shop"))
+        swarm.docker(1, *update, f"{name}:typo")
+        swarm.eventually("the update pauses", lambda: "could not be pulled on" in status())
+        assert set(swarm.containers("shop")) == before
+
+        swarm.docker(1, *update, f"{name}:b")
+        runs("b")
+
+    # The registry is down, and only host 1, a manager, has the image.
+    swarm.docker(1, *update, f"{name}:c")
+    runs("c")
+    old = {ids[tag] for tag in "abc"}
+    assert old <= _images(swarm, 2)
+
+    swarm.engine_docker(3, "tag", ids["c"], "mine")
+    swarm.empty()
+    swarm.docker(1, *create, f"{name}:d", *SLEEP[1:])
+    runs("d")
+    swarm.eventually("host 2 prunes", lambda: not old & _images(swarm, 2), 2 * PERIOD_S)
+    swarm.eventually("host 3 prunes", lambda: old & _images(swarm, 3) == {ids["c"]}, 2 * PERIOD_S)
+    assert old <= _images(swarm, 1)  # swarmd did not pull them there

@@ -38,14 +38,15 @@ from swarmd.dispatcher.control.step import (
 )
 from swarmd.dispatcher.scheduler.readiness import may_finish, unmet
 from swarmd.lib.golang import duration_text
+from swarmd.model.features import IMAGES_LEVEL
 from swarmd.model.ids import NO_NODE, TaskID
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.service import Service, UpdateState, UpdateStatus
-from swarmd.model.settings import min_running, progress_deadline
+from swarmd.model.service import UPDATE_IN_PROGRESS, Service, UpdateState, UpdateStatus
+from swarmd.model.settings import min_running, pre_pull_timeout, progress_deadline
 from swarmd.model.spec import SECOND, FailureAction, UpdateConfig, UpdateOrder
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PatchTask, PutService, PutTask
+from swarmd.store.entry import Change, PatchTask, PutService, PutTask, level_of
 from swarmd.store.view import View
 
 _FAILED = frozenset((TaskState.FAILED, TaskState.REJECTED, TaskState.COMPLETE))
@@ -61,10 +62,13 @@ def update(view: View, service: Service, now: Timestamp) -> Step:
     if not work.dirty_count and (status is None or not status.state.is_under_way):
         return Step()
     if status is None or not status.state.is_under_way:
+        timeout = pre_pull_timeout(view.spec(service).labels)
+        pulls = timeout > 0 and level_of(view.cluster) >= IMAGES_LEVEL
         status = UpdateStatus(
             state=UpdateState.UPDATING,
             started_at=now,
-            message="update in progress",
+            message="update waits for nodes to pull the image" if pulls else UPDATE_IN_PROGRESS,
+            is_pulling=pulls,
             slots=work.dirty_count,
         )
     elif not status.slots:  # a rollback, at the first look at it
@@ -175,6 +179,14 @@ class _Update:
             task = status.failed_tasks[-1]
             why = f"due to failure or early termination of task {task}"
             return self._fail(status, Reason(Cause.UPDATE_FAILED, task), why, now)
+        if status.pull_error and self._config.failure_action is not FailureAction.CONTINUE:
+            why = f"because the image could not be pulled on {status.pull_error}"
+            return self._fail(status, Reason(Cause.PULL_FAILED), why, now)
+        if status.is_pulling:
+            until = status.started_at + pre_pull_timeout(self._view.spec(self._service).labels)
+            if now < until:
+                return Step(changes=self._put(status, self._reason), wake_at=until)
+            status = status.after_pull()
         stalls_at = self._stalls_at(work, made)
         if stalls_at is not None and stalls_at <= now:
             return self._fail(status, Reason(Cause.UPDATE_STALLED), self._stalled(made), now)

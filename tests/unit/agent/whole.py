@@ -2,8 +2,9 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 
+from swarmd.agent.actions import Pull, Pulled
 from swarmd.agent.description import NodeFacts
 from swarmd.agent.executor import NodeNetworks
 from swarmd.agent.loop import Agent, AgentHooks, AgentPorts
@@ -65,6 +66,7 @@ class World:
                     led_away=self._led_away,
                     local=self.local_networks,
                 ),
+                fetch_image=self._fetch_image,
                 on_session=self.sessions.append,
                 on_local=self._on_local,
                 on_engine=self._on_engine,
@@ -78,6 +80,9 @@ class World:
     def _on_local(self, containers: tuple[LocalContainer, ...]) -> None:
         self.local = containers
         self.told.append(containers)
+
+    async def _fetch_image(self, pull: Pull, answered: Callable[[], None]) -> Pulled:
+        return Pulled(digest=await self.engine.pull_image(pull.image, pull.registry_auth, answered))
 
     async def _networks_ready(self, task: Task) -> TaskNetworks:
         assert task.id

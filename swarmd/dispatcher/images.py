@@ -1,0 +1,62 @@
+"""Decides which nodes get an image, and which images the swarm still needs."""
+
+from collections.abc import Container, Iterator, Sequence
+
+import msgspec
+
+from swarmd.dispatcher.control.rollback import registry_for
+from swarmd.model.ids import NodeID
+from swarmd.model.names import registry_of
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.service import Service, StoredSpec
+from swarmd.store.entry import Change, PutService
+from swarmd.store.view import View
+
+
+def is_pre_pulling(service: Service) -> bool:
+    """Whether the service's update waits for its image."""
+    status = service.update_status
+    return status is not None and status.state.is_under_way and status.is_pulling
+
+
+def pre_pull_ended(view: View, pulled: Service, error: str = "") -> Sequence[Change]:
+    """Record the result of a pre-pull, unless the update no longer waits for it."""
+    service = view.service(pulled.id)
+    if not (service and service.update_status and is_pre_pulling(service)):
+        return ()
+    if service.spec_version != pulled.spec_version:
+        return ()
+    status = service.update_status.after_pull(error)
+    record = msgspec.structs.replace(service, update_status=status)
+    return (PutService(record=record, reason=Reason(Cause.PULL_ENDED)),)
+
+
+def nodes_of(view: View, stored: StoredSpec) -> set[NodeID]:
+    """The nodes that should run a task of this version of a spec."""
+    tasks = view.tasks_of(stored.service_id).values()
+    return {t.node_id for t in tasks if t.is_wanted and t.spec_version == stored.version}
+
+
+def credentials(view: View, service: Service) -> str:
+    """The service's credentials, if they were given for its image's registry."""
+    matches = registry_for(view, service) == registry_of(view.spec(service).image)
+    return service.registry_auth if matches else ""
+
+
+def references(stored: StoredSpec) -> Iterator[str]:
+    """The references by which tasks of a spec may name their image, the preferred one first."""
+    image = stored.spec.image
+    if stored.digest and "@" not in image:
+        yield f"{image}@{stored.digest}"
+    yield image
+
+
+def short_name(reference: str) -> str:
+    """The last part of the repository, which all spellings of a reference share."""
+    return reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
+
+
+def needed(view: View, short_names: Container[str]) -> list[str]:
+    """The references of all stored specs that have one of these names, or are image ids."""
+    used = {reference for stored in view.all_specs() for reference in references(stored)}
+    return sorted(r for r in used if short_name(r) in short_names or r.startswith("sha256:"))

@@ -1,0 +1,102 @@
+"""Pre-pulls, who may copy an image, and which images are needed."""
+
+import msgspec
+import pytest
+
+from swarmd.daemon.image_source import permitted_spec
+from swarmd.daemon.pre_pull import planned_nodes
+from swarmd.dispatcher.images import credentials, needed, pre_pull_ended
+from swarmd.errors import InvalidArgumentError, NotPermittedError
+from swarmd.model.service import Service, UpdateState
+from swarmd.model.settings import PRE_PULL, PRUNE_IMAGES, SHARE_IMAGE, check_settings
+from swarmd.model.spec import FailureAction
+from tests.unit.dispatcher.cluster import Cluster
+from tests.unit.dispatcher.test_update import config, deployed, images, status_of, version
+
+
+def updated(cluster: Cluster, image: str = "v2", share: str = "yes", **parts: object) -> Service:
+    spec = version(image, 1, update_config=config(**parts))
+    cluster.deploy(msgspec.structs.replace(spec, labels={PRE_PULL: "5m", SHARE_IMAGE: share}))
+    cluster.settle()
+    return cluster.tables.services()["svc-web"]
+
+
+async def test_the_old_task_runs_until_the_planned_node_has_pulled() -> None:
+    cluster = deployed(replicas=1)
+    service = updated(cluster)
+    assert images(cluster) == ["v1"]
+    planned = await planned_nodes(cluster.tables.view(), service, cluster.now)
+    cluster.commit(*pre_pull_ended(cluster.tables, service))
+    cluster.settle()
+    assert images(cluster) == ["v2"]
+    assert planned == {task.node_id for task in cluster.running()}
+
+
+def test_the_update_starts_at_the_timeout() -> None:
+    cluster = deployed(replicas=1)
+    service = updated(cluster)
+    cluster.pass_time(299)
+    assert images(cluster) == ["v1"]
+    cluster.pass_time(1.5)
+    assert images(cluster) == ["v2"]
+    assert not pre_pull_ended(cluster.tables, service, "too late")
+
+
+@pytest.mark.parametrize(
+    ("action", "state", "image"),
+    [
+        (FailureAction.PAUSE, UpdateState.PAUSED, "v1"),
+        (FailureAction.ROLLBACK, UpdateState.ROLLBACK_COMPLETED, "v1"),
+        (FailureAction.CONTINUE, UpdateState.COMPLETED, "v2"),
+    ],
+)
+def test_a_failed_pull_takes_the_failure_action(
+    action: FailureAction, state: UpdateState, image: str
+) -> None:
+    cluster = deployed(replicas=1)
+    service = updated(cluster, failure_action=action)
+    cluster.commit(*pre_pull_ended(cluster.tables, service, "n1: not found"))
+    cluster.pass_time(60)
+    assert (status_of(cluster), images(cluster)) == (state, [image])
+
+
+def test_the_result_for_an_older_spec_is_ignored() -> None:
+    cluster = deployed(replicas=1)
+    older = updated(cluster)
+    updated(cluster, "v3")
+    assert not pre_pull_ended(cluster.tables, older)
+
+
+@pytest.mark.parametrize("share", ["yes", "no"])
+async def test_only_a_node_of_a_sharing_service_may_copy(share: str) -> None:
+    cluster = deployed(replicas=1)
+    service = updated(cluster, share=share)
+    view, key = cluster.tables.view(), (service.id, service.spec_version)
+    [planned] = await planned_nodes(view, service, cluster.now)
+    for node_id in view.nodes():
+        if share == "yes" and node_id == planned:
+            assert (await permitted_spec(view, cluster.now, node_id, key)).spec.image == "v2"
+        else:
+            with pytest.raises(NotPermittedError):
+                await permitted_spec(view, cluster.now, node_id, key)
+
+
+def test_credentials_go_only_to_their_registry() -> None:
+    cluster = deployed(replicas=1)
+    service = updated(cluster, "a.example/app")
+    for registry, sent in (("a.example", "key"), ("b.example", "")):
+        given = msgspec.structs.replace(service, registry_auth="key", registry=registry)
+        assert credentials(cluster.tables, given) == sent
+
+
+def test_the_current_and_the_previous_image_are_needed() -> None:
+    cluster = deployed(replicas=1)
+    for image in ("app:1", "app:2", "host:5000/app:3"):
+        updated(cluster, image)
+    assert needed(cluster.tables, {"app"}) == ["app:2", "host:5000/app:3"]
+
+
+@pytest.mark.parametrize("label", [PRE_PULL, SHARE_IMAGE, PRUNE_IMAGES])
+def test_a_bad_value_is_refused(label: str) -> None:
+    with pytest.raises(InvalidArgumentError, match=label):
+        check_settings({label: "100%"})
