@@ -8,7 +8,8 @@ Source: swarmkit manager/resourceapi/allocator.go, which makes a task without a 
 """
 
 import ipaddress
-from collections.abc import Iterator, Mapping, Sequence
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -25,7 +26,7 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.model.features import ENCRYPTION_LEVEL, PLAIN_CONTAINERS_LEVEL
-from swarmd.model.ids import NetworkID, NodeID, TaskID, id_from
+from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID, id_from
 from swarmd.model.network import Network
 from swarmd.model.plain import AttachRequest, Misplaced, PlainContainer, PlainContainers
 from swarmd.model.task import Attachment
@@ -38,6 +39,9 @@ TOO_OLD = (
     "an older version of swarmd runs on a manager, and does not support standalone containers in "
     "swarm networks: upgrade all managers first"
 )
+#: For the records of one node's containers, which every manager stores: several thousand fit.
+MOST_BYTES_OF_NODE = 2 << 20
+_ID = re.compile(rf"[0-9a-z-]{{1,{ID_LENGTH}}}")
 
 
 def attached(
@@ -58,7 +62,7 @@ def attached(
     container = record_of(view, node_id, request) or PlainContainer(
         id=request.id, node_id=node_id, container_id=request.container_id
     )
-    if container.node_id != node_id or view.task(container.id) is not None:
+    if container.node_id != node_id or not _is_free(view, container.id):
         raise NotPermittedError(f"{container.id} is not a standalone container of node {node_id}")
     if container.in_network(network.id) is not None:
         return ()
@@ -70,6 +74,7 @@ def attached(
     attachment = Attachment(network_id=network.id, addresses=(address,))
     attachments = (*container.attachments, attachment)
     draft.add([PutContainer(record=msgspec.structs.replace(container, attachments=attachments))])
+    _check_size(_of_node(draft.after, node_id).values())
     if not request.address:
         draft.add([PutNetwork(record=msgspec.structs.replace(network, last_address=address))])
     draft.add(allocate_node(draft.after, node_id, [network.id]))
@@ -77,6 +82,20 @@ def attached(
     if node is None or node.address_in(network.id) is None:
         raise PreconditionError(no_address(view, network))
     return draft.changes()
+
+
+def _is_free(view: View, identity: str) -> bool:
+    """Whether a node may choose this id: tasks, services and nodes share the data plane's ids."""
+    is_taken = view.task(identity) or view.service(identity) or view.node(identity)
+    return bool(_ID.fullmatch(identity)) and not is_taken
+
+
+def _check_size(containers: Iterable[PlainContainer]) -> None:
+    if len(msgspec.msgpack.encode(list(containers))) > MOST_BYTES_OF_NODE:
+        raise InvalidArgumentError(
+            "the records of this node's standalone containers exceed "
+            f"{MOST_BYTES_OF_NODE >> 20} MiB: remove some containers or aliases"
+        )
 
 
 def check_attachable(network: Network, request: AttachRequest) -> None:
@@ -162,6 +181,7 @@ class _Follower:
             after[container.id] = msgspec.structs.replace(
                 wanted, attachments=(*wanted.attachments, *more)
             )
+        _check_size(one for one in after.values() if one.attachments)
         for identity, wanted in after.items():
             before = self._known.get(identity)
             if wanted.attachments and wanted != before:

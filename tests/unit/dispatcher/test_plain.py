@@ -309,9 +309,23 @@ def test_the_names_of_a_dead_node_s_containers_lead_nowhere(cluster: Cluster) ->
     assert plane.services == ()
 
 
-def test_a_node_changes_no_record_of_another_nodes_container_or_of_a_task(cluster: Cluster) -> None:
+def test_a_node_changes_no_record_of_another_object(cluster: Cluster) -> None:
     cluster.deploy(spec(1))
     cluster.settle()
-    for taken in (attach(cluster).id, cluster.running()[0].id):
+    task = cluster.running()[0]
+    for taken in (attach(cluster).id, task.id, task.service_id, N1, "", "two\nlines"):
         with pytest.raises(NotPermittedError):
             attach(cluster, OTHER, N2, id=taken)
+
+
+def test_the_records_of_a_node_are_limited_over_all_its_calls(cluster: Cluster) -> None:
+    large = "x" * (1 << 20)
+    first = attach(cluster, container_id=large)
+    with pytest.raises(InvalidArgumentError, match="exceed 2 MiB"):
+        attach(cluster, id="p2", container_id=large + "2")
+    second = seen("c", (NET, "10.9.0.9"), names=(large,))
+    with pytest.raises(InvalidArgumentError, match="exceed 2 MiB"):
+        tell(cluster, second, reserved=(Reserved(id=first.id, network_id=NET),))
+    attach(cluster, node_id=N2, id="p3", container_id=large)
+    tell(cluster, second)
+    assert len(cluster.tables.containers()) == 2
