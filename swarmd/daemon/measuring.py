@@ -5,6 +5,8 @@ import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TypeVar
 
+import msgspec
+
 from swarmd.agent.presence import LocalContainer
 from swarmd.daemon import methods
 from swarmd.daemon.addresses import port_of
@@ -116,7 +118,13 @@ class Collector:
         async with self._collecting:
             if now() >= self._fresh_until:
                 found: dict[NodeID, Current] = {}
-                await self._collect(view, b"", Current, found.__setitem__)
+
+                def keep(node_id: NodeID, one: Current) -> None:
+                    # A faulty node could fill the cache with services that do not exist.
+                    known = {i: load for i, load in one.services.items() if view.service(i)}
+                    found[node_id] = msgspec.structs.replace(one, services=known)
+
+                await self._collect(view, b"", Current, keep)
                 self._current, self._fresh_until = found, now() + SAMPLE_S / 2
         return self._current
 

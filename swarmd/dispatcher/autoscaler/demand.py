@@ -77,8 +77,10 @@ def _resource(
     total = sum(used.values())
     # Neither the work of starting up nor extra tasks during an update may cause more tasks.
     starting = {task.node_id for task in tasks if not task.is_running}
-    low = sum(amount for i, amount in used.items() if i not in starting) / target
-    low *= min(1, view.scaled_spec(service).replicas / count)
+    # A node without a task of the service can neither cause growth nor prevent it.
+    hosts = [i for i in loads if i in expected]
+    low = sum(used[i] for i in hosts if i not in starting) / target
+    low *= min(1, view.scaled_spec(service).replicas / max(1, sum(loads[i].tasks for i in hosts)))
     unmeasured = sum(max(0, n - loads.get(i, _NO_LOAD).tasks) for i, n in expected.items())
     high = math.inf if problem else total / target + unmeasured
     show = "{:.3g} cores".format if metric == "cpu" else size_text

@@ -8,6 +8,7 @@ from swarmd.daemon import methods
 from swarmd.daemon.logs import JsonFormatter
 from swarmd.errors import NotPermittedError, SwarmError
 from swarmd.model.node import Role
+from swarmd.usage.reports import Current, Load
 from swarmd.wire.swarm import JoinRequest
 from tests.unit.daemon.asking import inspected, lock, rotate
 from tests.unit.daemon.swarm import Swarm
@@ -55,5 +56,16 @@ def test_a_worker_answers_another_worker_only_about_stopped_tasks(swarm: Swarm) 
         await swarm.join(swarm.second, Role.WORKER)
         await swarm.join(swarm.third, Role.WORKER)
         assert list(filter(is_answered, methods.RULES)) == [methods.WITHDRAWN]
+
+    swarm.loop.run_until_complete(story())
+
+
+def test_a_manager_keeps_no_usage_of_services_that_do_not_exist(swarm: Swarm) -> None:
+    async def story() -> None:
+        await swarm.join(swarm.second, Role.WORKER)
+        await asyncio.sleep(2)
+        node_of(swarm.second).sampler.recorder.current = Current(cores=7, services={"x": Load()})
+        found = await node_of(swarm.first).collector.current(swarm.first.daemon.view())
+        assert found[swarm.node(swarm.second).id] == Current(cores=7)
 
     swarm.loop.run_until_complete(story())

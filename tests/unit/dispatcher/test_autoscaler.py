@@ -216,3 +216,13 @@ def test_autoscaling_is_refused_while_a_manager_is_too_old():
     cluster.commit(PutCluster(record=old))
     with pytest.raises(PreconditionError, match="too old for autoscaling"):
         cluster.ask(auto())
+
+
+@pytest.mark.parametrize("claimed", [Load(cores=1000), Load(tasks=1000)])
+def test_a_node_without_a_task_of_the_service_does_not_affect_its_growth(claimed):
+    cluster = Scaled(auto())
+    view, service, (host,) = cluster.tables, cluster.service, cluster.nodes_of()
+    loads = {**dict.fromkeys(view.nodes(), claimed), host: Load(tasks=1, cores=3)}
+    usage = {i: Current(services={service.id: load}) for i, load in loads.items()}
+    (demand,) = measured(view, service, read_policy(view.spec(service)), usage)
+    assert demand.low == 3
