@@ -76,7 +76,8 @@ def restore(session: Session, args: list[str], *, passphrase_file: str, **flags:
     click.echo(
         f"The swarm is back as of {_moment(unpack(data, State))}. This node is its only "
         "manager.\n\nNodes that were removed since then are members again, and join tokens that "
-        "were changed are valid again: remove and rotate them again.\n\nTo add managers, run "
+        "were changed are valid again: remove and rotate them again. The console's users and "
+        "their passwords are those of the backup: check 'swarmd user ls'.\n\nTo add managers, run "
         "'swarmd node promote NODE' when 'swarmd node ls' shows them as ready."
     )
 

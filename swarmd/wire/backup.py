@@ -65,10 +65,7 @@ def unseal(data: bytes, passphrase: str) -> bytes:
 
 
 def check(data: bytes) -> None:
-    """Check a file's integrity, which needs no passphrase.
-
-    Raises as `unseal`.  Raises as `unseal`.
-    """
+    """Check a file's integrity, which needs no passphrase.  Raises as `unseal`."""
     _checked(data)
 
 
