@@ -13,7 +13,7 @@ from swarmd.doctor.facts import Asked, Examined
 from swarmd.errors import InvalidArgumentError, WireError
 from swarmd.gossip import wire as gossip
 from swarmd.gossip.keyring import keyring
-from swarmd.model import assignment
+from swarmd.model import assignment, plain
 from swarmd.model.planeparts import PlaneChange
 from swarmd.net import rpc
 from swarmd.net.frames import FrameDecoder, frame_header
@@ -24,6 +24,7 @@ from swarmd.raft.membership import Configuration
 from swarmd.store import apply as store
 from swarmd.store.entry import PutNetwork, PutNode, PutSpec, PutTask, decode
 from swarmd.store.tables import Tables
+from swarmd.usage.reports import Current, Series
 from swarmd.wire.packed import unpack
 from tests.fuzz.damage import damaged, packed
 from tests.fuzz.decoder import Decoder
@@ -35,7 +36,8 @@ from tests.unit.store import records
 #: What is sent within calls: the payloads.
 PAYLOADS: tuple[Any, ...] = (
     *(ForwardedRequest, ForwardedResponse, Directory, EnlistCall, JoinCall, RenewCall, Issued),
-    *(Withdrawn, Summons, Summoned, PlaneChange, Asked, Examined),
+    *(Withdrawn, Summons, Summoned, PlaneChange, Asked, Examined, Current, Series),
+    *(plain.AttachRequest, plain.Attached, plain.PlainContainers, plain.Misplaced),
     *(assignment.SessionRequest, assignment.SessionMessage, assignment.Heartbeat),
     *(assignment.Assignments, assignment.PayloadRequest, assignment.PayloadData),
     *(assignment.StatusReport, assignment.LogSubscription, assignment.LogBatch),

@@ -9,8 +9,10 @@ from swarmd.errors import UnavailableError
 from swarmd.model.ids import RequestID, SecretID
 from swarmd.model.node import Role
 from swarmd.model.payload import PayloadSpec, Secret
+from swarmd.model.spec import SECOND
+from swarmd.model.stack import SavedPlan
 from swarmd.sim.world import Machine
-from swarmd.store.entry import Change, Delete, Kind, PutSecret
+from swarmd.store.entry import Change, Delete, Kind, PutPlan, PutSecret
 from swarmd.store.sequencer import Write
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
 
@@ -101,5 +103,17 @@ def test_a_node_that_is_a_manager_no_more_has_no_key_to_its_old_log(swarm: Swarm
         swarm.world.revive(swarm.second)
         assert await swarm.world.until(lambda: swarm.second.is_up, WITHIN_S)
         assert key_on(swarm.second) != old
+
+    swarm.loop.run_until_complete(story())
+
+
+def test_the_key_of_a_saved_plan_is_destroyed_when_the_plan_expires(swarm: Swarm) -> None:
+    async def story() -> None:
+        await swarm.of_managers()
+        end = swarm.first.host.clock.wall() + 15 * SECOND
+        plan = SavedPlan(id="p", stack="shop", expires_at=end, sealed=b"sealed", key=KEY)
+        await write(swarm, PutPlan(record=plan))
+        assert await swarm.world.until(lambda: len(holders(swarm)) == 3, WITHIN_S)
+        assert await swarm.world.until(lambda: not holders(swarm), 15 + WITHIN_S)
 
     swarm.loop.run_until_complete(story())

@@ -121,6 +121,21 @@ def test_a_manager_lets_each_call_what_its_role_may(who: Peer, may: tuple[str, .
     assert judge.believes_member(who) is (methods.STEP in may)
 
 
+def test_the_calls_that_give_keys_or_control_are_for_managers() -> None:
+    judge, worker = trust(records()), shown("w", "worker")
+    assert {method for method in methods.RULES if not is_permitted(judge, method, worker)} >= {
+        *(methods.LOCK, methods.EXAMINE, methods.USAGE, methods.SUMMON, methods.ENLIST),
+        *(methods.FORWARD, methods.STEP, methods.VISIT),
+    }
+
+
+@pytest.mark.parametrize("who", [Peer(host="10.0.0.2"), shown("removed", "manager")])
+def test_strangers_and_removed_nodes_may_only_join(who: Peer) -> None:
+    judge = trust(records())
+    permitted = {method for method in methods.RULES if is_permitted(judge, method, who)}
+    assert permitted == {methods.ROOT, methods.JOIN}
+
+
 def test_a_client_of_a_manager_that_is_one_again_is_told_to_ask_another() -> None:
     """Until the manager has its new certificate: a refusal for good would be wrong."""
     with pytest.raises(NotManagerError):
