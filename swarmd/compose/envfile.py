@@ -2,7 +2,8 @@
 
 The two have different rules, in Docker too.  A service's file is taken literally: what follows the
 first `=` is the value, quotes and all.  A `.env` file has quotes, comments behind values, and
-variables; a dollar that leads to no variable is a dollar.
+variables; a dollar that leads to no variable is a dollar.  A service's file that only Compose accepts
+is read like a `.env` file.
 
 Errors give the line's number and none of its text: any part of a malformed line may be a password.
 """
@@ -20,6 +21,8 @@ _BARE = re.compile(r"[^\n]*")
 _COMMENT = re.compile(r"(?:^|[ \t]+)#.*$")
 _REST_OF_LINE = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|$)")
 _SKIPPED = re.compile(r"(?:[ \t]*(?:#[^\n]*)?\n)*[ \t]*(?:#[^\n]*$)?")
+#: `export NAME=value`, `NAME = value` or `NAME: value`.
+_COMPOSE_ONLY = re.compile(r"[ \t]*(?:export[ \t]|[\w.-]+(?:[ \t]+[=:]|:[ \t]))")
 _NO_NAME = "no variable name: write NAME=value"
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t"}
 
@@ -50,6 +53,11 @@ def parse_env_file(
             problem = "variables are nested too deeply" if str(error) == content else str(error)
             raise _error(name, line, problem) from None
     return found
+
+
+def has_compose_syntax(text: str) -> bool:
+    """Whether a line of an `env_file` has a form that Compose accepts and Docker's stacks refuse."""
+    return any(_COMPOSE_ONLY.match(line) for line in text.removeprefix("\ufeff").split("\n"))
 
 
 def parse_service_env(text: str, name: str) -> list[tuple[str, str | None]]:

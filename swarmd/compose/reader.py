@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from swarmd.compose import mounts, shapes
 from swarmd.compose.document import Document, Json, Path, Place
-from swarmd.compose.envfile import parse_service_env
+from swarmd.compose.envfile import has_compose_syntax, parse_env_file, parse_service_env
 from swarmd.compose.errors import ComposeError
 from swarmd.compose.folder import Folder
 from swarmd.compose.interpolate import interpolate
@@ -124,7 +124,10 @@ class Reader:
     def _from_file(self, entry: Mapping[str, Json], at: Place) -> dict[str, Json]:
         path = str(entry.get("path", ""))
         try:
-            lines = parse_service_env(self.folder.text(path, at), path)
+            text = self.folder.text(path, at)
+            if entry.get("format") != "raw" and has_compose_syntax(text):
+                return {**parse_env_file(text, self.environment, name=path)}
+            lines = parse_service_env(text, path)
         except FileNotFoundError as error:
             if entry.get("required") is False:
                 return {}

@@ -145,12 +145,8 @@ def strings(value: Json, at: Place) -> list[str]:
 
 
 def unique(value: Json, at: Place, expected: str = "must be a list") -> list[str]:
-    """A list of strings, none of them twice."""
-    found = texts(value, at, expected=expected)
-    for index, item in enumerate(found):
-        if item in found[:index]:
-            raise at.mismatch(f"array items[{found.index(item)},{index}] must be unique")
-    return found
+    """A list of strings, without repetitions: Compose drops them too."""
+    return list(dict.fromkeys(texts(value, at, expected=expected)))
 
 
 def texts(value: Json, at: Place, *, expected: str = "must be a list") -> list[str]:
@@ -302,7 +298,7 @@ def _pairs(value: Json, at: Place) -> dict[str, str | None]:
         for index, item in enumerate(value):
             if isinstance(item, dict):
                 raise (at / index).mismatch("must be a string; write KEY=value after a dash")
-        cut = [line.partition("=") for line in unique(value, at)]
+        cut = [line.partition("=") for line in texts(value, at)]
         found = {key: content if equals else None for key, equals, content in cut}
     else:
         entries = mapped(value, at, "must be a mapping or list")

@@ -139,3 +139,24 @@ def test_errors_do_not_quote_a_malformed_line(line: str) -> None:
         with pytest.raises(InvalidArgumentError, match="1: ") as caught:
             read()
         assert "hunter2" not in str(caught.value)
+
+
+@pytest.mark.parametrize("line", ["A = 1", "export A=1", "A: 1"])
+def test_an_env_file_that_only_compose_accepts_is_read_by_its_rules(line: str) -> None:
+    read = {"x.env": f'{line}\nB="$A $C" # why\n'}.__getitem__
+    found = loaded(service("env_file: x.env"), environment={"C": "c"}, read_file=read)
+    assert found.model["services"]["web"].get("environment") == {"A": "1", "B": "1 c"}
+    with pytest.raises(InvalidArgumentError, match="contains whitespace"):
+        loaded(service("env_file: [{path: x.env, format: raw}]"), read_file=read)
+
+
+@pytest.mark.parametrize(
+    ("repeated", "once"),
+    [
+        ("environment: [A=1, A=2, A=1]", "environment: [A=1]"),
+        ("labels: [a=1, a=1]", "labels: [a=1]"),
+        ("cap_add: [A, B, A]", "cap_add: [A, B]"),
+    ],
+)
+def test_repeated_entries_count_once_and_the_last_value_wins(repeated: str, once: str) -> None:
+    assert loaded(service(repeated)).model == loaded(service(once)).model

@@ -20,7 +20,6 @@ from tests.unit.compose.files import FOLDER, at, container, loaded, refusal, ser
         ("command: 3", "services.web.command must be a string or list"),
         ("command: [sleep, 3]", "services.web.command.1 must be a string"),
         ("dns: 3", "services.web.dns must be a string or list"),
-        ("cap_add: [A, B, A]", "services.web.cap_add array items[0,2] must be unique"),
         ("networks: 3", "services.web.networks must be a mapping or list"),
         ("volumes: [3]", "services.web.volumes.0 must be a string or mapping"),
         ("volumes: [{target: /a}]", "services.web.volumes.0 type is required"),
