@@ -123,7 +123,8 @@ def _spread(pod: Pod, rule: Field) -> None:
     rule["labelSelector"].to("the tasks of this service")
     rule["maxSkew"].to("the most even spread")
     if rule["whenUnsatisfiable"].to("deploy.placement").text() != "ScheduleAnyway":
-        pod.main.constrain(rule["topologyKey"], f"{key} GROUP_BY")
+        domains = rule["minDomains"].to("the count of GROUP_BY").count()
+        pod.main.constrain(rule["topologyKey"], f"{key} GROUP_BY {domains or ''}".rstrip())
     elif key.startswith("node.labels."):
         pod.main.add("deploy.placement.preferences", {"spread": key})
         rule["topologyKey"].to("deploy.placement.preferences")

@@ -5,6 +5,9 @@ from swarmd.importing.manifests import Pod, memory, quantity
 from swarmd.importing.stack import Entry, cores, image
 from swarmd.importing.storage import Variables, mounts_only_files, translate_mounts
 
+#: Kubernetes never restarts a pod that is slow to get ready.  This is its default progress deadline.
+_READINESS_START_S = 600
+
 
 def _cpus(source: Field) -> str:
     return cores(quantity(source))
@@ -139,6 +142,8 @@ def _health_check(pod: Pod, container: Field, service: Entry) -> None:
             for name in ("initialDelaySeconds", "periodSeconds", "failureThreshold")
         )
         start += delay.count() + period.count(10) * tries.count(3)
+    if key == "readinessProbe":
+        start = max(start, _READINESS_START_S)
     service.at("healthcheck").update(
         test=test,
         interval=probe["periodSeconds"].to("healthcheck.interval").seconds(10),

@@ -160,3 +160,21 @@ def test_a_value_of_the_wrong_type_causes_no_crash(text: str) -> None:
                 with contextlib.suppress(InvalidArgumentError):
                     assert translated(documents).objects
             mapping[key] = right
+
+
+def pod(container: dict[str, Any], **spec: object) -> Any:
+    spec["containers"] = [{"name": "a", "image": "busybox", **container}]
+    metadata = {"name": "a", "labels": {"app": "a"}}
+    manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+    return imported(json.dumps(manifest))[0]["a"]
+
+
+@pytest.mark.parametrize(("probe", "period"), [("livenessProbe", "0s"), ("readinessProbe", "600s")])
+def test_only_a_liveness_probe_ends_a_slow_start(probe: str, period: str) -> None:
+    assert pod({probe: {"exec": {"command": ["true"]}}})["healthcheck"]["start_period"] == period
+
+
+def test_a_spread_keeps_its_least_number_of_domains() -> None:
+    rule = {"topologyKey": "rack", "minDomains": 3, "labelSelector": {"matchLabels": {"app": "a"}}}
+    placement = pod({}, topologySpreadConstraints=[rule])["deploy"]["placement"]
+    assert placement["constraints"] == ["node.labels.rack GROUP_BY 3"]
