@@ -11,6 +11,7 @@ import msgspec
 from swarmd.dispatcher import fields
 from swarmd.dispatcher.stacks.content import Key, live, members
 from swarmd.model.payload import payload_references
+from swarmd.model.settings import home_label
 from swarmd.model.spec import ServiceSpec
 from swarmd.store.view import View
 
@@ -33,7 +34,7 @@ def basis_of(before: View, after: View, stack: str, hostnames: Collection[str]) 
     chosen = [n.id for n in before.nodes().values() if (n.hostname or n.id) in hostnames]
     return Basis(
         objects=tuple((key, _object(before, key)) for key in keys),
-        nodes={identity: _node(before, identity) for identity in chosen},
+        nodes={identity: _node(before, identity, keys) for identity in chosen},
     )
 
 
@@ -44,7 +45,7 @@ def changed_since(view: View, stack: str, basis: Basis) -> list[str]:
     found = [
         *(_change(" ".join(key), was, _object(view, key)) for key, was in objects.items()),
         *(
-            _change(f"node {was['hostname']}", was, _node(view, i))
+            _change(f"node {was['hostname']}", was, _node(view, i, objects))
             for i, was in basis.nodes.items()
         ),
     ]
@@ -82,7 +83,7 @@ def _object(view: View, key: Key) -> _State:
     return state | {f"labels.{name}": value for name, value in one.spec.labels.items()}
 
 
-def _node(view: View, identity: str) -> _State:
+def _node(view: View, identity: str, keys: Collection[Key]) -> _State:
     node = view.node(identity)
     if node is None:
         return {}
@@ -91,7 +92,13 @@ def _node(view: View, identity: str) -> _State:
         resources = node.description.resources
         state["resources"] = f"{resources.nano_cpus} {resources.memory_bytes}"
         state |= {f"engine.labels.{k}": v for k, v in node.description.engine.labels.items()}
-    return state | _flat(fields.of_node(node))
+    for name, text in _flat(fields.of_node(node)).items():
+        # The leader adds a label for each sticky slot; those of other stacks do not matter.
+        service = name.rpartition(".")[0].rpartition(".")[2]
+        is_home = name.startswith(f"labels.{home_label(service, 0).removesuffix('0')}")
+        if not is_home or ("service", service) in keys:
+            state[name] = text
+    return state
 
 
 def _flat(found: fields.Fields) -> dict[str, str]:

@@ -1,0 +1,44 @@
+"""Plans, revisions and rollbacks of stacks while the leader scales services and binds slots."""
+
+from typing import Any
+
+from tests.unit.stacks.simulated import Shop
+
+
+def autoscaled(**keys: object) -> dict[str, Any]:
+    labels = {
+        "swarmd.autoscale": "prometheus=load",
+        "swarmd.prometheus": "http://prometheus.test",
+        "swarmd.max": "4",
+    }
+    return {"web": {"deploy": {"labels": labels}, **keys}}
+
+
+def running(shop: Shop) -> int:
+    shop.wait(40)
+    return sum(task.is_wanted and task.is_running for task in shop.view.tasks())
+
+
+def test_the_autoscaler_and_deployments_do_not_disturb_each_other(shop: Shop) -> None:
+    shop.deploy(autoscaled())
+    first, apply = shop.specs(), shop.plan(autoscaled(user="new"))
+    shop.swarm.world.prometheus.results["load"] = 3
+    assert running(shop) == 3
+    shop.swarm.world.prometheus.results.clear()
+    assert len(shop.view.stacks()["shop"]) == 1
+    unchanged = shop(f"stack plan {shop.write(autoscaled())}")
+    assert (unchanged.code, "ignored" in unchanged.err) == (0, False)
+    shop.ok(apply)
+    assert running(shop) == 3
+    shop.ok("stack rollback -d shop 1")
+    assert (running(shop), shop.specs()) == (3, first)
+
+
+def test_only_the_homes_of_its_own_services_outdate_a_plan(shop: Shop) -> None:
+    apply = shop.plan({"web": {"deploy": {"replicas": 3, "labels": {"swarmd.sticky": "yes"}}}})
+    shop.ok("node update --label-add swarmd.home.shop_web.1=yes h3")
+    assert "node h3 has changed" in shop(apply).err
+    shop.ok("node update --label-rm swarmd.home.shop_web.1 h3")
+    shop.ok("service create -d --no-resolve-image --label swarmd.sticky=yes busybox")
+    shop.wait(2)
+    shop.ok(apply)
