@@ -12,7 +12,7 @@ from swarmd.api.read import Filters, read_filters, read_json, read_object_versio
 from swarmd.dispatcher.control.slots import Cleanliness, key_of
 from swarmd.errors import UnclassifiedError
 from swarmd.model.autoscale import policy_of
-from swarmd.model.names import invented_name
+from swarmd.model.names import NAMESPACE_LABEL, invented_name
 from swarmd.model.node import NodeState
 from swarmd.model.schedule import schedule_of
 from swarmd.model.service import Service
@@ -84,7 +84,10 @@ async def update(call: Call) -> Response:
     auth_from = request.query.get("registryAuthFrom", "") or "spec"
     if auth_from not in ("spec", "previous-spec"):
         raise UnclassifiedError("unsupported registryAuthFrom value")
-    _check(spec)
+    view = call.view
+    service = view.service(view.id_by_name("service", spec.name) or "")
+    _check(spec, view.spec(service) if service else None)
+    warnings = None if is_rollback else _ignored_replicas(view, service, spec)
     reference = request.params["id"]
     decide = (
         decide_service.roll_back(reference, version)
@@ -94,16 +97,15 @@ async def update(call: Call) -> Response:
         )
     )
     await call.write(decide)
-    warnings = None if is_rollback else _ignored_replicas(call.view, reference, spec)
     return respond.json({"Warnings": warnings})
 
 
-def _ignored_replicas(view: View, reference: str, sent: ServiceSpec) -> list[str] | None:
-    """A warning for a client that tried to scale an autoscaled service."""
-    service = view.service(view.id_by_name("service", sent.name) or reference)
-    if service is None or service.scaling is None or policy_of(sent) is None:
+def _ignored_replicas(view: View, service: Service | None, sent: ServiceSpec) -> list[str] | None:
+    """A warning for a client that tries to scale an autoscaled service."""
+    if not (service and policy_of(view.spec(service)) and policy_of(sent)):
         return None
-    if sent.replicas in (service.scaling.replicas, view.spec(service).replicas):
+    is_redeployed = NAMESPACE_LABEL in sent.labels and sent.replicas == view.spec(service).replicas
+    if is_redeployed or sent.replicas == view.scaled_spec(service).replicas:
         return None
     return [f"the number of replicas is ignored: {autoscaled_hint(service.name)}"]
 
@@ -142,8 +144,8 @@ def _read_spec(request: Request) -> ServiceSpec:
     return read_json(request, read, None) or read(b"{}")
 
 
-def _check(spec: ServiceSpec) -> None:
-    check_service(spec)
+def _check(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
+    check_service(spec, stored)
     decide_payload_refs.check_form(spec)
     check_templates(spec)
 

@@ -143,7 +143,7 @@ def _port(port: PortConfig) -> PortConfig:
 # ---- problems
 
 
-def check_service(spec: ServiceSpec) -> None:
+def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     """Raise for the first problem of a spec in normal form.
 
     Raises BadRequestError for what Docker's front end refuses, InvalidArgumentError for what its
@@ -153,20 +153,46 @@ def check_service(spec: ServiceSpec) -> None:
     _check_mode(spec.mode)
     _check_words(spec)
     _check_name(spec.name)
-    check_settings(spec.labels)
-    _check_stateful(spec)
-    parse_dependencies(spec.labels)
-    check_options(spec)
-    check_schedule(spec.labels, is_job=spec.mode.kind.is_job)
-    _check_overlap(spec)
-    if policy := read_policy(spec):
-        _check_count("replicas", policy.maximum)
+    _check_labels(spec, stored)
     _check_task(spec.task_template)
     if spec.mode.kind.is_job and spec.update_config is not None:
         raise InvalidArgumentError("Jobs may not have an update config")
     _check_update(spec.update_config)
     _check_update(spec.rollback_config)
     _check_endpoint(spec.endpoint_spec or EndpointSpec())
+
+
+def _check_labels(spec: ServiceSpec, stored: ServiceSpec | None) -> None:
+    """A stored label may predate its meaning.  Then an update is judged by the labels it changes."""
+    problem = _label_problem(spec)
+    if problem and stored and problem == _label_problem(stored):
+        problem = _label_problem(_with_changed_labels(spec, stored))
+    if problem:
+        raise InvalidArgumentError(problem)
+
+
+def _with_changed_labels(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
+    replace, template = msgspec.structs.replace, spec.task_template
+    if (new := template.container_spec) and (old := stored.task_template.container_spec):
+        container = replace(new, labels=dict(new.labels.items() - old.labels.items()))
+        template = replace(template, container_spec=container)
+    labels = dict(spec.labels.items() - stored.labels.items())
+    return replace(spec, labels=labels, task_template=template)
+
+
+def _label_problem(spec: ServiceSpec) -> str:
+    try:
+        check_settings(spec.labels)
+        _check_stateful(spec)
+        parse_dependencies(spec.labels)
+        check_options(spec)
+        check_schedule(spec.labels, is_job=spec.mode.kind.is_job)
+        _check_overlap(spec)
+        if policy := read_policy(spec):
+            _check_count("replicas", policy.maximum)
+    except InvalidArgumentError as error:
+        return str(error)
+    return ""
 
 
 def _check_name(name: str) -> None:

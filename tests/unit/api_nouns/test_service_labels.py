@@ -1,0 +1,43 @@
+"""Updates of services whose `swarmd.*` labels turn autoscaling on, or predate their meaning."""
+
+from typing import Any
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from swarmd.store.entry import PutSpec
+from tests.unit.api_nouns.parts import Api, service
+
+AUTOSCALED = {"swarmd.autoscale": "cpu=0.5", "swarmd.min": "3", "swarmd.max": "9"}
+
+
+async def update(api: Api, replicas: int, labels: dict[str, str]) -> Any:
+    body, query = service(replicas=replicas, Labels=labels), {"version": api.cluster.view().index}
+    answer = await api.ask("service_update", id="web", body=body, query=query)
+    assert isinstance(answer.body, bytes)
+    return msgspec.json.decode(answer.body)
+
+
+async def test_scaling_is_warned_about_before_the_first_decision(api: Api) -> None:
+    await api.create(service())
+    assert await update(api, 1, AUTOSCALED) == {"Warnings": None}
+    assert await update(api, 3, AUTOSCALED) == {"Warnings": None}
+    for replicas in (1, 5):
+        assert "is ignored" in (await update(api, replicas, AUTOSCALED))["Warnings"][0]
+
+
+@pytest.mark.parametrize(
+    "name", ["autoscale", "sticky", "rebalance", "strategy", "depends-on", "gpus", "timetable"]
+)
+async def test_a_label_that_an_older_version_accepted_blocks_no_update(api: Api, name: str) -> None:
+    labels = {f"swarmd.{name}": "of course"}
+    web = await api.create(service())
+    assert "message" in await update(api, 5, labels)
+    (stored,) = api.cluster.view().specs_of(web).values()
+    await api.cluster.commit(
+        PutSpec(record=replace(stored, spec=replace(stored.spec, labels=labels)))
+    )
+    assert await update(api, 5, labels) == {"Warnings": None}
+    assert "message" in await update(api, 5, {f"swarmd.{name}": "why not"})
+    assert "message" in await update(api, 5, {**labels, "swarmd.ordered": "true"})
