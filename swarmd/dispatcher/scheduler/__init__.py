@@ -9,6 +9,7 @@ stateful     where and when tasks of sticky and ordered services may start
 spread       divides tasks by placement preferences
 expressions  parses constraints
 constraints  checks a node against them
+patterns     matches their regular expressions
 topology     constraints on where other tasks are
 ranking      weighted preferences and bin-packing
 resources    generic resources by kind

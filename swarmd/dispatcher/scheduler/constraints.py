@@ -5,11 +5,10 @@ Keys and values are compared ignoring case.
 
 import ipaddress
 import operator
-import re
 from collections.abc import Sequence
-from functools import lru_cache
 
 from swarmd.dispatcher.scheduler.expressions import NUMBER, Term, parse
+from swarmd.dispatcher.scheduler.patterns import is_like
 from swarmd.model.node import Node
 
 _ORDERS = {">": operator.gt, ">=": operator.ge, "<": operator.lt, "<=": operator.le}
@@ -41,15 +40,10 @@ def _holds(term: Term, node: Node) -> bool:
         return is_in is (term.operator == "IN")
     value = value_of(term.key, node)
     if term.operator in ("=~", "!~"):
-        return bool(value and _is_like(term.value, value)) is (term.operator == "=~")
+        return bool(value and is_like(term.value, value)) is (term.operator == "=~")
     if order := _ORDERS.get(term.operator):
         return bool(NUMBER.fullmatch(value) and order(float(value), float(term.value)))
     return bool(value)
-
-
-@lru_cache(maxsize=16_384)
-def _is_like(pattern: str, value: str) -> bool:
-    return re.fullmatch(pattern, value, re.IGNORECASE) is not None
 
 
 def _equals(key: str, wanted: str, node: Node) -> bool | None:

@@ -9,6 +9,7 @@ from functools import lru_cache
 
 import msgspec
 
+from swarmd.dispatcher.scheduler.patterns import parse_pattern
 from swarmd.errors import InvalidArgumentError
 
 _KEY = re.compile(r"^[a-z_][a-z0-9\-_.]+$", re.IGNORECASE)
@@ -33,9 +34,6 @@ _FORMS = {
 _SYNONYMS = {"IS": "==", "LIKE": "=~", "UNLIKE": "!~"}
 _TOPOLOGY = frozenset(("UNIQUE", "MAX_PER", "GROUP_BY", "CLUSTER", "NEAR", "APART"))
 _TERM = re.compile(r"([\w.-]+)(?:\s*(=~|!~|[<>]=?)|\s+(!?\w+))(.*)", re.ASCII | re.DOTALL)
-
-#: Limits on a regular expression, which the leader matches by backtracking.
-_MOST_REPEATS, _MOST_CHOICES = 3, 8
 
 
 class Term(msgspec.Struct, frozen=True):
@@ -102,20 +100,5 @@ def _term(text: str) -> Term:
         raise InvalidArgumentError(f"constraint '{text}': {operator} takes {description}")
     operator = "==" if operator == "CLUSTER" and value else _SYNONYMS.get(operator, operator)
     if operator in ("=~", "!~"):
-        _check_pattern(value)
+        parse_pattern(value)
     return Term(match[1], operator, value)
-
-
-def _check_pattern(pattern: str) -> None:
-    """Refuse patterns that could take exponential time, such as `(a+)+`."""
-    try:
-        re.compile(pattern)
-    except (re.error, OverflowError, RecursionError) as error:
-        raise InvalidArgumentError(f"regular expression '{pattern}' is invalid: {error}") from error
-    bare = re.sub(r"\\.", "x", pattern).replace("(?:", "(")
-    repeats, choices = (sum(map(bare.count, marks)) for marks in ("*+{", "|?"))
-    if re.search(r"\)[*+{]|\(\?", bare) or repeats > _MOST_REPEATS or choices > _MOST_CHOICES:
-        raise InvalidArgumentError(
-            f"regular expression '{pattern}' could be too slow: use no repeated group or (?…), at "
-            f"most {_MOST_REPEATS} of * + {{}}, and at most {_MOST_CHOICES} of | ?"
-        )
