@@ -27,6 +27,8 @@ _MAX_MESSAGE_BYTES = 64 << 10
 _LOGIN_S = 10
 #: How often an open stream checks that its session still exists.
 _RECHECK_S = 2
+#: How long a stream stays open while the daemon cannot confirm its user.
+_UNCONFIRMED_S = 60
 #: With any port, for `ssh -L`.
 _LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:\d+)?")
 _ID = f"{{id:{ID}}}"
@@ -136,14 +138,26 @@ class Console:
         return handle
 
     async def _watch_session(self, token: str, role: UserRole) -> None:
-        """Raises HttpError when the session ends.  An election does not end it."""
+        """Raises HttpError when the session ends, or cannot be confirmed for too long."""
         while True:
             await asyncio.sleep(_RECHECK_S)
+            try:
+                async with asyncio.timeout(_UNCONFIRMED_S):
+                    await self._confirm(token, role)
+            except TimeoutError:
+                raise HttpError(503, "No leader confirms your session.") from None
+
+    async def _confirm(self, token: str, role: UserRole) -> None:
+        """Retries while the daemon fails, so that an election closes no terminal."""
+        while True:
             try:
                 await self._access.authorize(token, role)
             except HttpError as error:
                 if error.status < 500:
                     raise
+                await asyncio.sleep(_RECHECK_S)
+            else:
+                return
 
     # ---- calls
 

@@ -1,11 +1,14 @@
+import asyncio
 import functools
+import itertools
 from types import SimpleNamespace
 
 import aiohttp
 import msgspec
 import pytest
 
-from swarmd.console import passwords
+from swarmd.api import respond
+from swarmd.console import passwords, server
 from swarmd.console.feed import Feed
 from swarmd.console.server import Console
 from swarmd.console.sessions import ATTEMPTS_S, LINK_S, MAX_ATTEMPTS, SESSION_S, Attempts
@@ -116,6 +119,24 @@ async def test_a_changed_account_loses_its_sessions(
     page = await logged_in(daemon, shared, "administer")
     await daemon.api.ask(change, id="bob", body={"Role": "read"})
     assert await page.status("/api/session") == 401
+
+
+async def test_streams_close_if_the_user_cannot_be_confirmed(
+    daemon: Daemon, shared: SimpleNamespace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    page, answer = await logged_in(daemon, shared, "read"), daemon._answer
+    checks = itertools.count()
+
+    async def without_users(name, request):
+        if name == "user_list" and next(checks):
+            return respond.error(503, "no leader")
+        return await answer(name, request)
+
+    monkeypatch.setattr(server, "_UNCONFIRMED_S", 0.05)
+    monkeypatch.setattr(daemon, "_answer", without_users)
+    async with page.stream("/state") as stream, asyncio.timeout(30):
+        *_, last = [message.json() async for message in stream]
+    assert last == {"status": 503, "error": "No leader confirms your session."}
 
 
 async def test_guessing_is_limited(daemon: Daemon, shared: SimpleNamespace) -> None:
