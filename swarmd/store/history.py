@@ -93,6 +93,11 @@ class History(msgspec.Struct, frozen=True, gc=False):
             log.tail_time or event.time,
         )
 
+    def expired(self, now: Timestamp) -> "History":
+        """The log without the chunks that are too old, even if no event has followed them."""
+        oldest = self.closed[0].last_time if self.closed else self.tail_time
+        return self._rotated(now) if oldest and now - oldest > MAX_AGE else self
+
     def chunks(self) -> tuple[Chunk, ...]:
         """All events in chunks, oldest chunk first."""
         tail = self._tail()

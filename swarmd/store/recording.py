@@ -34,6 +34,8 @@ from swarmd.store.view import View
 
 #: Of a task's error.
 ERROR_CHARS = 500
+#: A worker names itself.  With long names, a few of its events would evict all others.
+_HOSTNAME_CHARS = 253
 
 _STARTING = frozenset(
     (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
@@ -50,6 +52,9 @@ def start_recording(tables: Tables, entry: Entry) -> bool:
         replace = msgspec.structs.replace
         tables.object_history = replace(tables.object_history, complete_since=entry.time)
         tables.task_history = replace(tables.task_history, complete_since=entry.time)
+    # Old specs may hold passwords, so they must expire in a swarm that nobody changes, too.
+    tables.object_history = tables.object_history.expired(tables.time)
+    tables.task_history = tables.task_history.expired(tables.time)
     return True
 
 
@@ -96,11 +101,11 @@ def subject_of(view: View, kind: Kind, record: Any) -> Subject:
         stored = view.stored_spec(record.service_id, record.spec_version)
         node = view.node(record.node_id)
         name = f"{stored.spec.name if stored else record.service_id}.{record.place_name or 0}"
-        hostname = node.hostname if node else ""
+        hostname = node.hostname[:_HOSTNAME_CHARS] if node else ""
         return Subject(kind, record.id, name, record.service_id, record.node_id, hostname)
     if isinstance(record, Node):
-        name = record.hostname or record.id
-        return Subject(kind, record.id, name, "", record.id, record.hostname)
+        hostname = record.hostname[:_HOSTNAME_CHARS]
+        return Subject(kind, record.id, hostname or record.id, "", record.id, hostname)
     return Subject(kind, record.id, record.spec.name)
 
 
@@ -121,10 +126,8 @@ def _service(view: View, service: Service) -> Summary | None:
 
 
 def _node(_view: View, node: Node) -> Summary:
-    status = node.status
-    return NodeSummary(
-        node.spec, node.hostname, status.state, status.message, status.engine_reachable
-    )
+    status, hostname = node.status, node.hostname[:_HOSTNAME_CHARS]
+    return NodeSummary(node.spec, hostname, status.state, status.message, status.engine_reachable)
 
 
 def _cluster(_view: View, cluster: Cluster) -> Summary:

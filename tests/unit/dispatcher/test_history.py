@@ -114,6 +114,12 @@ def test_old_events_expire(cluster: Cluster) -> None:
     assert [event.subject.name for event in events(cluster.tables)] == ["web", "web.1"]
 
 
+def test_old_specs_expire_without_a_newer_change(cluster: Cluster) -> None:
+    cluster.now += history.MAX_AGE + 1
+    crash(cluster)
+    assert cluster.tables.object_history.chunks() == ()
+
+
 def test_nothing_is_recorded_while_an_older_manager_reads_the_snapshots() -> None:
     cluster = Cluster(nodes=0, ingress=False)
     tables = cluster.tables
