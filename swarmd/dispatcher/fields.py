@@ -38,11 +38,16 @@ _OF_STACKS = "com.docker.stack."
 _WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 #: Names of variables that hold what is nobody's business, and passwords in addresses.
 _CONFIDENTIAL = re.compile(
-    r"passw|passphrase|secret|token|credential|(api|private|access)_?key|pwd?$"
+    r"passw|passphrase|secret|token|credential|(basic|digest)_?auth|(api|private|access)_?key|pwd?$"
     r"|(?<![a-z])(keys?|pass)(?![a-z])",
     re.IGNORECASE,
 )
 _IN_ADDRESS = re.compile(r"(://[^:/@\s]*:)[^/\s]+@")
+#: Keys below which users choose the names.
+_FREE_NAMES = ("environment.", "labels.", "deploy.labels.", "logging.options.", "driver_opts.")
+#: The start of `NAME=VALUE`, `"NAME": "VALUE"` or `--NAME VALUE`, and such a value.
+_ASSIGNMENT = re.compile(r"""(?<![\w.-])(?:[\w.-]++(?==|": ")|--[\w.-]++(?= [^-]))(?:=|": | )""")
+_VALUE = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|[^\s"']+""")
 _HIDDEN = "(hidden)"
 _ADDED_BY_CLIENTS = frozenset({"TaskTemplate.Runtime", "TaskTemplate.Placement.Platforms", "Name"})
 
@@ -83,9 +88,21 @@ def shown(of: Fields, key: tuple[str, str]) -> str | None:
     if key not in of:
         return None
     name, item = key
-    if name.startswith("environment.") and of[key] and _CONFIDENTIAL.search(name):
+    if name.startswith(_FREE_NAMES) and of[key] and _CONFIDENTIAL.search(name):
         return _HIDDEN
-    return _IN_ADDRESS.sub(rf"\1{_HIDDEN}@", item or of[key])
+    text = _IN_ADDRESS.sub(rf"\1{_HIDDEN}@", item or of[key])
+    return text if name.startswith("deploy.placement.") else _without_passwords(text)
+
+
+def _without_passwords(text: str) -> str:
+    """Hide the values of confidential names within commands, options and connection strings."""
+    parts, end = [], 0
+    for name in _ASSIGNMENT.finditer(text):
+        is_confidential = name.start() >= end and _CONFIDENTIAL.search(name[0].rstrip('=": '))
+        if is_confidential and (value := _VALUE.match(text, name.end())):
+            parts += [text[end : name.end()], _HIDDEN]
+            end = value.end()
+    return "".join([*parts, text[end:]])
 
 
 def _walk(view: View, value: Any, path: str, key: str) -> _Found:
