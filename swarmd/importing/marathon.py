@@ -2,6 +2,7 @@
 
 import math
 import posixpath
+import shlex
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -183,6 +184,6 @@ def _constrain(stack: Stack, service: Entry, source: Field, words: list[str]) ->
         raise source.error("must have a field, an operator and at most one value")
     label = words[0].removeprefix("@")
     if words[0] not in _KEYS:
-        stack.steps.append(f"swarmd node update --label-add {label}=VALUE NODE")
+        stack.steps.append(f"swarmd node update --label-add {shlex.quote(label)}=VALUE NODE")
     key = _KEYS.get(words[0], f"node.labels.{label}")
     service.constrain(source, " ".join([key, *words[1:]]).strip())

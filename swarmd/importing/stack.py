@@ -144,13 +144,13 @@ class Stack:
     def external(self, section: str, name: str) -> None:
         """Declare a secret or config whose data is not in the input."""
         self.top.at(section)[name] = {"external": True}
-        self.steps.append(f"swarmd {section[:-1]} create {name} FILE")
+        self.steps.append(f"swarmd {section[:-1]} create {shlex.quote(name)} FILE")
 
     def ask_variable(self, service: Entry, name: str, source: Field) -> None:
         """Take a variable whose value is not in the input from the deploying shell."""
         service.at("environment")[name] = None
         source.to("environment; the value comes from the shell that deploys")
-        self.steps.append(f"export {name}=VALUE")
+        self.steps.append(f"export {shlex.quote(name)}=VALUE")
 
     def ask_grants(self, service: Entry) -> None:
         """Add a step for each kind of host access that the service needs."""
