@@ -197,7 +197,8 @@ def _tolerance(text: str) -> float:
 
 def _url(text: str) -> str:
     url = urlsplit(text)
-    has_extras = "@" in url.netloc or url.query or url.fragment
+    # Even an empty query or fragment would cut off the path that the leader appends.
+    has_extras = "@" in url.netloc or "?" in text or "#" in text
     if url.scheme not in ("http", "https") or not url.hostname or url.port == 0 or has_extras:
         raise ValueError(
             "the query needs a server's URL, without credentials or parameters, as in "

@@ -7,6 +7,7 @@ import aiohttp
 import msgspec
 
 from swarmd.errors import UnavailableError
+from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.reading import up_to
 from swarmd.ports import Seconds
 
@@ -45,7 +46,7 @@ class HTTPPrometheus:
             ) from error
         try:
             return _number(url, msgspec.json.decode(body, type=_Answer))
-        except (msgspec.DecodeError, ValueError, LookupError, TypeError) as error:
+        except (*UNREADABLE, OverflowError, ValueError, LookupError, TypeError) as error:
             raise UnavailableError(
                 f"{url} did not return a single number (HTTP {answer.status}): check the URL and "
                 "the query"
