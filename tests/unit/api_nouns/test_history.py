@@ -5,6 +5,7 @@ import zlib
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.cli.history import events_text, state_text
 from swarmd.store.entry import PutNode
@@ -93,6 +94,16 @@ async def test_no_credentials_are_stored_and_passwords_are_not_shown(api: Api) -
     for private in (b"the content", secret.key, secret.sealed, b"cmVnaXN0cnk="):
         assert private not in stored
     assert "+ environment.DB_PASSWORD: (hidden)" in events_text(await history(api))
+
+
+async def test_a_long_hostname_takes_little_of_the_history(api: Api) -> None:
+    (node,) = api.cluster.view().nodes().values()
+    description = replace(node.description, hostname="x" * 200_000)
+    await api.cluster.commit(PutNode(record=replace(node, description=description)))
+    await api.create(service("web", 1))
+    await api.cluster.settle()
+    for log in (api.cluster.view().object_history, api.cluster.view().task_history):
+        assert 0 < sum(chunk.size for chunk in log.chunks()) < 10_000
 
 
 async def test_a_past_state_has_what_was_removed_since(api: Api) -> None:

@@ -50,6 +50,18 @@ def test_kubernetes_workloads_become_services() -> None:
     assert services["nightly"]["deploy"]["labels"]["swarmd.time-zone"] == "Europe/Berlin"
 
 
+def test_names_from_the_input_are_quoted_in_commands_to_paste() -> None:
+    app = {
+        "id": "web",
+        "container": {"docker": {"image": "busybox"}},
+        "constraints": [["a;b", "UNIQUE"]],
+        "env": {"c;d": {"secret": "s"}},
+    }
+    text = imported(json.dumps(app))[1]
+    assert "--label-add 'a;b'=VALUE" in text
+    assert "export 'c;d'=VALUE" in text
+
+
 def test_secrets_go_only_into_private_files(capsys: pytest.CaptureFixture[str]) -> None:
     assert "hunter2" not in imported(SHOP)[1] + capsys.readouterr().out
     assert [file.stat().st_mode & 0o777 for file in Path("stack.files").iterdir()] == [0o600] * 2

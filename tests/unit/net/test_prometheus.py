@@ -35,6 +35,7 @@ async def test_a_scalar_or_one_series_is_a_number():
         (success("scalar", [0, "NaN"]), "division by zero"),
         (success("matrix", [{"values": []}]), "did not return a single number"),
         ({"status": "error", "error": "parse error"}, "refused the query: parse error"),
+        (success("scalar", [0, 10**400]), "did not return a single number"),
         ("a web page", "check the URL"),
     ],
 )
