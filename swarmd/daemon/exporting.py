@@ -1,5 +1,6 @@
 """Serves `/metrics` for Prometheus on `--metrics-addr`."""
 
+import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterator
 from urllib.parse import urlsplit
@@ -22,6 +23,8 @@ from swarmd.ports import Seconds
 
 #: The port has no login.  Reusing a response for this long keeps its clients from stalling a leader.
 _FRESH_S: Seconds = 1.0
+#: Each connection takes the daemon's files and memory.  A new one displaces the oldest.
+_MAX_CONNECTIONS = 32
 
 
 class _Exporter:
@@ -68,15 +71,24 @@ async def exporting(daemon: Daemon, address: str) -> AsyncIterator[None]:
     host, port = host_and_port(address)
     application = web.Application()
     application.router.add_get("/metrics", _Exporter(daemon).answer)
-    runner = web.AppRunner(application, access_log=None, shutdown_timeout=1)
+    runner = web.AppRunner(application, access_log=None, auto_decompress=False, shutdown_timeout=1)
     await runner.setup()
+
+    def accept() -> web.RequestHandler:
+        assert runner.server is not None
+        for oldest in runner.server.connections[: 1 - _MAX_CONNECTIONS]:
+            if oldest.transport:
+                oldest.transport.abort()
+        return runner.server()
+
     try:
         try:
-            await web.TCPSite(runner, host, port).start()
+            listener = await asyncio.get_running_loop().create_server(accept, host, port)
         except OSError as error:
             raise StateError(
                 f"--metrics-addr {address}: {error.strerror}. Use a free port on an address of this host"
             ) from error
-        yield
+        with contextlib.closing(listener):
+            yield
     finally:
         await runner.cleanup()

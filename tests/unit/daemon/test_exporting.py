@@ -1,0 +1,27 @@
+"""The metrics port has no login, so its clients must not use up the daemon's files or memory."""
+
+import asyncio
+import contextlib
+import socket
+
+import pytest
+
+from swarmd.daemon import exporting
+
+
+async def test_a_new_connection_displaces_the_oldest(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(exporting, "_MAX_CONNECTIONS", 2)
+    monkeypatch.setattr(exporting._Exporter, "collect", lambda _: iter(()))
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    readers = []
+    with contextlib.ExitStack() as writers:
+        async with asyncio.timeout(30), exporting.exporting(None, f"127.0.0.1:{port}"):
+            for _ in range(3):
+                reader, writer = await asyncio.open_connection("127.0.0.1", port)
+                writers.callback(writer.close)
+                writer.write(b"HEAD /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                assert b"200 OK" in await reader.readuntil(b"\r\n\r\n")
+                readers.append(reader)
+            await readers[0].read()
+            assert [one.at_eof() for one in readers] == [True, False, False]
