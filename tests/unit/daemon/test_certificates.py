@@ -79,6 +79,24 @@ def test_a_host_whose_clock_is_far_ahead_does_not_renew_its_certificate_all_the_
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.parametrize("role", Role)
+def test_a_node_joins_a_leader_whose_clock_is_two_hours_ahead(swarm: Swarm, role: Role) -> None:
+    async def story() -> None:
+        swarm.world.kill(swarm.first)
+        await asyncio.sleep(1)
+        swarm.first.host.clock.jump(2 * 3600)
+        swarm.world.revive(swarm.first)
+        await asyncio.sleep(10)
+        await swarm.join(swarm.second, role)
+        await asyncio.sleep(30)
+        node, ports = swarm.second.daemon.node, swarm.second.daemon._ports
+        assert ports.crypto.facts(node.identity.certificate).not_before > ports.clock.wall()
+        assert node.session is not None
+        assert swarm.is_voter(swarm.node(swarm.second)) is (role is Role.MANAGER)
+
+    swarm.loop.run_until_complete(story())
+
+
 def test_a_full_disk_keeps_no_session_from_telling_the_node_something_new(scene: Scene) -> None:
     """The gossip keys rotate, say; it is on the disk when there is room."""
 

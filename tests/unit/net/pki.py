@@ -16,7 +16,12 @@ def root(cluster_id: str) -> tuple[str, str]:
 
 @functools.cache
 def credentials(
-    node_id: str, role: str, *, cluster_id: str = "cluster", life: Timestamp = HOUR
+    node_id: str,
+    role: str,
+    *,
+    cluster_id: str = "cluster",
+    life: Timestamp = HOUR,
+    age: Timestamp = 2 * HOUR,
 ) -> Credentials:
     now = SystemClock().wall()
     facts = CertificateFacts(
@@ -24,7 +29,7 @@ def credentials(
         organizational_unit=f"swarm-{role}",
         cluster_id=cluster_id,
         serial="",
-        not_before=now - 2 * HOUR,
+        not_before=now - age,
         not_after=now + life,
     )
     request, key = X509Crypto().new_request()

@@ -87,6 +87,14 @@ async def test_a_certificate_that_has_ended_is_shown_as_such_to_who_judges_it() 
         connection.close()
 
 
+async def test_a_certificate_from_a_clock_that_is_ahead_passes_the_handshake() -> None:
+    early = credentials("node-3", "worker", age=-HOUR, life=3 * HOUR)
+    async with serving(introduce) as address:
+        connection = await TLSNetwork().connect(address, early)
+        assert await connection.receive() == b"node-3 worker cluster 127.0.0.1"
+        connection.close()
+
+
 async def test_a_refused_client_learns_why_at_its_first_read() -> None:
     """A node of another cluster."""
     shown = credentials("node-2", "worker", cluster_id="other")
