@@ -42,7 +42,7 @@ _CONFIDENTIAL = re.compile(
     r"|(?<![a-z])(keys?|pass)(?![a-z])",
     re.IGNORECASE,
 )
-_IN_ADDRESS = re.compile(r"(://[^:/@\s]*:)[^/\s]+@")
+_IN_ADDRESS = re.compile(r"(://[^:/@\s]*:|https?://(?=[^:/@\s]+@))[^/\s]+@")
 #: Keys below which users choose the names.
 _FREE_NAMES = ("environment.", "labels.", "deploy.labels.", "logging.options.", "driver_opts.")
 #: The start of `NAME=VALUE`, `"NAME": "VALUE"` or `--NAME VALUE`, and such a value.

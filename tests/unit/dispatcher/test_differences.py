@@ -300,3 +300,10 @@ def test_keys_and_passwords_are_hidden_under_their_usual_names() -> None:
     made = told(Cluster(nodes=1), spec(container_spec=ContainerSpec(image="one", env=env)))
     assert "hush" not in f"{made}"
     assert "shown" in f"{made}"
+
+
+def test_a_token_in_place_of_a_urls_user_is_hidden() -> None:
+    env = ("DSN=https://hush@sentry/1", "SITE=https://me:hush@web", "REPO=ssh://git@host")
+    made = f"{told(Cluster(nodes=1), spec(container_spec=ContainerSpec(image='one', env=env)))}"
+    for shown in ("https://(hidden)@sentry/1", "https://me:(hidden)@web", "ssh://git@host"):
+        assert shown in made
