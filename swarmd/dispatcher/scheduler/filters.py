@@ -55,6 +55,8 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     tell: Callable[[Candidate], Refusal]
     #: told of each node that gets a task, if that changes the verdict on other nodes
     on_placed: Callable[[Node], None] | None = None
+    #: of GROUP_BY, whose refusals end when the other domains have caught up
+    grouping: Tally | None = None
 
 
 def _nodes(count: int) -> str:
@@ -344,4 +346,5 @@ def _topology(view: View, task: Task, term: Term, labels: Mapping[str, str]) -> 
         explain=lambda n: f"{term} not satisfied on {_nodes(n)}",
         tell=lambda c: refusals.topology(term, c.node, tally.count(c.node)),
         on_placed=tally.add,
+        grouping=tally if term.operator == "GROUP_BY" else None,
     )

@@ -57,6 +57,7 @@ _SWEPT_NODES = 2000
 
 #: Failures, weight and fullness (both negated), tasks of the service, all tasks.  The lowest wins.
 _Rank = tuple[int, int, float, int, int]
+_Row = tuple[_Rank, int, Candidate]
 
 _FAULTS = frozenset((TaskState.FAILED, TaskState.REJECTED))
 _PLACED = "scheduler assigned task to node"
@@ -126,6 +127,7 @@ class _Group:
         self._spec: ServiceSpec = view.spec_of(tasks[0])
         self._filters: list[Filter] = pipeline(view, tasks[0])
         self._listeners = [one.on_placed for one in self._filters if one.on_placed]
+        self._groupings = [one.grouping for one in self._filters if one.grouping]
         self._ranking = Ranking(view.spec(service).labels)
         self._needs = Needs.of(self._spec)
         self._refusals: Counter[int] = Counter()
@@ -142,7 +144,7 @@ class _Group:
             candidate(self._view, node, self._needs, own=self._own.get(node.id, 0))
             for node in self._view.nodes().values()
         ]
-        # With GROUP_BY, a task in one domain can make the others eligible again.
+        # With GROUP_BY, a task in one branch of the preferences can make others eligible again.
         for _ in range(1 + _SWEPT_NODES // max(1, len(candidates))):
             placed = self._sweep(candidates, count - self._next)
             if self._next == count:
@@ -158,14 +160,14 @@ class _Group:
         fit = []
         for one in candidates:
             refusal = first_no(self._filters, one)
-            if refusal is None:
+            if refusal is None or self._filters[refusal].grouping:
                 fit.append(one)
-            else:
+            if refusal is not None:
                 self._refusals[refusal] += 1
         placement = self._spec.task_template.placement
         preferences = placement.preferences if placement else ()
         descriptors = [p.spread.spread_descriptor for p in preferences if p.spread]
-        return spread(fit, descriptors, count, self._fill)
+        return spread(fit, descriptors, count, self._fill_evenly if self._groupings else self._fill)
 
     def _fill(self, candidates: Sequence[Candidate], count: int) -> int:
         """Best node first, one task at a time; a node that became unfit drops out."""
@@ -188,6 +190,36 @@ class _Group:
                 self._refusals[refusal] += 1
         return done
 
+    def _fill_evenly(self, candidates: Sequence[Candidate], count: int) -> int:
+        """Like `_fill`, for GROUP_BY.  Only each domain's best node is checked for a task."""
+        keys = [tuple(tally.domain(c.node) for tally in self._groupings) for c in candidates]
+        domains: dict[tuple[str, ...], list[_Row]] = {key: [] for key in keys}
+        for position, one in enumerate(candidates):
+            heapq.heappush(domains[keys[position]], (self._rank(one), position, one))
+        heap = sorted(heapq.heappop(rows) for rows in domains.values())
+        ahead: list[_Row] = []
+        done = 0
+        while heap and done < count:
+            _, position, best = heap[0]
+            refusal = first_no(self._filters, best)
+            if refusal is not None and self._filters[refusal].grouping:
+                ahead.append(heapq.heappop(heap))
+                continue
+            rows, floors = domains[keys[position]], self._floors()
+            if refusal is None:
+                self._assign(best, self._choice(heap))
+                heapq.heappush(rows, (self._rank(best), position, best))
+                done += 1
+            heapq.heappop(heap)
+            if rows:
+                heapq.heappush(heap, heapq.heappop(rows))
+            while ahead and self._floors() != floors:
+                heapq.heappush(heap, ahead.pop())
+        return done
+
+    def _floors(self) -> list[int]:
+        return [tally.floor for tally in self._groupings]
+
     def _rank(self, one: Candidate) -> _Rank:
         faults = self._faults.get(one.node.id, 0)
         weight, fullness = self._ranking.weight(one), self._ranking.fullness(one)
@@ -199,7 +231,7 @@ class _Group:
             one.usage.active,
         )
 
-    def _choice(self, heap: Sequence[tuple[_Rank, int, Candidate]]) -> Choice | None:
+    def _choice(self, heap: Sequence[_Row]) -> Choice | None:
         if self._level < CHOICES_LEVEL:
             return None
         best = heap[0][0]

@@ -48,7 +48,13 @@ class Tally:
         self._counts = Counter(domain(term, node) for node in nodes)
         #: of GROUP_BY: the domains that can get tasks
         self._open = {domain(term, node) for node in open_nodes if matches(constraints, node)}
-        self._floor = self._least()
+        #: of GROUP_BY: the tasks in the emptiest domain
+        self.floor = self._least()
+        self._emptiest = self._at_floor()
+
+    def domain(self, node: Node) -> str:
+        """The node's domain."""
+        return domain(self._term, node)
 
     def count(self, node: Node) -> int:
         """The number of counted tasks in the node's domain."""
@@ -63,7 +69,7 @@ class Tally:
             case "MAX_PER":
                 return count < int(self._term.value)
             case "GROUP_BY":
-                return count <= self._floor
+                return count <= self.floor
             case "CLUSTER":
                 return count > 0 or not self._counts
             case _:
@@ -73,7 +79,13 @@ class Tally:
         """Count a task that was placed on the node."""
         if self._term.operator not in _OF_ANOTHER:
             self._counts[domain(self._term, node)] += 1
-            self._floor = self._least()
+            self._emptiest.discard(self.domain(node))
+            if not self._emptiest and (least := self._least()) != self.floor:
+                self.floor = least
+                self._emptiest = self._at_floor()
+
+    def _at_floor(self) -> set[str]:
+        return {name for name in self._open if self._counts[name] == self.floor}
 
     def _least(self) -> int:
         """The tasks in the emptiest domain; one that is expected and missing counts as empty."""

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from swarmd.dispatcher.explain_task import explain_task
+from swarmd.dispatcher.scheduler import place
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.node import Availability
 from swarmd.model.settings import PREFER, STRATEGY, TAINTS, TOLERATE
@@ -123,6 +124,20 @@ def test_groups_stay_even_when_scaling_down_and_when_a_rack_fails(cluster: Check
         assert Counter(racks(cluster)) == dict.fromkeys("abc", each)
     cluster.down("n5")
     assert racks(cluster) == "aaabbb"
+
+
+@pytest.mark.parametrize("domains", [3, 120])
+def test_grouping_checks_each_node_and_task_only_a_few_times(
+    domains: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = Checked(0)
+    for number in range(120):
+        cluster.add_node(f"n{number}", rack=str(number % domains))
+    checks, first_no = [], place.first_no
+    monkeypatch.setattr(place, "first_no", lambda *args: checks.append(1) or first_no(*args))
+    cluster.ask(spec(240, placement=constraints("node.labels.rack GROUP_BY")))
+    assert set(Counter(task.node_id for task in cluster.tasks()).values()) == {2}
+    assert len(checks) <= 3 * (120 + 240)
 
 
 def test_clustered_tasks_leave_a_drained_node_together(cluster: Checked) -> None:
