@@ -55,6 +55,7 @@ from swarmd.model.settings import (
     STRATEGY,
     is_stateful,
     pre_pull_timeout,
+    priority,
     prune_threshold,
     rebalance_moves,
     shares_image,
@@ -252,6 +253,8 @@ def _check_placement(view: View, spec: ServiceSpec) -> None:
             check_level(view, PLACEMENT_LEVEL, f"the constraint '{expression}'")
     if parse_preferences(spec.labels) or spec.labels.get(STRATEGY):
         check_level(view, PLACEMENT_LEVEL, "weighted preferences and strategies")
+    if priority(spec.labels):
+        check_level(view, PLACEMENT_LEVEL, "priorities")
     if spec.name.lower() in neighbour_names(spec):
         raise InvalidArgumentError(
             "NEAR and APART cannot name the service itself: use CLUSTER or UNIQUE"

@@ -132,7 +132,16 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ),
     ("--depends-on", _TEXT, 'Services that tasks wait for ("cache,db:healthy,migrate:completed")'),
     ("--prefer", _TEXT, 'Weighted node preferences ("50: node.labels.disk==ssd; 10: …")'),
-    ("--strategy", _TEXT, 'How tasks fill nodes ("spread", "binpack") (default "spread")'),
+    (
+        "--strategy",
+        _TEXT,
+        'How tasks fill nodes ("spread", "binpack", "least-load") (default "spread")',
+    ),
+    (
+        "--priority",
+        _TEXT,
+        "Tasks that fit on no node preempt those of a lower priority (default 0)",
+    ),
     ("--tolerate", _TEXT, 'Node taints that the service tolerates ("gpu,billing", "*")'),
     (
         "--autoscale",

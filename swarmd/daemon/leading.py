@@ -28,6 +28,7 @@ class Leading:
         effects = DispatcherPorts(clock=ports.clock, random=ports.random, crypto=ports.crypto)
         self.dispatcher = Dispatcher(store, effects, term, node.witness)
         self._control = ControlLoop(store)
+        self._usage = node.usage
         self._store = store
         self._membership = Membership(store, raft)
         self._gossip_keys = GossipKeys(store, ports.random)
@@ -42,6 +43,7 @@ class Leading:
         async with asyncio.TaskGroup() as group:
             for name, run in (
                 ("control", self._control.run),
+                ("usage for placement", lambda: self._control.measure(self._usage)),
                 ("dispatcher", self.dispatcher.run),
                 ("membership", self._membership.run),
                 ("gossip keys", self._gossip_keys.run),

@@ -41,6 +41,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.OVERCOMMITTED: "node {0} no longer had the reserved resources",
     Cause.GRANT_WITHDRAWN: "node {0} no longer allowed its host access",
     Cause.PARTNER_ENDED: "the task of {0} whose network or volumes it used had ended",
+    Cause.PREEMPTED: "service {0} had a higher priority and needed the room",
     Cause.REBALANCED: "node {0} had less than its share of tasks",
     Cause.MOVE_FAILED: "the move failed, and the old task still ran",
     Cause.WAIT_OVER: "the wait for the restart delay or the previous task was over",

@@ -10,7 +10,7 @@ import msgspec
 
 from swarmd.dispatcher.autoscaler.scaler import current_scaling
 from swarmd.dispatcher.control.slots import Cleanliness, key_of
-from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline
+from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.stateful import held_back, homes
@@ -149,6 +149,10 @@ def _blocked(view: View, service: Service, waiting: Sequence[Task]) -> str:
         return (
             unmet(view, service, status.started_at) if status and status.state.is_under_way else ""
         )
+    holders = {i: node.hostname for node in view.nodes().values() for i in node.nominees}
+    if priority_of(view, service.id) and all(task.id in holders for task in waiting):
+        names = ", ".join(sorted({holders[task.id] for task in waiting}))
+        return f"waiting for tasks to stop on {names}, where room is held for this service"
     sharing = (task for task in waiting if options_of(view.spec_of(task)).shared)
     since = min(task.created_at for task in waiting)
     return unmet(view, service, since) or next((task.status.err for task in sharing), "")

@@ -15,12 +15,18 @@ from swarmd.dispatcher.scheduler.topology import topology_terms
 from swarmd.model.history import Event
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import NodeState
-from swarmd.model.settings import PREFER, REBALANCE, STRATEGY
+from swarmd.model.settings import LEAST_LOAD, PREFER, REBALANCE, STRATEGY
 from swarmd.model.spec import Placement
 from swarmd.model.task import Choice, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
+
+_BY_SETTING = {
+    PREFER: "The service's preferences gave it more weight",
+    STRATEGY: "The service uses bin-packing, and it was fuller",
+    LEAST_LOAD: "The service is placed by load, and it counted as less busy",
+}
 
 
 class SlotEvent(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -93,6 +99,8 @@ def _hostname(view: View, node_id: NodeID) -> str:
 
 def _placement(view: View, task: Task) -> Iterator[str]:
     placement = view.spec_of(task).task_template.placement or Placement()
+    if task.preempted_by:
+        yield f"It replaces a task that {task.preempted_by} preempted."
     if placement.constraints:
         yield f"It met the constraints {', '.join(placement.constraints)}."
     if task.partners:
@@ -135,10 +143,8 @@ def _comparison(choice: Choice, other: str) -> str:
     )
     if faults != their_faults:
         return f"The service had just failed {their_faults} times on {other}, the next best node."
-    if choice.setting == PREFER:
-        return f"The service's preferences gave it more weight than {other}, the next best."
-    if choice.setting == STRATEGY:
-        return f"The service uses bin-packing, and it was fuller than {other}, the next best."
+    if choice.setting in _BY_SETTING:
+        return f"{_BY_SETTING[choice.setting]} than {other}, the next best."
     if own != their_own:
         return f"It had fewer tasks of this service than {other}, the next best: {own} against {their_own}."
     if active != their_active:

@@ -5,7 +5,7 @@ from enum import StrEnum
 
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.features import FIRST_LEVEL
-from swarmd.model.ids import NetworkID, NodeID
+from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.meta import Meta
 from swarmd.model.spec import GenericResource, Platform
 from swarmd.ports import CertificateFacts, Timestamp
@@ -158,6 +158,8 @@ class Node(Record, frozen=True, kw_only=True):
     certificate_serial: str = ""
     #: when the last of its certificates expires
     certificate_expires_at: Timestamp = 0
+    #: pending tasks that it holds room for during a preemption; from `PLACEMENT_LEVEL` on
+    nominees: tuple[TaskID, ...] = ()
 
     @property
     def hostname(self) -> str:

@@ -28,6 +28,7 @@ class Cause(StrEnum):
     OVERCOMMITTED = "overcommitted"
     GRANT_WITHDRAWN = "grant-withdrawn"
     PARTNER_ENDED = "partner-ended"
+    PREEMPTED = "preempted"
     REBALANCED = "rebalanced"
     MOVE_FAILED = "move-failed"
     WAIT_OVER = "wait-over"

@@ -18,9 +18,12 @@ MIN_RUNNING = "swarmd.min-running"
 DEPENDS_ON = "swarmd.depends-on"
 #: Weighted preferences for nodes: `50: node.labels.disk==ssd; 10: node.role==worker`.
 PREFER = "swarmd.prefer"
-#: `spread` or `binpack`.
+#: `spread`, `binpack` or `least-load`.
 STRATEGY = "swarmd.strategy"
 BINPACK = "binpack"
+LEAST_LOAD = "least-load"
+#: Tasks that fit on no node preempt those of services with a lower number; the default is 0.
+PRIORITY = "swarmd.priority"
 #: The taints that do not keep the service off a node: `gpu,billing`, or `*`.
 TOLERATE = "swarmd.tolerate"
 #: For jobs: the cron schedule, its time zone (`Europe/Berlin`), what happens if a run is due while
@@ -142,6 +145,12 @@ def rebalance_moves(labels: Mapping[str, str]) -> int:
     return int(text) if text and re.fullmatch("[0-9]{1,4}", text) else 0
 
 
+def priority(labels: Mapping[str, str]) -> int:
+    """The service's priority; 0 if the label is absent or invalid."""
+    text = labels.get(PRIORITY)
+    return int(text) if text and re.fullmatch("[0-9]{1,9}", text) else 0
+
+
 def progress_deadline(labels: Mapping[str, str]) -> int | None:
     """An update's progress deadline in nanoseconds; None: it may wait for ever, as in Docker."""
     try:
@@ -190,8 +199,14 @@ def check_settings(labels: Mapping[str, str]) -> None:
             f"label {REBALANCE}={labels[REBALANCE]}: write how many tasks may move at once, such "
             "as 1, or 0 to turn rebalancing off"
         )
-    if labels.get(STRATEGY, "") not in ("", "spread", BINPACK):
-        raise InvalidArgumentError(f"label {STRATEGY}={labels[STRATEGY]}: write spread or binpack")
+    if labels.get(STRATEGY, "") not in ("", "spread", BINPACK, LEAST_LOAD):
+        raise InvalidArgumentError(
+            f"label {STRATEGY}={labels[STRATEGY]}: write spread, binpack or least-load"
+        )
+    if labels.get(PRIORITY, "") not in ("", "0") and not priority(labels):
+        raise InvalidArgumentError(
+            f"label {PRIORITY}={labels[PRIORITY]}: write a whole number from 0 to 999999999"
+        )
 
 
 def _share(labels: Mapping[str, str], name: str, whole: int) -> int | None:

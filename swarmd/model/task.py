@@ -119,7 +119,7 @@ class Choice(Record, frozen=True, kw_only=True, gc=False, array_like=True):
     #: the second best node; empty if there was none
     runner_up: NodeID = NodeID("")
     runner_up_rank: tuple[int, int, int] = (0, 0, 0)
-    #: the label by which it beat the runner-up, if any; from `features.PLACEMENT_LEVEL` on
+    #: the label or strategy by which it beat the runner-up, if any; from `features.PLACEMENT_LEVEL` on
     setting: str = ""
 
 
@@ -169,6 +169,8 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     choice: Choice | None = None
     #: set with its node; from `features.CONTAINER_OPTIONS_LEVEL` on
     partners: tuple[Partner, ...] = ()
+    #: the service that preempted the slot's previous task; from `features.PLACEMENT_LEVEL` on
+    preempted_by: str = ""
 
     @property
     def held(self) -> tuple[Attachment, ...]:

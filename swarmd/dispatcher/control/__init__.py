@@ -14,6 +14,7 @@ jobs             runs tasks to completion
 enforce          stops tasks whose node no longer fits, orphans those whose node is gone
 drain            moves tasks off a draining node
 rebalance        moves tasks to nodes that have less than their share
+preempt          stops tasks of lower priority to make room
 homes            binds the slots of sticky services to nodes
 restart          replaces tasks that ended
 update           rolling updates

@@ -11,8 +11,9 @@ from typing import assert_never
 
 from swarmd.dispatcher.control.control import Docket, Plan
 from swarmd.dispatcher.control.dependents import Dependents
+from swarmd.dispatcher.scheduler.filters import priority_of
 from swarmd.model.ids import ServiceID
-from swarmd.model.settings import REBALANCE
+from swarmd.model.settings import MIN_RUNNING, REBALANCE
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.apply import Touched
@@ -37,6 +38,8 @@ class Agenda:
         self._queue: list[tuple[Timestamp, ServiceID]] = []
         self._wakes: dict[ServiceID, Timestamp] = {}
         self._waiting: set[ServiceID] = set()
+        #: services with a priority that are waiting, or in the current round
+        self._preemptors: set[ServiceID] = set()
         self._dependents = Dependents()
         #: nodes or networks changed: a round is due even if no service is dirty
         self._is_due = False
@@ -50,6 +53,7 @@ class Agenda:
     def touched(self, view: View, touched: Sequence[Touched]) -> None:
         """Mark as dirty everything that a batch of entries affects."""
         self._shared(view, {one.kind for one in touched})
+        self._preemption(view, touched)
         changed = (one.service_id for one in touched if one.kind in (Kind.SERVICE, Kind.TASK))
         self._dirty.update(self._dependents.take(view, changed))
         for one in touched:
@@ -65,7 +69,7 @@ class Agenda:
                     self._payload(view, one)
                 case Kind.CONTAINER:
                     if one.is_deleted:
-                        self._release_waiting()  # for its addresses
+                        self.release_waiting()  # for its addresses
                 case Kind.CLUSTER | Kind.NETWORK | Kind.STACK | Kind.STACK_OBJECT | Kind.PLAN:
                     pass  # they concern no service more than others: see `_shared`
                 case _:
@@ -83,7 +87,13 @@ class Agenda:
                     self._dirty[service.id] = None
         if Kind.NODE in kinds or Kind.NETWORK in kinds or Kind.CLUSTER in kinds:
             self._is_due = True
-            self._release_waiting()
+            self.release_waiting()
+
+    def _preemption(self, view: View, touched: Sequence[Touched]) -> None:
+        if self._preemptors and any(_affects_preemption(view, one) for one in touched):
+            self._dirty.update(dict.fromkeys(sorted(self._preemptors)))
+            if any(one.kind is Kind.SERVICE for one in touched):
+                self.release_waiting()  # with another priority, room may no longer be held
 
     def _payload(self, view: View, one: Touched) -> None:
         """A new revision concerns the services that have an older one."""
@@ -97,9 +107,10 @@ class Agenda:
             return
         self._dirty[one.service_id] = None
         if task is None or task.is_terminal:
-            self._release_waiting()
+            self.release_waiting()
 
-    def _release_waiting(self) -> None:
+    def release_waiting(self) -> None:
+        """Mark the services with unplaced tasks dirty."""
         self._dirty.update(dict.fromkeys(sorted(self._waiting)))
         self._waiting.clear()
 
@@ -126,12 +137,14 @@ class Agenda:
             self._wakes.pop(service_id, None)
             self._waiting.discard(service_id)
             self._dependents.subscribe(view, service_id)
+        self._preemptors.update(i for i in taken if priority_of(view, i))
         return Docket(services=tuple(taken), has_nodes=has_nodes)
 
     def planned(self, plan: Plan) -> None:
         """Record the remaining work and the wake-up times of a committed plan."""
         self._dirty.update(dict.fromkeys(sorted(plan.unfinished)))
         self._waiting |= plan.waiting
+        self._preemptors = {i for i in self._preemptors if i in self._waiting or i in self._dirty}
         for service_id, at in plan.wakes.items():
             self._wakes[service_id] = at
             heapq.heappush(self._queue, (at, service_id))
@@ -152,6 +165,14 @@ class Agenda:
             _, service_id = heapq.heappop(self._queue)
             del self._wakes[service_id]
             self._dirty[service_id] = None
+
+
+def _affects_preemption(view: View, one: Touched) -> bool:
+    """Whether the change may alter a priority, the room on a node, or a budget."""
+    if not one.is_status or one.kind is not Kind.TASK:
+        return one.kind in (Kind.SERVICE, Kind.TASK, Kind.NODE)
+    task, service = view.task(one.id), view.service(one.service_id)
+    return bool(task and task.is_running and service and MIN_RUNNING in view.spec(service).labels)
 
 
 def _size(view: View, service_id: ServiceID) -> int:

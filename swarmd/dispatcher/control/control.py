@@ -5,8 +5,8 @@
                    → end_unplaced → release → rebalance → reap
     of a job:      orphan → enforce_options → schedule → retire → enforce → restart
                    → replicated | global job → end_unplaced → release → reap
-    across:        allocate (networks, then services and tasks) → place → bind_homes → allocate (nodes)
-                   → unused revisions
+    across:        allocate (networks, then services and tasks) → place → preempt → bind_homes
+                   → allocate (nodes) → unused revisions
 
 Each pass sees the cluster as those before it would leave it, so a new service goes from its spec to
 placed tasks in one commit.  Looking at a service that nothing touched changes nothing:
@@ -18,6 +18,7 @@ from typing import assert_never
 
 import msgspec
 
+from swarmd.dispatcher.autoscaler.demand import Usage
 from swarmd.dispatcher.control.allocate import (
     allocate_networks,
     allocate_node,
@@ -30,6 +31,7 @@ from swarmd.dispatcher.control.enforce import enforce, enforce_options, orphan
 from swarmd.dispatcher.control.global_services import global_service
 from swarmd.dispatcher.control.homes import bind_homes, release_homes
 from swarmd.dispatcher.control.jobs import global_job, replicated_job, retire, schedule
+from swarmd.dispatcher.control.preempt import preempt
 from swarmd.dispatcher.control.reap import reap, reap_gone
 from swarmd.dispatcher.control.rebalance import rebalance
 from swarmd.dispatcher.control.replicated import replicated
@@ -37,7 +39,8 @@ from swarmd.dispatcher.control.restart import end_unplaced, release, restart
 from swarmd.dispatcher.control.revisions import renew, unused
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Step, earliest
 from swarmd.dispatcher.control.update import update
-from swarmd.dispatcher.scheduler.place import place
+from swarmd.dispatcher.scheduler.filters import priority_of
+from swarmd.dispatcher.scheduler.place import needs_usage, place
 from swarmd.model.ids import NetworkID, NodeID, ServiceID
 from swarmd.model.service import Service
 from swarmd.model.spec import ModeKind
@@ -59,6 +62,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     waiting: frozenset[ServiceID]
     #: services that could not be finished in one round
     unfinished: frozenset[ServiceID]
+    #: some of the waiting services are placed only in a round that has `Docket.usage`
+    needs_usage: bool = False
 
 
 class Docket(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,6 +72,8 @@ class Docket(msgspec.Struct, frozen=True, kw_only=True):
     services: tuple[ServiceID, ...]
     #: whether nodes, networks or the cluster changed
     has_nodes: bool
+    #: the measured usage of the nodes that answered; None if it has to be collected first
+    usage: Usage | None = {}
 
 
 def control(view: View, docket: Docket, now: Timestamp) -> Plan:
@@ -78,7 +85,9 @@ def control(view: View, docket: Docket, now: Timestamp) -> Plan:
     if docket.has_nodes:
         draft.add(allocate_networks(draft.after))
     steps = {service_id: _reconcile(draft, service_id, now) for service_id in dirty}
-    placed = {service_id: _allocate_and_place(draft, service_id, now) for service_id in dirty}
+    by_priority = sorted(dirty, key=lambda i: -priority_of(draft.after, i))
+    placed = {i: _allocate_and_place(draft, i, now, docket.usage) for i in by_priority}
+    services = filter(None, map(draft.after.service, dirty))
     if docket.has_nodes:
         # Every node takes part in the ingress network: the mesh answers on all of them.
         draft.add(allocate_nodes(draft.after))
@@ -88,6 +97,7 @@ def control(view: View, docket: Docket, now: Timestamp) -> Plan:
         wakes={i: step.wake_at for i, step in steps.items() if step.wake_at is not None},
         waiting=frozenset(i for i in dirty if _has_waiting(draft.after, i)),
         unfinished=frozenset(i for i in dirty if steps[i].is_unfinished or not placed[i]),
+        needs_usage=docket.usage is None and any(needs_usage(draft.after, s) for s in services),
     )
 
 
@@ -141,7 +151,9 @@ def _row(view: View, service_id: ServiceID) -> tuple[Pass, ...]:
             assert_never(kind)
 
 
-def _allocate_and_place(draft: Draft, service_id: ServiceID, now: Timestamp) -> bool:
+def _allocate_and_place(
+    draft: Draft, service_id: ServiceID, now: Timestamp, usage: Usage | None
+) -> bool:
     """Whether all that could be done was done."""
     service = draft.after.service(service_id)
     if service is None:
@@ -151,7 +163,11 @@ def _allocate_and_place(draft: Draft, service_id: ServiceID, now: Timestamp) -> 
     service = draft.after.service(service_id)
     assert service is not None
     draft.add(bind_homes(draft.after, service))  # the service may just have become sticky
-    placed = draft.add(place(draft.after, service, now, most=CHANGE_TASKS))
+    if usage is None and needs_usage(draft.after, service):
+        return len(allocated) < CHANGE_TASKS
+    placed = draft.add(place(draft.after, service, now, most=CHANGE_TASKS, usage=usage or {}))
+    if placed < CHANGE_TASKS:
+        draft.add(preempt(draft.after, service, now))
     draft.add(bind_homes(draft.after, service))
     for node_id in _newcomers(draft.after, service_id):
         draft.add(allocate_node(draft.after, node_id))

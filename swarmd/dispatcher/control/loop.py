@@ -2,12 +2,16 @@
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
+import msgspec
+
+from swarmd.dispatcher.autoscaler.demand import Usage
 from swarmd.dispatcher.control.agenda import Agenda
 from swarmd.dispatcher.control.control import Plan, control
 from swarmd.errors import SwarmError
 from swarmd.model.ids import RequestID
+from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change
@@ -19,6 +23,8 @@ log = logging.getLogger(__name__)
 
 #: After a commit that failed, before the next try.
 RETRY_S = 0.2
+#: How long collected usage figures serve for placement.
+USAGE_LIFETIME = 5 * SECOND
 PRINCIPAL = "control"
 
 
@@ -29,6 +35,9 @@ class ControlLoop:
         self._store = store
         self._agenda = Agenda()
         self._changed = asyncio.Event()
+        self._needs_usage = asyncio.Event()
+        self._usage: Usage = {}
+        self._usage_until: Timestamp = 0
 
     async def run(self) -> None:
         """Run control rounds whenever there is work, until cancelled."""
@@ -41,6 +50,16 @@ class ControlLoop:
                 await self._wait()
         finally:
             unwatch()
+
+    async def measure(self, collect: Callable[[View], Awaitable[Usage]]) -> None:
+        """Collect usage when a round needs it.  Runs beside `run`, so no round waits for a node."""
+        while True:
+            await self._needs_usage.wait()
+            self._usage = await collect(self._store.view())
+            self._usage_until = self._store.now() + USAGE_LIFETIME
+            self._needs_usage.clear()
+            self._agenda.release_waiting()
+            self._changed.set()
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
@@ -62,6 +81,8 @@ class ControlLoop:
 
     async def _round(self) -> None:
         taken = self._agenda.take(self._store.glance(), self._store.now())
+        usage = self._usage if self._store.now() < self._usage_until else None
+        taken = msgspec.structs.replace(taken, usage=usage)
         plans: list[Plan] = []
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
@@ -83,3 +104,5 @@ class ControlLoop:
             await asyncio.sleep(RETRY_S)
             return
         self._agenda.planned(plans[-1])
+        if plans[-1].needs_usage:
+            self._needs_usage.set()

@@ -26,7 +26,15 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import BINPACK, PREFER, REBALANCE, STRATEGY, is_sticky, rebalance_moves
+from swarmd.model.settings import (
+    BINPACK,
+    LEAST_LOAD,
+    PREFER,
+    REBALANCE,
+    STRATEGY,
+    is_sticky,
+    rebalance_moves,
+)
 from swarmd.model.spec import SECOND, ModeKind, Placement, RestartCondition, ServiceSpec
 from swarmd.model.task import Choice, Task, TaskState
 from swarmd.ports import Timestamp
@@ -80,6 +88,7 @@ def _never_moved(spec: ServiceSpec) -> str:
         "it publishes a port in host mode": any(not port.is_ingress for port in spec.ports),
         "it shares another service's network or volumes": options_of(spec).shared,
         "it uses bin-packing": spec.labels.get(STRATEGY) == BINPACK,
+        "it is placed by load": spec.labels.get(STRATEGY) == LEAST_LOAD,
         "it has weighted preferences for nodes": spec.labels.get(PREFER),
         "it has several GROUP_BY constraints": len(_groupings(spec)) > 1,
         "its restart condition is none": restart_policy(spec).condition is RestartCondition.NONE,

@@ -12,5 +12,6 @@ constraints  checks a node against them
 patterns     matches their regular expressions
 topology     constraints on where other tasks are
 ranking      weighted preferences and bin-packing
+load         estimates how busy nodes are
 resources    generic resources by kind
 """

@@ -6,6 +6,7 @@ swarmkit's (manager/scheduler/filter.go): the first that fails is the reason cou
 
 from collections import Counter
 from collections.abc import Callable, Mapping
+from functools import reduce
 
 import msgspec
 
@@ -13,7 +14,7 @@ from swarmd.dispatcher.scheduler import refusals
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.scheduler.expressions import Term
 from swarmd.dispatcher.scheduler.refusals import Refusal
-from swarmd.dispatcher.scheduler.resources import Free, can_claim, unclaimed
+from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.dispatcher.scheduler.topology import Tally, topology_terms
 from swarmd.model.container_options import options_of
@@ -21,7 +22,7 @@ from swarmd.model.features import FIRST_LEVEL, feature_level_needed
 from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
-from swarmd.model.settings import home_label, untolerated
+from swarmd.model.settings import home_label, priority, untolerated
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.store.usage import NodeUsage, reservations
@@ -81,6 +82,7 @@ def pipeline(view: View, task: Task) -> list[Filter]:
         _host_port(spec),
         _max_replicas(spec),
         _taints(labels),
+        _held(view, task),
         *(_topology(view, task, term, labels) for term in topology_terms(spec)),
     )
     return [one for one in made if one is not None]
@@ -111,6 +113,13 @@ class Needs(msgspec.Struct, frozen=True, kw_only=True):
         """The needs of a spec; computed once for a group of tasks."""
         return cls(reserved=reservations(spec), host_ports=host_ports(spec))
 
+    def __bool__(self) -> bool:
+        """Whether a task needs anything that other tasks can take."""
+        wanted = self.reserved
+        return any(
+            (wanted.nano_cpus, wanted.memory_bytes, wanted.generic_resources, self.host_ports)
+        )
+
 
 def candidate(
     view: View, node: Node, needs: Needs, *, own: int, excluding: Task | None = None
@@ -132,6 +141,37 @@ def candidate(
         host_ports=_host_ports_on(view, others) if needs.host_ports else NO_PORTS,
         free_generic=unclaimed(node, others.values()) if generic else {},
     )
+
+
+def candidate_among(view: View, node: Node, tasks: Mapping[TaskID, Task]) -> Candidate:
+    """The node as if it had only these tasks; `own` is left at 0."""
+    usage = NodeUsage()
+    for task in tasks.values():
+        usage = usage.plus(task, reservations(view.spec_of(task)), 1)
+    ports, free = _host_ports_on(view, tasks), unclaimed(node, tasks.values())
+    return Candidate(node=node, usage=usage, own=0, host_ports=ports, free_generic=free)
+
+
+def with_task(one: Candidate, spec: ServiceSpec) -> Candidate:
+    """A copy in which a task of the spec has its reservations and ports, even if they do not fit."""
+    wanted, free = reservations(spec), dict(one.free_generic)
+    if can_claim(wanted.generic_resources, free):
+        claim(wanted.generic_resources, free)
+    else:
+        free = {}
+    usage = NodeUsage(
+        active=one.usage.active + 1,
+        nano_cpus=one.usage.nano_cpus + wanted.nano_cpus,
+        memory_bytes=one.usage.memory_bytes + wanted.memory_bytes,
+    )
+    ports = one.host_ports | host_ports(spec)
+    return msgspec.structs.replace(one, usage=usage, host_ports=ports, free_generic=free)
+
+
+def priority_of(view: View, service_id: ServiceID) -> int:
+    """The service's current priority; 0 if it was removed."""
+    service = view.service(service_id)
+    return priority(view.spec(service).labels) if service else 0
 
 
 def host_ports(spec: ServiceSpec) -> frozenset[tuple[str, int]]:
@@ -335,6 +375,33 @@ def _taints(labels: Mapping[str, str]) -> Filter:
         passes=lambda c: not untolerated(c.node.spec.labels, labels),
         explain=lambda n: f"untolerated taint on {_nodes(n)}",
         tell=lambda c: refusals.tainted(untolerated(c.node.spec.labels, labels)),
+    )
+
+
+def _held(view: View, task: Task) -> Filter | None:
+    """The task must leave room for other services' nominees, unless its priority is higher."""
+    spec = view.spec_of(task)
+    room = [one for one in (_resource(spec), _host_port(spec)) if one]
+    if not room:
+        return None
+    least = max(1, priority_of(view, task.service_id))
+
+    def rivals(node: Node) -> list[ServiceSpec]:
+        return [
+            view.spec_of(other)
+            for other in map(view.task, node.nominees)
+            if other and other.is_active and not other.takes_room
+            if other.service_id != task.service_id and priority_of(view, other.service_id) >= least
+        ]
+
+    def passes(c: Candidate) -> bool:
+        specs = rivals(c.node) if c.node.nominees else ()
+        return not specs or first_no(room, reduce(with_task, specs, c)) is None
+
+    return Filter(
+        passes=passes,
+        explain=lambda n: f"room held for a service with priority on {_nodes(n)}",
+        tell=lambda c: refusals.held([one.name for one in rivals(c.node)]),
     )
 
 

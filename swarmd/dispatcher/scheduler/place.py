@@ -18,6 +18,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
+from swarmd.dispatcher.autoscaler.demand import Usage
 from swarmd.dispatcher.scheduler.filters import (
     Candidate,
     Filter,
@@ -28,6 +29,7 @@ from swarmd.dispatcher.scheduler.filters import (
     own_counts,
     pipeline,
 )
+from swarmd.dispatcher.scheduler.load import Loads
 from swarmd.dispatcher.scheduler.partners import Pairing
 from swarmd.dispatcher.scheduler.ranking import Ranking
 from swarmd.dispatcher.scheduler.readiness import unmet
@@ -40,7 +42,7 @@ from swarmd.model.features import CHOICES_LEVEL, PLACEMENT_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import PREFER, STRATEGY
+from swarmd.model.settings import LEAST_LOAD, PREFER, STRATEGY
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.task import Choice, Task, TaskState
 from swarmd.ports import Timestamp
@@ -55,7 +57,7 @@ FAULTS_WINDOW = 300 * SECOND
 #: Nodes that one group may check in one round, if topology constraints need several sweeps.
 _SWEPT_NODES = 2000
 
-#: Failures, weight and fullness (both negated), tasks of the service, all tasks.  The lowest wins.
+#: Failures, negated weight, load or negated fullness, own tasks, all tasks.  The lowest wins.
 _Rank = tuple[int, int, float, int, int]
 _Row = tuple[_Rank, int, Candidate]
 
@@ -64,7 +66,23 @@ _PLACED = "scheduler assigned task to node"
 _CONFIRMED = "scheduler confirmed task can run on preassigned node"
 
 
-def place(view: View, service: Service, now: Timestamp, *, most: int) -> Iterator[Change]:
+class _Moment(msgspec.Struct, frozen=True):
+    """The time of a round, and the nodes' measured usage then."""
+
+    now: Timestamp
+    usage: Usage
+
+
+def needs_usage(view: View, service: Service) -> bool:
+    """Whether `place` would choose nodes by their measured usage."""
+    return view.spec(service).labels.get(STRATEGY) == LEAST_LOAD and any(
+        task.is_active and not task.node_id for task in view.tasks_of(service.id).values()
+    )
+
+
+def place(
+    view: View, service: Service, now: Timestamp, *, most: int, usage: Usage
+) -> Iterator[Change]:
     """Assign nodes to the service's pending tasks, or record why none fits.
 
     Apply each group's changes to `view` before reading on, or two groups get the same resources.
@@ -86,11 +104,11 @@ def place(view: View, service: Service, now: Timestamp, *, most: int) -> Iterato
     news = _news(view, waits, most)
     yield from news
     free = [task for task in waiting if task.id not in held]
-    yield from _place(view, service, free, now, most - len(news))
+    yield from _place(view, service, free, _Moment(now, usage), most - len(news))
 
 
 def _place(
-    view: View, service: Service, waiting: Sequence[Task], now: Timestamp, most: int
+    view: View, service: Service, waiting: Sequence[Task], at: _Moment, most: int
 ) -> Iterator[Change]:
     pairings = {
         version: Pairing(view, like)
@@ -106,14 +124,14 @@ def _place(
             bound = task.slot if homes(view, task) else 0
             groups.setdefault((bound, task.spec_version), []).append(task)
         elif left:
-            change = _pair(view, pairing, task, now) if pairing else _confirm(view, task, now)
+            change = _pair(view, pairing, task, at.now) if pairing else _confirm(view, task, at.now)
             news = _news(view, [change], 1)
             left -= len(news)
             yield from news
     # Slots with a home go first, so that others do not take their room.
     for _, group in sorted(groups.items(), key=lambda item: not item[0][0]):
         if left:
-            news = _news(view, _Group(view, service, group, now).placed(left), left)
+            news = _news(view, _Group(view, service, group, at).placed(left), left)
             left -= len(news)
             yield from news
 
@@ -121,8 +139,8 @@ def _place(
 class _Group:
     """The placing of one group; lives for one call."""
 
-    def __init__(self, view: View, service: Service, tasks: Sequence[Task], now: Timestamp) -> None:
-        self._view, self._now = view, now
+    def __init__(self, view: View, service: Service, tasks: Sequence[Task], at: _Moment) -> None:
+        self._view, self._now = view, at.now
         self._tasks = list(tasks)
         self._spec: ServiceSpec = view.spec_of(tasks[0])
         self._filters: list[Filter] = pipeline(view, tasks[0])
@@ -130,8 +148,10 @@ class _Group:
         self._groupings = [one.grouping for one in self._filters if one.grouping]
         self._ranking = Ranking(view.spec(service).labels)
         self._needs = Needs.of(self._spec)
+        by_load = view.spec(service).labels.get(STRATEGY) == LEAST_LOAD
+        self._loads = Loads(at.usage, service.id, self._needs.reserved) if by_load else None
         self._refusals: Counter[int] = Counter()
-        self._faults = _faults(view, service, tasks[0], now)
+        self._faults = _faults(view, service, tasks[0], at.now)
         self._own = own_counts(view, service.id)
         self._changes: list[Change] = []
         self._next = 0
@@ -226,7 +246,7 @@ class _Group:
         return (
             faults if faults >= FAULTS_MANY else 0,
             -weight,
-            -fullness,
+            self._loads.of(one) if self._loads else -fullness,
             one.own,
             one.usage.active,
         )
@@ -238,7 +258,8 @@ class _Group:
         if len(heap) == 1:
             return Choice(candidates=1, rank=(best[0], *best[3:]))
         rank, _, second = min(heap[1:3])
-        setting = PREFER if best[1] != rank[1] else STRATEGY if best[2] != rank[2] else ""
+        strategy = LEAST_LOAD if self._loads else STRATEGY
+        setting = PREFER if best[1] != rank[1] else strategy if best[2] != rank[2] else ""
         return Choice(
             candidates=len(heap),
             rank=(best[0], *best[3:]),
@@ -303,11 +324,15 @@ def _unplaced(
     return [
         PatchTask(
             id=task.id,
-            status=msgspec.structs.replace(task.status, err=why, timestamp=now),
+            status=msgspec.structs.replace(task.status, err=_error(task, why), timestamp=now),
             reason=Reason(cause),
         )
         for task in tasks
     ]
+
+
+def _error(task: Task, why: str) -> str:
+    return f"preempted by {task.preempted_by}; {why}" if why and task.preempted_by else why
 
 
 def _news(view: View, changes: Iterable[Change], most: int) -> list[Change]:

@@ -187,6 +187,13 @@ def topology(term: Term, node: Node, count: int) -> Refusal:
     return Refusal(text=f"does not meet {term}: {have}", gaps=(gap,))
 
 
+def held(services: Sequence[str]) -> Refusal:
+    """The refusal of a node whose free room is held for tasks of other services."""
+    names = ", ".join(sorted(set(services)))
+    gap = Gap("priority", "free room", f"held for {names}", f"use a higher priority than {names}")
+    return Refusal(text=f"holds its free room for {names}", gaps=(gap,))
+
+
 def tainted(taints: Sequence[str]) -> Refusal:
     """The refusal of a node with taints that the service does not tolerate."""
     names = ",".join(taints)

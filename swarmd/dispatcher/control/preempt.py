@@ -1,0 +1,207 @@
+"""Preempt: stops tasks of lower priority to make room for tasks that fit on no node.
+
+A victim keeps its reservations until it has ended.  Meanwhile the pending task is a *nominee* of the
+node, which holds the room against other services.  Nominees are computed anew in each round, with
+stopping tasks counted as gone.  So nothing is stopped twice, and an outdated nomination ends.
+"""
+
+import heapq
+import math
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from swarmd.dispatcher.control.reasons import because
+from swarmd.dispatcher.control.restart import is_last, replacement
+from swarmd.dispatcher.control.slots import key_of, roster, running_count
+from swarmd.dispatcher.scheduler.filters import (
+    Filter,
+    Needs,
+    candidate_among,
+    first_no,
+    own_counts,
+    pipeline,
+    priority_of,
+    with_task,
+)
+from swarmd.dispatcher.scheduler.readiness import unmet
+from swarmd.dispatcher.scheduler.stateful import held_back, homes
+from swarmd.dispatcher.scheduler.topology import neighbour_names
+from swarmd.model.container_options import options_of
+from swarmd.model.dependencies import awaited_names
+from swarmd.model.features import PLACEMENT_LEVEL
+from swarmd.model.ids import NodeID, ServiceID
+from swarmd.model.node import Node
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.service import Service
+from swarmd.model.settings import min_running
+from swarmd.model.task import Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PatchTask, PutNode, PutTask, level_of
+from swarmd.store.view import View
+
+#: Tasks of one service that room is made for at a time.
+MOST_NOMINEES = 64
+
+#: The victims' highest priority, their number, the service's tasks on the node.  The lowest wins.
+_Cost = tuple[int, int, int]
+
+
+def preempt(view: View, service: Service, now: Timestamp) -> list[Change]:
+    """Make and hold room for the service's tasks that `place` has left pending."""
+    if not priority_of(view, service.id) or level_of(view.cluster) < PLACEMENT_LEVEL:
+        return []
+    groups: dict[tuple[int, int, NodeID], list[Task]] = {}
+    for task in _unplaceable(view, service):
+        bound = task.slot if homes(view, task) else 0
+        groups.setdefault((bound, task.spec_version, task.node_id), []).append(task)
+    search = _Search(view, service, now)
+    for group in groups.values():
+        search.nominate(group)
+    return list(search.changes())
+
+
+def _unplaceable(view: View, service: Service) -> list[Task]:
+    """The pending tasks that wait for nothing but a node."""
+    pending = [
+        task
+        for slot in roster(view, service).slots.values()
+        for task in slot.wanted
+        if task.state is TaskState.PENDING and task.status.err
+        if Needs.of(spec := view.spec_of(task)) and not options_of(spec).shared
+    ]
+    if not pending or unmet(view, service, min(task.created_at for task in pending)):
+        return []
+    held = held_back(view, service, pending)
+    return [task for task in pending if task.id not in held]
+
+
+class _Search:
+    """Chooses nodes and victims for one service in one round."""
+
+    def __init__(self, view: View, service: Service, now: Timestamp) -> None:
+        self._view, self._service, self._now = view, service, now
+        self._priority = priority_of(view, service.id)
+        self._own = own_counts(view, service.id)
+        self._nominees: defaultdict[NodeID, list[Task]] = defaultdict(list)
+        self._left = MOST_NOMINEES
+        self._victims: dict[str, Task] = {}
+        self._budgets: dict[ServiceID, float] = {}
+
+    def nominate(self, group: Sequence[Task]) -> None:
+        """Find the cheapest node for each of these tasks, which have the same filters."""
+        like, waiting = group[0], list(group[: self._left])
+        filters, nodes = pipeline(self._view, like), self._view.nodes()
+        ids = [like.node_id] if like.node_id else nodes
+        heap = sorted(((-1, 0, 0), node_id) for node_id in ids if node_id in nodes)
+        while heap and waiting:
+            known, node_id = heapq.heappop(heap)
+            victims = self._victims_on(nodes[node_id], like, filters)
+            if victims is None:
+                continue
+            cost = self._cost(node_id, victims)
+            heapq.heappush(heap, (cost, node_id))
+            if cost <= known:  # otherwise another node may be cheaper
+                self._take(nodes[node_id], waiting.pop(0), victims, filters)
+
+    def changes(self) -> Iterator[Change]:
+        """Replace the victims, and store the nominees."""
+        view, own = self._view, self._view.tasks_of(self._service.id)
+        for task in self._victims.values():
+            yield from because(Reason(Cause.PREEMPTED, self._service.name), self._replaced(task))
+        for node in view.nodes().values():
+            others = (i for i in node.nominees if i not in own and view.task(i))
+            nominees = tuple(sorted((*others, *(task.id for task in self._nominees[node.id]))))
+            if [i for i in nominees if i in own] != [i for i in node.nominees if i in own]:
+                changed = msgspec.structs.replace(node, nominees=nominees)
+                yield PutNode(record=changed, reason=Reason(Cause.ALLOCATION))
+
+    def _replaced(self, task: Task) -> Iterator[Change]:
+        yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
+        for put in replacement(self._view, self._view.services()[task.service_id], task, self._now):
+            assert isinstance(put, PutTask)
+            yield PutTask(
+                record=msgspec.structs.replace(put.record, preempted_by=self._service.name)
+            )
+
+    def _take(self, node: Node, task: Task, victims: list[Task], filters: list[Filter]) -> None:
+        self._nominees[node.id].append(task)
+        self._own[node.id] += not task.node_id
+        self._left -= 1
+        for victim in victims:
+            self._victims[victim.id] = victim
+            self._budgets[victim.service_id] -= 1
+        for one in filters:
+            if one.on_placed:
+                one.on_placed(node)
+
+    def _cost(self, node_id: NodeID, victims: list[Task]) -> _Cost:
+        highest = max((priority_of(self._view, task.service_id) for task in victims), default=-1)
+        return highest, len(victims), self._own[node_id]
+
+    def _victims_on(self, node: Node, like: Task, filters: list[Filter]) -> list[Task] | None:
+        """Tasks whose end makes room on the node, each of them needed; None if there are none."""
+        view = self._view
+        tasks = view.tasks_on(node.id).values()
+        staying = [t for t in tasks if t.takes_room and t.is_wanted and t.id not in self._victims]
+
+        def fits(without: Sequence[Task]) -> bool:
+            gone = {task.id for task in without}
+            one = candidate_among(view, node, {t.id: t for t in staying if t.id not in gone})
+            one.own = self._own[node.id] - bool(like.node_id)
+            for nominee in self._nominees[node.id]:
+                one = with_task(one, view.spec_of(nominee))
+            return first_no(filters, one) is None
+
+        if not fits(staying):
+            return None
+        victims: list[Task] = []
+        stoppable = self._stoppable(staying)
+        while not fits(victims):
+            if (task := next(stoppable, None)) is None:
+                return None
+            victims.append(task)
+        for task in reversed(victims[:-1]):
+            if fits(fewer := [one for one in victims if one is not task]):
+                victims = fewer
+        return victims
+
+    def _stoppable(self, tasks: Sequence[Task]) -> Iterator[Task]:
+        """Those of a node's tasks that may all be stopped: lowest priority, then newest, first."""
+        view, counts = self._view, Counter[ServiceID]()
+        shared = {partner.task_id for task in tasks for partner in task.partners}
+        for task in sorted(
+            tasks, key=lambda t: (priority_of(view, t.service_id), -t.created_at, -t.slot, t.id)
+        ):
+            service = view.service(task.service_id)
+            if service is None or task.id in shared:
+                continue
+            if service.id not in self._budgets:
+                self._budgets[service.id] = self._budget(service)
+            if counts[service.id] < self._budgets[service.id] and self._is_replaceable(
+                service, task
+            ):
+                counts[service.id] += 1
+                yield task
+
+    def _is_replaceable(self, service: Service, task: Task) -> bool:
+        """It holds resources, is not being replaced already, and would get a replacement."""
+        slot = roster(self._view, service).slots.get(key_of(task))
+        return (
+            bool(Needs.of(self._view.spec_of(task)))
+            and (slot is None or len(slot.wanted) == 1)
+            and not is_last(self._view, service, task, self._now)
+            and (service.job is None or service.job.iteration == task.job_iteration)
+        )
+
+    def _budget(self, other: Service) -> float:
+        """How many tasks of another service may be stopped."""
+        view, spec = self._view, self._view.spec(self._service)
+        is_needed = other.name.lower() in (*awaited_names(spec), *neighbour_names(spec))
+        if is_needed or priority_of(view, other.id) >= self._priority:
+            return 0
+        listed, theirs = roster(view, other), view.scaled_spec(other)
+        wanted = listed.quiet_count + sum(bool(slot.wanted) for slot in listed.slots.values())
+        least = min_running(theirs.labels, theirs.replicas if theirs.mode.replicated else wanted)
+        return running_count(listed) - least if least else math.inf
