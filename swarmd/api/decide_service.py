@@ -19,20 +19,17 @@ from swarmd.dispatcher.control.published import own_port, taken_port
 from swarmd.dispatcher.control.reap import outlived
 from swarmd.dispatcher.control.revisions import Chosen, choose, digest_of, next_version
 from swarmd.dispatcher.control.rollback import BY_REQUEST, obstacle, registry_for, rolled_back
-from swarmd.dispatcher.scheduler.expressions import parse
-from swarmd.dispatcher.scheduler.ranking import parse_preferences
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
-from swarmd.dispatcher.scheduler.topology import neighbour_names, topology_terms
 from swarmd.errors import (
     InvalidArgumentError,
     NameInUseError,
     NotFoundError,
     PreconditionError,
     UnclassifiedError,
-    UnknownCodeError,
     UnsupportedError,
 )
 from swarmd.model.autoscale import policy_of
+from swarmd.model.constraints import parse, parse_preferences
 from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.features import (
     CONTAINER_OPTIONS_LEVEL,
@@ -223,7 +220,7 @@ def _free_name(view: View, request_id: RequestID) -> str:
 def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     """With ids of networks instead of their names.  Raises if the cluster cannot have it."""
     template = spec.task_template
-    _check_placement(view, spec)
+    _check_placement_level(view, spec)
     if any(one.named_resource_spec for one in reservations(spec).generic_resources):
         check_level(view, NAMED_UNITS_LEVEL, "reservations of a named resource")
     _check_relations(view, spec)
@@ -242,25 +239,15 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     )
 
 
-def _check_placement(view: View, spec: ServiceSpec) -> None:
+def _check_placement_level(view: View, spec: ServiceSpec) -> None:
     placement = spec.task_template.placement
     for expression in placement.constraints if placement else ():
-        try:
-            constraint = parse(expression)
-        except InvalidArgumentError as error:
-            raise UnknownCodeError(str(error)) from error
-        if constraint.is_extended:
+        if parse(expression).is_extended:
             check_level(view, PLACEMENT_LEVEL, f"the constraint '{expression}'")
     if parse_preferences(spec.labels) or spec.labels.get(STRATEGY):
         check_level(view, PLACEMENT_LEVEL, "weighted preferences and strategies")
     if priority(spec.labels):
         check_level(view, PLACEMENT_LEVEL, "priorities")
-    if spec.name.lower() in neighbour_names(spec):
-        raise InvalidArgumentError(
-            "NEAR and APART cannot name the service itself: use CLUSTER or UNIQUE"
-        )
-    if spec.mode.kind.is_per_node and (terms := topology_terms(spec)):
-        raise InvalidArgumentError(f"the constraint '{terms[0]}' needs a replicated service or job")
 
 
 def _check_relations(view: View, spec: ServiceSpec) -> None:

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from swarmd.dispatcher.scheduler.expressions import parse
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Field, Table
+from swarmd.model.constraints import parse
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, is_image
 

@@ -10,6 +10,8 @@ The other packages share these types.
     spec          what users ask for
     mode          replicated or global, service or job
     validate      checks a spec, with Docker's messages
+    constraints   parses placement constraints and preferences
+    patterns      matches their regular expressions
     sameness      whether two specs are equivalent
     capabilities  Linux capabilities to add and drop
     settings      swarmd's own settings, stored in labels

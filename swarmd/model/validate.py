@@ -14,6 +14,7 @@ import msgspec
 
 from swarmd.errors import BadRequestError, InvalidArgumentError, UnsupportedError
 from swarmd.model.autoscale import read_policy
+from swarmd.model.constraints import check_placement
 from swarmd.model.container_options import check_options
 from swarmd.model.dependencies import parse_dependencies
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
@@ -160,6 +161,7 @@ def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     _check_update(spec.update_config)
     _check_update(spec.rollback_config)
     _check_endpoint(spec.endpoint_spec or EndpointSpec())
+    check_placement(spec)
 
 
 def _check_labels(spec: ServiceSpec, stored: ServiceSpec | None) -> None:

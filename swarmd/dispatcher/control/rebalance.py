@@ -15,11 +15,11 @@ import msgspec
 
 from swarmd.dispatcher.control.slots import key_of, new_task, roster
 from swarmd.dispatcher.control.step import NOTHING, Step, earliest, restart_policy
-from swarmd.dispatcher.scheduler.expressions import Term
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.spread import label
 from swarmd.dispatcher.scheduler.topology import domain, neighbour_names, topology_terms
+from swarmd.model.constraints import Term
 from swarmd.model.container_options import options_of
 from swarmd.model.features import SCALING_LEVEL
 from swarmd.model.ids import NodeID

@@ -7,9 +7,7 @@ readiness    whether the dependencies of a service are met
 partners     pairs tasks that share a network namespace or volumes
 stateful     where and when tasks of sticky and ordered services may start
 spread       divides tasks by placement preferences
-expressions  parses constraints
-constraints  checks a node against them
-patterns     matches their regular expressions
+constraints  checks a node against constraints
 topology     constraints on where other tasks are
 ranking      weighted preferences and bin-packing
 load         estimates how busy nodes are

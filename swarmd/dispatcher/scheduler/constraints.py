@@ -7,9 +7,9 @@ import ipaddress
 import operator
 from collections.abc import Sequence
 
-from swarmd.dispatcher.scheduler.expressions import NUMBER, Term, parse
-from swarmd.dispatcher.scheduler.patterns import is_like
+from swarmd.model.constraints import NUMBER, Term, parse
 from swarmd.model.node import Node
+from swarmd.model.patterns import is_like
 
 _ORDERS = {">": operator.gt, ">=": operator.ge, "<": operator.lt, "<=": operator.le}
 

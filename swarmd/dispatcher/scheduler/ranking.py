@@ -1,33 +1,12 @@
 """Ranks eligible nodes by a service's weighted preferences, and for bin-packing."""
 
-import re
 from collections.abc import Mapping
 
 from swarmd.dispatcher.scheduler.constraints import matches
-from swarmd.dispatcher.scheduler.expressions import parse
 from swarmd.dispatcher.scheduler.filters import Candidate
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.settings import BINPACK, PREFER, STRATEGY
-
-_PREFERENCE = re.compile(r"\s*(?:(-?[0-9]{1,4})\s*:)?(.*)", re.DOTALL)
-
-
-def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
-    """(weight, constraint) of each preference.  Raises InvalidArgumentError."""
-    found = []
-    for entry in filter(str.strip, labels.get(PREFER, "").split(";")):
-        match = _PREFERENCE.fullmatch(entry)
-        assert match is not None  # it matches any text
-        try:
-            term = parse(match[2]).terms[0]
-        except InvalidArgumentError as error:
-            raise InvalidArgumentError(f"label {PREFER}: {error}") from error
-        if term.is_topology:
-            raise InvalidArgumentError(
-                f"label {PREFER}: {term.operator} works only in --constraint"
-            )
-        found.append((int(match[1] or 1), match[2]))
-    return found
+from swarmd.model.constraints import parse_preferences
+from swarmd.model.settings import BINPACK, STRATEGY
 
 
 class Ranking:

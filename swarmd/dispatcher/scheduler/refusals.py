@@ -10,9 +10,9 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 import msgspec
 
 from swarmd.dispatcher.scheduler.constraints import matches, value_of
-from swarmd.dispatcher.scheduler.expressions import Term, parse
 from swarmd.dispatcher.scheduler.resources import Free, can_claim
 from swarmd.lib.golang import size_text
+from swarmd.model.constraints import Term, parse
 from swarmd.model.devices import TUNNEL_REMEDY
 from swarmd.model.grants import allow_flags
 from swarmd.model.node import Availability, Node, NodeState

@@ -8,14 +8,12 @@ from collections import Counter
 from collections.abc import Iterable
 
 from swarmd.dispatcher.scheduler.constraints import matches, value_of
-from swarmd.dispatcher.scheduler.expressions import Term, parse
+from swarmd.model.constraints import OF_ANOTHER, Term, parse
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import Node
 from swarmd.model.spec import Placement, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.store.view import View
-
-_OF_ANOTHER = ("NEAR", "APART")
 
 
 def topology_terms(spec: ServiceSpec) -> list[Term]:
@@ -25,7 +23,7 @@ def topology_terms(spec: ServiceSpec) -> list[Term]:
 
 def neighbour_names(spec: ServiceSpec) -> list[str]:
     """The lower-case names of the services that the spec is NEAR or APART from."""
-    return [term.value.lower() for term in topology_terms(spec) if term.operator in _OF_ANOTHER]
+    return [term.value.lower() for term in topology_terms(spec) if term.operator in OF_ANOTHER]
 
 
 def domain(term: Term, node: Node) -> str:
@@ -39,7 +37,7 @@ class Tally:
     def __init__(self, view: View, like: Task, term: Term, open_nodes: Iterable[Node]) -> None:
         self._term = term
         constraints = _constraints(view.spec_of(like))
-        if term.operator in _OF_ANOTHER:
+        if term.operator in OF_ANOTHER:
             tasks = view.tasks_of(view.id_by_name("service", term.value) or "").values()
             nodes = _nodes(view, tasks)
         else:
@@ -77,7 +75,7 @@ class Tally:
 
     def add(self, node: Node) -> None:
         """Count a task that was placed on the node."""
-        if self._term.operator not in _OF_ANOTHER:
+        if self._term.operator not in OF_ANOTHER:
             self._counts[domain(self._term, node)] += 1
             self._emptiest.discard(self.domain(node))
             if not self._emptiest and (least := self._least()) != self.floor:

@@ -3,8 +3,8 @@
 import pytest
 
 from swarmd.dispatcher.scheduler.constraints import matches
-from swarmd.dispatcher.scheduler.expressions import parse
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.constraints import parse
 from swarmd.model.node import Availability
 from swarmd.model.spec import (
     ContainerSpec,

@@ -11,6 +11,7 @@ from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.node import Availability
 from swarmd.model.settings import PREFER, STRATEGY, TAINTS, TOLERATE
 from swarmd.model.spec import Reservations, ResourceRequirements, UpdateConfig, UpdateOrder
+from swarmd.model.validate import check_service, normalised
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, constraints, spec
 from tests.unit.dispatcher.test_relations import Checked
@@ -71,9 +72,9 @@ def test_an_operator_selects_nodes(cluster: Checked, expression: str, nodes: str
         ("node.id UNIQUE", "needs a replicated service"),
     ],
 )
-def test_a_bad_constraint_is_refused(cluster: Checked, expression: str, problem: str) -> None:
+def test_a_bad_constraint_is_refused(expression: str, problem: str) -> None:
     with pytest.raises(SwarmError, match=problem):
-        cluster.ask(spec(None, placement=constraints(expression)))
+        check_service(normalised(spec(None, placement=constraints(expression))))
 
 
 def test_older_managers_get_no_constraint_that_they_cannot_parse(cluster: Checked) -> None:

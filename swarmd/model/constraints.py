@@ -5,12 +5,15 @@ expression that Swarm refuses is read with the other operators.
 """
 
 import re
+from collections.abc import Mapping
 from functools import lru_cache
 
 import msgspec
 
-from swarmd.dispatcher.scheduler.patterns import parse_pattern
-from swarmd.errors import InvalidArgumentError
+from swarmd.errors import InvalidArgumentError, UnknownCodeError
+from swarmd.model.patterns import parse_pattern
+from swarmd.model.settings import PREFER
+from swarmd.model.spec import Placement, ServiceSpec
 
 _KEY = re.compile(r"^[a-z_][a-z0-9\-_.]+$", re.IGNORECASE)
 _VALUE = re.compile(r"^[a-z0-9:\-_\s\.\*\(\)\?\+\[\]\\\^\$\|\/]+$", re.IGNORECASE)
@@ -32,7 +35,10 @@ _FORMS = {
     **dict.fromkeys(("NEAR", "APART"), (r"[\w.-]+", "the name of a service")),
 }
 _SYNONYMS = {"IS": "==", "LIKE": "=~", "UNLIKE": "!~"}
+#: Operators whose value names another service.
+OF_ANOTHER = ("NEAR", "APART")
 _TOPOLOGY = frozenset(("UNIQUE", "MAX_PER", "GROUP_BY", "CLUSTER", "NEAR", "APART"))
+_PREFERENCE = re.compile(r"\s*(?:(-?[0-9]{1,4})\s*:)?(.*)", re.DOTALL)
 _TERM = re.compile(r"([\w.-]+)(?:\s*(=~|!~|[<>]=?)|\s+(!?\w+))(.*)", re.ASCII | re.DOTALL)
 
 
@@ -75,6 +81,40 @@ def parse(expression: str) -> Constraint:
         if term.is_topology and len(terms) > 1:
             raise InvalidArgumentError(f"'{term}' cannot be combined with ||: give it separately")
     return Constraint(terms, is_extended=True)
+
+
+def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
+    """(weight, constraint) of each preference.  Raises InvalidArgumentError."""
+    found = []
+    for entry in filter(str.strip, labels.get(PREFER, "").split(";")):
+        match = _PREFERENCE.fullmatch(entry)
+        assert match is not None  # it matches any text
+        try:
+            term = parse(match[2]).terms[0]
+        except InvalidArgumentError as error:
+            raise InvalidArgumentError(f"label {PREFER}: {error}") from error
+        if term.is_topology:
+            raise InvalidArgumentError(
+                f"label {PREFER}: {term.operator} works only in --constraint"
+            )
+        found.append((int(match[1] or 1), match[2]))
+    return found
+
+
+def check_placement(spec: ServiceSpec) -> None:
+    """Raise for an invalid constraint or preference; bad syntax is UnknownCodeError, as in Docker."""
+    expressions = (spec.task_template.placement or Placement()).constraints
+    try:
+        terms = [term for one in expressions for term in parse(one).terms if term.is_topology]
+    except InvalidArgumentError as error:
+        raise UnknownCodeError(str(error)) from error
+    parse_preferences(spec.labels)
+    if any(t.operator in OF_ANOTHER and t.value.lower() == spec.name.lower() for t in terms):
+        raise InvalidArgumentError(
+            "NEAR and APART cannot name the service itself: use CLUSTER or UNIQUE"
+        )
+    if spec.mode.kind.is_per_node and terms:
+        raise InvalidArgumentError(f"the constraint '{terms[0]}' needs a replicated service or job")
 
 
 def _swarm_term(text: str) -> Term:
