@@ -1,10 +1,15 @@
 """Supervision: the one place where a loop that failed is started again.
 
 Everything concurrent in swarmd belongs to a TaskGroup or to `supervise`; nothing is started and
-forgotten.  On Python 3.11 and 3.12 a child of an inner TaskGroup that fails in the step in which
-the outer one cancels it swallows the cancellation (python/cpython#116720), and shutdown hangs;
-hence the look at `cancelling()` here.  `except*` is used nowhere: re-raising in it wraps a
-CancelledError in a group, and a task that ends so counts as failed, not as cancelled.
+forgotten.  Before Python 3.13, TaskGroup has two faults (python/cpython#116720):
+
+- A failure in the same step as a cancellation from outside swallows the cancellation.
+- If a child fails after the group's body has ended, the parent's `cancelling()` stays raised.  On
+  3.11.2, every later `asyncio.timeout` in that task then raises CancelledError.
+
+So a task that catches a group's failure must not go on for long, and `supervise` gives each attempt
+its own task.  Never re-raise in `except*`: it wraps a CancelledError in a group, and the task then
+counts as failed.
 """
 
 import asyncio
@@ -32,7 +37,7 @@ async def supervise(
     while True:
         began = asyncio.get_running_loop().time()
         try:
-            await run()
+            await asyncio.ensure_future(run())  # noqa: TID251 - awaiting it passes cancellation on
         except (Exception, BaseExceptionGroup) as error:
             _check_cancelled()
             for leaf in leaves(error):

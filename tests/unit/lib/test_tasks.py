@@ -31,6 +31,24 @@ async def test_a_loop_that_fails_is_begun_anew_until_it_returns() -> None:
     assert runs == 3
 
 
+async def test_a_loop_whose_child_fails_is_restarted_and_its_timeouts_still_work() -> None:
+    runs = 0
+
+    async def run() -> None:
+        nonlocal runs
+        runs += 1
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0):
+                await asyncio.sleep(3600)
+        if runs < 3:
+            async with asyncio.TaskGroup() as inner:
+                inner.create_task(fails_in_a_group())
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(supervise("loop", run, no_jitter))
+    assert runs == 3
+
+
 async def test_a_cancelled_loop_ends_as_cancelled_and_not_as_failed() -> None:
     """A node that leaves the swarm cancels its loops; a failure here would end the daemon."""
 
