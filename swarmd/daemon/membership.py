@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Collection, Sequence
+from functools import partial
 from typing import assert_never
 
 import msgspec
@@ -141,7 +142,20 @@ class Membership:
             cluster = msgspec.structs.replace(view.cluster, feature_level=change.level)
             return (PutCluster(record=cluster),)
 
+        await self._rewrite_nodes()
         await self._store.write(Write(request_id=RequestID(""), principal=PRINCIPAL, decide=decide))
+
+    async def _rewrite_nodes(self) -> None:
+        """Replicate the nodes' records again, now that all managers can read all of their fields.
+
+        A node describes itself whatever the level.  An older manager dropped the fields that it did
+        not know.  As a leader, it would later act on their absence.
+        """
+        for node_id in list(self._store.view().nodes()):
+            decide = partial(_unchanged, node_id)
+            await self._store.write(
+                Write(request_id=RequestID(""), principal=PRINCIPAL, decide=decide)
+            )
 
     async def _succeed(self) -> None:
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
@@ -150,6 +164,11 @@ class Membership:
             return changes(view, step) if step is not None else ()
 
         await self._store.write(Write(request_id=RequestID(""), principal=PRINCIPAL, decide=decide))
+
+
+def _unchanged(node_id: str, view: View, _now: Timestamp) -> Sequence[Change]:
+    node = view.node(node_id)
+    return () if node is None else (PutNode(record=node),)
 
 
 def remembering(view: View, changes: Sequence[Change], now: Timestamp) -> Sequence[Change]:

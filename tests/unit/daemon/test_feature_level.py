@@ -1,6 +1,7 @@
 """The cluster's feature level, while managers are upgraded one after the other."""
 
 import asyncio
+from typing import cast
 
 import msgspec
 import pytest
@@ -11,8 +12,9 @@ from swarmd.errors import NotPermittedError
 from swarmd.model.ids import RequestID
 from swarmd.model.node import Node
 from swarmd.sim.world import Machine
-from swarmd.store.entry import FEATURE_LEVEL, PutNode
+from swarmd.store.entry import FEATURE_LEVEL, PutCluster, PutNode
 from swarmd.store.sequencer import Write
+from swarmd.store.tables import Tables
 from tests.unit.daemon.scene import INIT, Scene
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
 
@@ -85,5 +87,31 @@ def test_a_manager_on_which_another_swarmd_runs_now_says_what_it_understands(swa
         assert all(map(swarm.is_voter, swarm.nodes()))
         await asyncio.sleep(5)
         assert all(map(swarm.is_voter, swarm.nodes()))
+
+    swarm.loop.run_until_complete(story())
+
+
+def test_fields_that_an_older_manager_dropped_are_back_when_the_level_rises(swarm: Swarm) -> None:
+    """As the leader, it would stop the tasks that need a grant which its records lack."""
+
+    async def story() -> None:
+        await swarm.of_managers()
+        await asyncio.sleep(5)
+        leader, follower = manager_of(swarm.first).store, manager_of(swarm.second).store
+        node, cluster = swarm.node(swarm.first), leader.view().cluster
+        assert node.description is not None
+        assert cluster is not None
+        replace = msgspec.structs.replace
+        lacking = replace(node, description=replace(node.description, port=0))
+        cast(Tables, follower.glance()).put_node(lacking)
+        puts = (
+            PutCluster(record=replace(cluster, feature_level=FEATURE_LEVEL - 1)),
+            PutNode(record=as_before(swarm.node(swarm.second))),
+        )
+        await leader.write(
+            Write(request_id=RequestID(""), principal="test", decide=lambda *_: puts)
+        )
+        await asyncio.sleep(5)
+        assert follower.view().nodes()[node.id].description == node.description
 
     swarm.loop.run_until_complete(story())
