@@ -4,7 +4,7 @@ Source: swarmkit manager/controlapi/ca_rotation.go (validateCAConfig, newRootRot
 """
 
 from swarmd.api.cluster import Call
-from swarmd.ca.cfssl import certificate_in, cross_sign_request
+from swarmd.ca.cfssl import CROSS_SIGN_PROFILE, certificate_in, cross_sign_request
 from swarmd.ca.rotate import Wish, external_urls, is_same
 from swarmd.errors import InvalidArgumentError, UnavailableError
 from swarmd.model.cluster import Cluster
@@ -86,7 +86,13 @@ async def _cross_signed(call: Call, cluster: Cluster, root: tuple[str, str], cry
         except UnavailableError as error:
             reason = str(error)
         else:
-            if crypto.issuer(found, cluster.root_certificate) is not None:
+            if crypto.issuer(found, cluster.root_certificate) is None:
+                reason = f"the answer of {printable_url(url)} is not signed by the swarm's root"
+            elif crypto.can_sign_as(found, root[0]):
                 return found
-            reason = f"the answer of {printable_url(url)} is not signed by the swarm's root"
+            else:  # without the profile, cfssl silently signs an ordinary certificate
+                reason = (
+                    f"{printable_url(url)} returned no CA certificate with the new root's name and "
+                    f'key: give it a signing profile "{CROSS_SIGN_PROFILE}" with is_ca set'
+                )
     raise UnavailableError(f"{_NOT_CROSS_SIGNED}: {reason}")

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from swarmd.errors import UnavailableError
+from swarmd.lib.decoding import UNREADABLE
 from swarmd.ports import SINCE, CertificateFacts
 
 #: The profile under which a root's name and key are signed (swarmkit's ExternalCrossSignProfile).
@@ -56,8 +57,8 @@ def certificate_in(answer: bytes) -> str:
     try:
         said: Any = msgspec.json.decode(answer)
         certificate = said["result"]["certificate"] if said["success"] else None
-        errors = said.get("errors") or []
-    except (msgspec.DecodeError, KeyError, TypeError, AttributeError):
+        errors = list(said.get("errors") or ())
+    except (*UNREADABLE, KeyError, TypeError, AttributeError):
         certificate, errors = None, []
     if isinstance(certificate, str) and certificate.strip():
         return certificate.strip() + "\n"

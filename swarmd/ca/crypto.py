@@ -125,7 +125,10 @@ class X509Crypto:
 
     def issuer(self, certificate: str, trusted: str) -> CertificateFacts | None:
         """As `Crypto.issuer`."""
-        signed = x509.load_pem_x509_certificate(certificate.encode())
+        try:
+            signed = x509.load_pem_x509_certificate(certificate.encode())
+        except (ValueError, x509.InvalidVersion):
+            return None
         for root in x509.load_pem_x509_certificates(trusted.encode()):
             try:
                 signed.verify_directly_issued_by(root)
@@ -163,6 +166,13 @@ class X509Crypto:
             .add_extension(_issued_by(_identifier(issuer)), critical=False)
             .sign(key, SHA256())
         )
+
+    def can_sign_as(self, certificate: str, root: str) -> bool:
+        """As `Crypto.can_sign_as`."""
+        one, other = (x509.load_pem_x509_certificate(pem.encode()) for pem in (certificate, root))
+        values = (extension.value for extension in one.extensions)
+        is_ca = any(isinstance(value, x509.BasicConstraints) and value.ca for value in values)
+        return is_ca and one.subject == other.subject and _public_der(one) == _public_der(other)
 
     def seal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
         """AES-256-GCM; 16 bytes longer than `data`.  A nonce (12 bytes) is used once per key."""

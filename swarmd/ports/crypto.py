@@ -68,6 +68,10 @@ class Crypto(Protocol):
         """Another root's name and key in a certificate that `root` has signed, PEM."""
         ...
 
+    def can_sign_as(self, certificate: str, root: str) -> bool:
+        """Whether it is a CA certificate with the name and key of `root`."""
+        ...
+
     def seal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
         """AES-256-GCM; 16 bytes longer than `data`.  A nonce is used once per key."""
         ...

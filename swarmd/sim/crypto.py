@@ -87,6 +87,10 @@ class SimCrypto:
         facts = msgspec.structs.replace(paper.facts, not_before=now)
         return _write(_Paper(facts, read(root[0]).number, paper.number))
 
+    def can_sign_as(self, certificate: str, root: str) -> bool:
+        """As `Crypto.can_sign_as`."""
+        return read(certificate).number == read(root).number
+
     def seal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
         """As `Crypto.seal`: 16 bytes longer, and opened only with the same key and nonce."""
         return data + _mark(key, nonce)

@@ -17,7 +17,7 @@ from swarmd.model.cluster import CAConfig, Cluster, ClusterSpec, ExternalCA, Joi
 from swarmd.net.clock import SystemClock
 from swarmd.net.https import HTTPSigners
 from swarmd.ports import CertificateFacts, Credentials
-from tests.cfssl import serving
+from tests.cfssl import CA, serving
 from tests.unit.net.pki import credentials
 
 CRYPTO, NOW = X509Crypto(), SystemClock().wall() // 10**9 * 10**9
@@ -151,3 +151,14 @@ async def test_a_ca_gets_no_request_that_asks_for_more_than_a_key(
                 plain + request if wish == "second request" else request, FACTS, cluster
             )
         assert len(asked) == 1
+
+
+def test_only_a_ca_certificate_with_the_roots_name_and_key_counts_as_cross_signed() -> None:
+    """Cfssl signs with its default profile if it lacks the requested one."""
+    old, new = CRYPTO.new_root("cluster", 0), CRYPTO.new_root("cluster", 0)
+    body = cross_sign_request(CRYPTO.root_request(new), *CRYPTO.root_name(new[0]))
+    bodies = (body, body.replace(b'"CA"', b'""'), body.replace(b"swarm-ca", b"other"))
+    signed = [certificate_in(CA(old).answer(one)) for one in bodies]
+    assert [CRYPTO.can_sign_as(one, new[0]) for one in signed] == [True, False, False]
+    assert not CRYPTO.can_sign_as(old[0], new[0])
+    assert CRYPTO.issuer("no certificate", old[0]) is None
