@@ -54,6 +54,10 @@ _READ = Write(request_id=RequestID(""), principal="", decide=nothing)
 #: Reads that use POST because their arguments do not fit in a query.
 READS = frozenset({"plan", "whatif"})
 
+#: What a leader does not find if a newer manager forwards a request of a new kind.
+_HANDLER = "handler"
+_OLD_LEADER = "the leader's swarmd is too old for this request: upgrade all managers"
+
 _NOT_ANSWERED = (
     "the swarm's leader did not answer in time. Make sure more than half of the managers are "
     "online, then try again"
@@ -209,7 +213,12 @@ class Forwarder:
     async def _ask(self, name: str, request: Request, request_id: RequestID) -> Answered:
         if self._leadership.is_leader():
             return await self._here(name, request, request_id)
-        answered = await self._there(name, request, request_id)
+        try:
+            answered = await self._there(name, request, request_id)
+        except NotFoundError as error:
+            if error.kind == _HANDLER:
+                error.args = (_OLD_LEADER,)  # still a 404, on which clients fall back
+            raise
         if answered.index:
             await self._leadership.wait_applied(answered.index)
         return answered
@@ -258,7 +267,7 @@ class Forwarder:
         if not self._leadership.is_leader():
             raise NoLeaderError
         if asked.name not in self._parts:
-            raise NotFoundError("handler", asked.name)
+            raise NotFoundError(_HANDLER, asked.name)
         answered = await self._here(asked.name, asked.restored(), asked.request_id)
         response, whole = answered.response, b""
         if isinstance(response.body, bytes):

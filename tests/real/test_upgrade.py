@@ -1,25 +1,38 @@
-"""Hosts that run the first version are upgraded one after another, under a service that runs on."""
+"""Hosts that run an earlier version are upgraded one after another, under a service that runs on."""
 
+import subprocess
+import sys
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
 import pytest
 
-from tests.real.swarm import SLEEP, DockerError, RealSwarm
-from tests.real.versions import FIRST, SOURCE, unpacked
+from tests.real.swarm import SLEEP, WEB, DockerError, RealSwarm
+from tests.real.versions import FIRST, PREVIOUS, SOURCE, unpacked
 
 pytestmark = pytest.mark.real
 
 CREATE = ("service", "create", "--detach", "--name")
+SERVE = ("busybox", "sh", "-c", WEB)
 TOO_OLD = "swarmd too old on 1 node"
+STACK = """
+services:
+  web:
+    image: busybox
+    command: sleep 3600
+    init: true
+    ports: ["8081:80"]
+    deploy:
+      replicas: {replicas}
+"""
 
 
 @pytest.fixture
-def swarm(hosts: RealSwarm, tmp_path: Path) -> Iterator[RealSwarm]:
-    """Two managers and a worker of the first version."""
+def swarm(hosts: RealSwarm, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[RealSwarm]:
+    """Two managers and a worker of the first version, or of the one that the test names."""
     hosts.reset()
-    code = unpacked(FIRST / SOURCE, tmp_path)
+    code = unpacked(getattr(request, "param", FIRST) / SOURCE, tmp_path)
     for daemon in hosts.daemons.values():
         daemon.source = code
     hosts.form(managers=2)
@@ -75,10 +88,60 @@ def test_what_a_later_version_brought_waits_for_the_nodes_that_know_it(
     assert swarm.docker(1, "swarm", "ca") != old
 
 
-def _upgrade(swarm: RealSwarm, number: int) -> None:
-    """As a package manager does it."""
+@pytest.mark.parametrize("swarm", [PREVIOUS], indirect=True, ids=["level 5"])
+def test_hosts_can_be_downgraded_until_the_last_manager_is_upgraded(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    old, file = swarm.daemons[1].source, tmp_path / "stack.yml"
+    swarm.docker(1, "swarm", "update", "--snapshot-interval", "10")
+    swarm.docker(1, *CREATE, "kept", "--replicas", "3", "--publish", "8080:80", *SERVE)
+    before, started = swarm.settled("kept", 3), swarm.containers("kept")
+
+    def deploy(*, leader: int, replicas: int) -> None:
+        """With today's CLI, through the follower."""
+        swarm.awaited("it leads", partial(_lead, swarm, leader))
+        file.write_text(STACK.format(replicas=replicas))
+        argv = ("--resolve-image=never", "-c", str(file), "shop")
+        assert "shop_web" in _swarmd(swarm, 3 - leader, "stack", "plan", *argv, status=2)
+        assert "not saved" not in _swarmd(swarm, 3 - leader, "stack", "deploy", *argv)
+        swarm.settled("shop_web", replicas)
+        assert (swarm.settled("kept", 3), swarm.containers("kept")) == (before, started)
+        assert all(swarm.answers(1, swarm.ip(number), 8080) for number in swarm.numbers)
+
+    for number in (3, 2):
+        _upgrade(swarm, number)
+    deploy(leader=1, replicas=1)
+    assert "upgrade" in _swarmd(swarm, 2, "history", status=1)
+    deploy(leader=2, replicas=3)
+    assert "Upgrade" in _swarmd(swarm, 2, "history", status=1)
+    for number in (2, 3):
+        _upgrade(swarm, number, to=old)
+    deploy(leader=2, replicas=2)
+    for number in (2, 1):
+        _upgrade(swarm, number)
+    swarm.awaited("the level rises", partial(_swarmd, swarm, 1, "history"))
+    deploy(leader=1, replicas=4)
+    assert "shop_web" in _swarmd(swarm, 2, "history")
+
+
+def _lead(swarm: RealSwarm, number: int) -> int:
+    if swarm.leader(number) != number:
+        _swarmd(swarm, number, "swarm", "transfer-leadership", swarm.host(number))
+    return number
+
+
+def _swarmd(swarm: RealSwarm, number: int, *argv: str, status: int = 0) -> str:
+    command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[number].url, *argv]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
+    if done.returncode != status:
+        raise DockerError(done.stdout + done.stderr)
+    return done.stdout + done.stderr
+
+
+def _upgrade(swarm: RealSwarm, number: int, to: Path | None = None) -> None:
+    """Install today's version or the one in `to`, as a package manager does it."""
     swarm.daemons[number].end()
-    swarm.daemons[number].source = None
+    swarm.daemons[number].source = to
     swarm.start(number)
 
 

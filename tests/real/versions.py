@@ -6,6 +6,8 @@ from pathlib import Path
 FIXTURES = Path(__file__).parents[1] / "fixtures"
 #: The first version whose state and nodes every later one takes over.
 FIRST = FIXTURES / "435c6bd"
+#: The last version of feature level 5.
+PREVIOUS = FIXTURES / "8c0fe60"
 #: The package `swarmd`; the state directories of the hosts `manager` and `worker`; what the API said.
 SOURCE, STATE, SAID = "swarmd.tar.xz", "state.tar.xz", "said.json"
 

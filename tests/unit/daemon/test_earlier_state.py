@@ -1,8 +1,9 @@
-"""What the first version left on its hosts' disks is opened whole."""
+"""What earlier versions left on their hosts' disks is opened whole."""
 
 import asyncio
 import json
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any, cast
 
 import pytest
@@ -22,23 +23,22 @@ from swarmd.raft.storage import Storage
 from swarmd.store.store import Store
 from swarmd.store.tables import Tables
 from swarmd.wire.node import ManagerStatus
-from tests.real.versions import FIRST, SAID, STATE, unpacked
+from tests.real.versions import FIRST, PREVIOUS, SAID, STATE, unpacked
 from tests.unit.api_nouns.parts import Api, FakeCluster
 
 Json = Any
 #: Said then where Docker says nothing: of a pool that nobody chose, of an endpoint without addresses.
 AS_DOCKER = (".DefaultAddrPool: ['10.0.0.0/8'] is None", ".Endpoint.Spec.Mode: 'vip' is None")
-SAID_THEN: dict[str, Json] = json.loads((FIRST / SAID).read_text())
 
 
 class Reopened(FakeCluster):
     """The records of a manager's disk behind today's API."""
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, tables: Tables, said_then: Json) -> None:
         super().__init__()
         self.tables = tables
         self.said = self.said.__class__(state="active", is_manager=True)
-        for node in SAID_THEN["nodes"]:
+        for node in said_then["nodes"]:
             if "ManagerStatus" in node:
                 said = node["ManagerStatus"]
                 self.managers[NodeID(node["ID"])] = ManagerStatus(
@@ -51,10 +51,22 @@ class Reopened(FakeCluster):
         return X509Crypto().facts(self.tables.cluster.root_certificate)
 
 
+@pytest.fixture(scope="module", params=[FIRST, PREVIOUS], ids=lambda folder: folder.name)
+def version(request: pytest.FixtureRequest) -> Path:
+    return cast(Path, request.param)
+
+
 @pytest.fixture(scope="module")
-def disks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[str, FileDisk]]:
+def said_then(version: Path) -> Json:
+    return json.loads((version / SAID).read_text())
+
+
+@pytest.fixture(scope="module")
+def disks(
+    version: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Mapping[str, FileDisk]]:
     """Of the recorded manager and the worker."""
-    folder = unpacked(FIRST / STATE, tmp_path_factory.mktemp("state"))
+    folder = unpacked(version / STATE, tmp_path_factory.mktemp("state"))
     opened = {name: FileDisk(folder / name) for name in ("manager", "worker")}
     yield opened
     for disk in opened.values():
@@ -87,9 +99,9 @@ async def _replayed(disk: FileDisk) -> Store:
 
 
 @pytest.fixture(scope="module")
-def api(disks: Mapping[str, FileDisk]) -> Api:
+def api(disks: Mapping[str, FileDisk], said_then: Json) -> Api:
     store = asyncio.run(_replayed(disks["manager"]))
-    return Api(Reopened(cast(Tables, store.glance())))
+    return Api(Reopened(cast(Tables, store.glance()), said_then))
 
 
 @pytest.mark.parametrize(
@@ -101,13 +113,15 @@ def api(disks: Mapping[str, FileDisk]) -> Api:
         ("tasks", "task_list"),
     ],
 )
-def test_the_api_says_of_it_what_it_said_then(api: Api, target: str, handler: str) -> None:
-    lost = _lost(SAID_THEN[target], asyncio.run(api.get(handler)))
+def test_the_api_says_of_it_what_it_said_then(
+    api: Api, said_then: Json, target: str, handler: str
+) -> None:
+    lost = _lost(said_then[target], asyncio.run(api.get(handler)))
     assert [one for one in lost if not one.endswith(AS_DOCKER)] == []
 
 
-def test_networks_are_as_they_were(api: Api) -> None:
-    then = {n["Id"]: (n["Name"], n["IPAM"]["Config"]) for n in SAID_THEN["networks"]}
+def test_networks_are_as_they_were(api: Api, said_then: Json) -> None:
+    then = {n["Id"]: (n["Name"], n["IPAM"]["Config"]) for n in said_then["networks"]}
     now = {
         str(network.id): (
             network.spec.name,
@@ -120,7 +134,9 @@ def test_networks_are_as_they_were(api: Api) -> None:
 
 
 @pytest.mark.parametrize(("name", "role"), [("manager", Role.MANAGER), ("worker", Role.WORKER)])
-def test_a_nodes_own_files_are_read(disks: Mapping[str, FileDisk], name: str, role: Role) -> None:
+def test_a_nodes_own_files_are_read(
+    disks: Mapping[str, FileDisk], said_then: Json, name: str, role: Role
+) -> None:
     """What it is, what it was told to run, and what it remembers of its containers."""
     identity = identity_on(disks[name])
     assert identity.role is role
@@ -129,7 +145,7 @@ def test_a_nodes_own_files_are_read(disks: Mapping[str, FileDisk], name: str, ro
     assert saved.memories is not None
     runs = {
         task["ID"]
-        for task in SAID_THEN["tasks"]
+        for task in said_then["tasks"]
         if task.get("NodeID") == identity.node_id and task["Status"]["State"] == "running"
     }
     assert runs
