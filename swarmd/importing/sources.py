@@ -61,7 +61,7 @@ def _parse(name: str, text: str) -> object:
             raise InvalidArgumentError(f"{name} is not valid JSON: {error}") from error
     try:
         return list(yaml.load_all(text, _Loader))
-    except (yaml.YAMLError, ValueError) as error:
+    except (yaml.YAMLError, ValueError, LookupError, OverflowError) as error:  # as for `!!bool x`
         mark = getattr(error, "problem_mark", None)
         place = f"{name}:{mark.line + 1}" if mark else name
         problem = getattr(error, "problem", "an invalid character or number")

@@ -44,13 +44,17 @@ class HTTPPrometheus:
             raise UnavailableError(
                 f"Prometheus at {url} does not answer ({why}): check that the managers can reach it"
             ) from error
-        try:
-            return _number(url, msgspec.json.decode(body, type=_Answer))
-        except (*UNREADABLE, OverflowError, ValueError, LookupError, TypeError) as error:
-            raise UnavailableError(
-                f"{url} did not return a single number (HTTP {answer.status}): check the URL and "
-                "the query"
-            ) from error
+        return number_in(url, answer.status, body)
+
+
+def number_in(url: str, status: int, body: bytes) -> float:
+    """The result in a response from `url`.  Raises UnavailableError."""
+    try:
+        return _number(url, msgspec.json.decode(body, type=_Answer))
+    except (*UNREADABLE, OverflowError, ValueError, LookupError, TypeError) as error:
+        raise UnavailableError(
+            f"{url} did not return a single number (HTTP {status}): check the URL and the query"
+        ) from error
 
 
 def _number(url: str, answer: _Answer) -> float:

@@ -14,6 +14,7 @@ from swarmd.errors import InvalidArgumentError, WireError
 from swarmd.gossip import wire as gossip
 from swarmd.gossip.keyring import keyring
 from swarmd.model import assignment, plain
+from swarmd.model.cluster import Lock
 from swarmd.model.planeparts import PlaneChange
 from swarmd.net import rpc
 from swarmd.net.frames import FrameDecoder, frame_header
@@ -22,7 +23,17 @@ from swarmd.raft import image
 from swarmd.raft import messages as raft
 from swarmd.raft.membership import Configuration
 from swarmd.store import apply as store
-from swarmd.store.entry import PutNetwork, PutNode, PutSpec, PutTask, decode
+from swarmd.store.entry import (
+    PutNetwork,
+    PutNode,
+    PutPlan,
+    PutSpec,
+    PutStackObject,
+    PutStackRevision,
+    PutTask,
+    decode,
+)
+from swarmd.store.history import NO_TASK_HISTORY, Chunk, _Head
 from swarmd.store.tables import Tables
 from swarmd.usage.reports import Current, Series
 from swarmd.wire.packed import unpack
@@ -36,7 +47,8 @@ from tests.unit.store import records
 #: What is sent within calls: the payloads.
 PAYLOADS: tuple[Any, ...] = (
     *(ForwardedRequest, ForwardedResponse, Directory, EnlistCall, JoinCall, RenewCall, Issued),
-    *(Withdrawn, Summons, Summoned, PlaneChange, Asked, Examined, Current, Series),
+    *(Withdrawn, Summons, Summoned, PlaneChange, Asked, Examined, Current, Series, Lock),
+    *(PutPlan, PutStackObject, PutStackRevision),
     *(plain.AttachRequest, plain.Attached, plain.PlainContainers, plain.Misplaced),
     *(assignment.SessionRequest, assignment.SessionMessage, assignment.Heartbeat),
     *(assignment.Assignments, assignment.PayloadRequest, assignment.PayloadData),
@@ -90,6 +102,10 @@ def _frames(data: bytes) -> None:
 def _snapshot(data: bytes) -> None:
     image.head_of(data)
     store.restore(image.slices(data))
+
+
+def _history(head: bytes) -> None:
+    NO_TASK_HISTORY.restored(iter([head, packed_sample(Chunk)]))
 
 
 def _answer(frame: bytes) -> None:
@@ -159,6 +175,12 @@ DECODERS = (
                 )
             ]
         ),
+        raises=(WireError,),
+    ),
+    Decoder(
+        name="history in a snapshot",
+        read=_history,
+        inputs=packed([packed_sample(_Head)]),
         raises=(WireError,),
     ),
     *map(_payload, PAYLOADS),

@@ -26,6 +26,11 @@ _SCALARS = (
     | st.text(max_size=8)
 )
 
+#: Valid JSON that exceeds a float, Python's stack, or UTF-8.
+_EXTREMES = st.sampled_from(
+    [b"9" * 400, b"1e999", b"[" * 3000 + b"]" * 3000, b'"\xff"', b'"\\ud800"']
+).map(msgspec.Raw)
+
 
 def values(scalars: st.SearchStrategy[object] = _SCALARS) -> st.SearchStrategy[object]:
     """Anything that JSON and msgpack can hold."""
@@ -73,7 +78,7 @@ def json(samples: Sequence[bytes]) -> st.SearchStrategy[bytes]:
     @st.composite
     def changed(draw: st.DrawFn) -> bytes:
         at = draw(st.integers(0, len(samples) - 1))
-        path, new = draw(st.sampled_from(parts[at])), draw(values())
+        path, new = draw(st.sampled_from(parts[at])), draw(values() | _EXTREMES)
         return msgspec.json.encode(_with(msgspec.json.decode(samples[at]), path, new))
 
     return damaged(samples) | changed() | whole
