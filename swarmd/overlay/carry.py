@@ -27,7 +27,7 @@ from swarmd.overlay.observe import (
     read,
     read_routes,
 )
-from swarmd.overlay.plan import NetworkWork, Work, plan
+from swarmd.overlay.plan import NetworkWork, Removal, Work, plan
 from swarmd.overlay.reach import Host
 from swarmd.overlay.unlisted import conflict, unlisted_words
 from swarmd.ports import Engine, Kernel
@@ -103,15 +103,8 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
 
     Raises OSError if the kernel refuses, EngineError if the engine is unreachable.
     """
-    lines = list(work.orphans)
-    is_tidy = True
-    for removal in work.removals:
-        if await _remove(engine, removal.engine_id):
-            lines.extend(removal.links)
-            is_tidy = is_tidy and not removal.leaves_bridge
-        else:
-            is_tidy = False
-    await kernel.ip(lines)
+    left = await _remove_unwanted(engine, kernel, work)
+    is_blocked = any(removal.is_replaced for removal in left)
     refused: dict[NetworkID, EngineError] = {}
     standing = []
     for network in work.networks:
@@ -121,7 +114,7 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
         except EngineError as error:
             if error.is_unreachable:
                 raise
-            if network.refusal or is_tidy:
+            if network.refusal or not is_blocked:
                 refused[network.id] = error
             else:
                 # A network that is on its way out may have its bridge's name or its subnet: a stack
@@ -139,7 +132,7 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
     if any(network.cut_off for network in standing):
         await _attach_again(kernel, standing)
     await kernel.bridge(_joined(network.forwarding for network in standing))
-    return Outcome(frozenset(network.id for network in standing), refused, is_tidy)
+    return Outcome(frozenset(network.id for network in standing), refused, not left)
 
 
 async def leave(engine: Engine, kernel: Kernel) -> None:
@@ -154,9 +147,37 @@ async def leave(engine: Engine, kernel: Kernel) -> None:
         if (await carry_out(engine, kernel, plan(DataPlane(), observed))).is_tidy:
             return
         for network in observed.networks:
-            for container_id in await engine.list_members([network.name], TASK_ID_LABEL):
-                await engine.disconnect_network(network.name, container_id)
+            await _disconnect_plain(engine, network.name)
     raise EngineError(_FORBIDDEN, "containers are still attached to networks of the swarm")
+
+
+async def _remove_unwanted(engine: Engine, kernel: Kernel, work: Work) -> list[Removal]:
+    """Apply a plan's removals, and return those that are not complete yet."""
+    lines, left = list(work.orphans), []
+    for removal in work.removals:
+        if removal.is_replaced:
+            await _disconnect_plain(engine, removal.name)
+        is_removed = await _remove(engine, removal.engine_id)
+        if is_removed:
+            lines.extend(removal.links)
+        if not is_removed or removal.leaves_bridge:
+            left.append(removal)
+    await kernel.ip(lines)
+    return left
+
+
+async def _disconnect_plain(engine: Engine, name: str) -> None:
+    """Disconnect a network's plain containers.  Unlike tasks, nothing else would remove them."""
+    for container_id in await engine.list_members([name], TASK_ID_LABEL):
+        extra = {"container": container_id, "network": name}
+        try:
+            await engine.disconnect_network(name, container_id)
+        except EngineError as error:
+            if error.is_unreachable:
+                raise
+            log.warning("could not disconnect a container", extra={**extra, "reason": str(error)})
+        else:
+            log.warning("disconnected a container from a network that is gone", extra=extra)
 
 
 async def _remove(engine: Engine, engine_id: str) -> bool:

@@ -43,6 +43,7 @@ CANNOT_ENCRYPT = f"this node cannot encrypt: {TUNNEL_REMEDY}"
 LEAST_MTU6 = 1280
 #: VXLAN in IPv4: 14 Ethernet, 20 IP, 8 UDP, 8 VXLAN; in IPv6 20 more (RFC 7348).
 _OVERHEAD_BYTES = {4: 50, 6: 70}
+_SUBNETS_LABEL = "swarmd.subnets"
 
 
 class NetworkWork(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,9 +82,12 @@ class Removal(msgspec.Struct, frozen=True, kw_only=True):
     """An engine network that is no longer wanted, and the link that it leaves behind."""
 
     engine_id: str
+    name: str
     links: tuple[str, ...] = ()
     #: its bridge stays, and is an orphan then
     leaves_bridge: bool = False
+    #: a wanted network has its VXLAN id or subnet, so the swarm no longer has this one
+    is_replaced: bool = False
 
 
 class Work(msgspec.Struct, frozen=True, kw_only=True):
@@ -108,7 +112,7 @@ def plan(
     """
     networks = [n for n in wanted.networks if n.node_addresses(wanted.node_id)]
     vnis = {network.id: network.vni for network in networks}
-    removals = tuple(_removals(vnis, observed))
+    removals = tuple(_removals(networks, observed))
     leaving = {line for removal in removals for line in removal.links}
     return Work(
         removals=removals,
@@ -128,7 +132,8 @@ def _orphans(vnis: Mapping[NetworkID, int], observed: Observed) -> Iterator[str]
             yield f"link del {name}"
 
 
-def _removals(vnis: Mapping[NetworkID, int], observed: Observed) -> Iterator[Removal]:
+def _removals(wanted: Sequence[PlaneNetwork], observed: Observed) -> Iterator[Removal]:
+    vnis = {network.id: network.vni for network in wanted}
     for network in observed.networks:
         if network.labels.get(NETWORK_LABEL) in vnis:
             continue
@@ -144,9 +149,20 @@ def _removals(vnis: Mapping[NetworkID, int], observed: Observed) -> Iterator[Rem
         there = observed.links.get(bridge)
         yield Removal(
             engine_id=network.id,
+            name=network.name,
             links=tuple(f"link del {port}" for port in ports),
             leaves_bridge=there is not None and there.is_rebuilt,
+            is_replaced=any(_conflicts(network, other) for other in wanted),
         )
+
+
+def _conflicts(old: EngineNetwork, new: PlaneNetwork) -> bool:
+    """Whether the engine cannot have both networks."""
+    return old.options.get(BRIDGE_OPTION) == bridge_name(new.vni) or any(
+        ipaddress.ip_network(subnet).overlaps(ipaddress.ip_network(other))
+        for subnet in filter(None, old.labels.get(_SUBNETS_LABEL, "").split(","))
+        for other in new.subnets
+    )
 
 
 def _network(
@@ -221,7 +237,7 @@ def _labels(network: PlaneNetwork, own: Iterable[str]) -> Labels:
     return {
         NETWORK_LABEL: network.id,
         "swarmd.vni": str(network.vni),
-        "swarmd.subnets": ",".join(network.subnets),
+        _SUBNETS_LABEL: ",".join(network.subnets),
         "swarmd.gateways": ",".join(own),
         "swarmd.internal": str(network.is_internal).lower(),
     }

@@ -139,6 +139,39 @@ async def test_a_network_made_again_waits_for_the_one_before_it_to_go() -> None:
     assert node.links["swx4097"]["master"] == "swb4097"
 
 
+@pytest.mark.parametrize("vni", [4097, 5000])
+async def test_a_plain_container_is_disconnected_when_its_lost_network_is_replaced(
+    vni: int,
+) -> None:
+    """A restore loses the networks that are newer than the backup, and reuses their subnets."""
+    node = Node()
+    loop = OverlayLoop(*ports(node), on_made=lambda: None)
+    ingress, again = _renamed().networks
+    networks = (ingress, msgspec.structs.replace(again, vni=vni))
+    async with asyncio.timeout(5), beside(loop.run()):
+        loop.follow(plane())
+        await loop.attach(WEB_1, [INGRESS, STACK])
+        node.plain = ["debug"]
+        loop.follow(msgspec.structs.replace(plane(), networks=networks))
+        await loop.attach(WEB_1, [INGRESS, AGAIN])
+    assert "disconnect swarmd-stacknet debug" in node.changes
+    assert [n.name for n in node.networks.values()] == ["swarmd-ingress0", "swarmd-again"]
+
+
+async def test_an_unrelated_lost_network_keeps_its_containers_and_hides_no_refusal() -> None:
+    node = Node()
+    loop = OverlayLoop(*ports(node), on_made=lambda: None)
+    ingress, stack = plane().networks
+    async with asyncio.timeout(5), beside(loop.run()):
+        loop.follow(msgspec.structs.replace(plane(), networks=(stack,)))
+        await loop.attach(WEB_1, [STACK])
+        node.plain, node.refused_subnets = ["debug"], set(ingress.subnets)
+        loop.follow(msgspec.structs.replace(plane(), networks=(ingress,)))
+        with pytest.raises(EngineError, match="Pool overlaps"):
+            await loop.attach(WEB_1, [INGRESS])
+    assert node.plain == ["debug"]
+
+
 async def test_a_refusal_is_said_once_and_again_when_it_is_another(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
