@@ -19,8 +19,9 @@ from swarmd.wire.packed import pack, unpack
 from swarmd.wire.swarm import InitRequest
 
 _IN_SWARM = (
-    "this node is part of a swarm: restore the backup on a host that is not. To leave, use "
-    '"swarmd swarm leave --force"'
+    "this node is part of a swarm: restore the backup on a host that is not. To use this host "
+    "and keep its containers, stop swarmd, move its state directory (/var/lib/swarmd by default) "
+    'away, and start it. "swarmd swarm leave --force" also works, but removes the containers'
 )
 
 

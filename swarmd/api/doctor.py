@@ -61,6 +61,9 @@ class Doctor:
             # The leader has not heard it yet.
             nodes = [*await self._examination.examine(is_local=True), *nodes]
         nodes = between.told_apart(nodes)
+        if standing.state == "error":
+            error = Finding(severity=Severity.PROBLEM, text=standing.error)
+            return respond.json(report(nodes, [("", error)]))
         lost = down(self._examination.view()) if standing.is_manager and not is_local else []
         return respond.json(report(nodes, lost))
 

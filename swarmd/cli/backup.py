@@ -147,6 +147,8 @@ def _write(output: str, data: bytes) -> bool:
             stream.write(data)
         return False
     file = file.resolve()
+    if not file.parent.is_dir():
+        raise InvalidArgumentError(f"cannot write {output}: create the directory {file.parent}")
     with NamedTemporaryFile(dir=file.parent, prefix=f".{file.name}.", delete=False) as new:
         try:
             new.write(data)

@@ -19,6 +19,7 @@ Entering and leaving a swarm:
     joining     exchanges a join token for a certificate
     leaving     notifies the other nodes and cleans up
     recovering  continues with one manager after the majority is lost
+    backup      exports a manager's state, also without a leader
     restoring   restores a swarm from a backup
     anew        the effect of both on records and nodes
     summoning   sends the new leader's address to the nodes

@@ -4,11 +4,9 @@ It implements what the API's handlers need (`api.cluster.Cluster`, `api.leader.L
 HTTP it is the same in production and in the simulator.
 """
 
-import asyncio
 import logging
 from collections.abc import AsyncGenerator, Mapping, Sequence
 
-import swarmd
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.nouns import Nouns
 from swarmd.api.usage import Usage
@@ -22,6 +20,7 @@ from swarmd.daemon import (
     restoring,
     starting,
 )
+from swarmd.daemon.backup import export
 from swarmd.daemon.hooks import ApiHooks
 from swarmd.daemon.identity import load, wipe
 from swarmd.daemon.life import Life
@@ -46,11 +45,17 @@ from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.ids import NodeID, Version, id_of
 from swarmd.model.node import Role
 from swarmd.ports import Address, CertificateFacts, Connection
-from swarmd.store.apply import snapshot
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.wire.backup import State
-from swarmd.wire.errors import HAS_EXPIRED, IS_LOCKED, IS_STARTING, IS_WORKER, NOT_IN_SWARM
+from swarmd.wire.errors import (
+    HAS_EXPIRED,
+    IS_LOCKED,
+    IS_STARTING,
+    IS_WORKER,
+    MANAGER_HAS_EXPIRED,
+    NOT_IN_SWARM,
+)
 from swarmd.wire.node import ManagerStatus
 from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
 
@@ -130,7 +135,7 @@ class Daemon:
         identity = node.identity
         is_manager = self._life.is_manager
         state = "active" if is_manager or self._life.is_ready else "pending"
-        error = self._life.error or (HAS_EXPIRED if node.renewing.has_expired else "")
+        error = self._life.error or _expiry_error(node)
         if error:
             state = "error"
         return Standing(
@@ -145,22 +150,23 @@ class Daemon:
 
     def require_manager(self) -> None:
         """See `Cluster`."""
+        self._manager()
+
+    def _manager(self) -> Manager:
+        if self.node is not None and (error := _expiry_error(self.node)):
+            raise NotManagerError(error)
+        return self._local_manager()
+
+    def _local_manager(self) -> Manager:
+        """The manager, for reading its own copy of the state.  That needs no valid certificate."""
         if self._life.locked is not None:
             raise NotManagerError(IS_LOCKED)
         if self.node is None:
             raise NotManagerError(NOT_IN_SWARM)
-        if self.node.renewing.has_expired:
-            raise NotManagerError(HAS_EXPIRED)
         if self.node.managing.manager is None:
             is_worker = self.node.identity.role is Role.WORKER
             raise NotManagerError(IS_WORKER if is_worker else IS_STARTING)
-
-    def _manager(self) -> Manager:
-        self.require_manager()
-        assert self.node is not None
-        manager = self.node.managing.manager
-        assert manager is not None
-        return manager
+        return self.node.managing.manager
 
     def _collector(self) -> Collector:
         self.require_manager()
@@ -169,7 +175,7 @@ class Daemon:
 
     def view(self) -> View:
         """See `Cluster`."""
-        return self._manager().store.view()
+        return self._local_manager().store.view()
 
     def root_facts(self) -> CertificateFacts:
         """See `Cluster`."""
@@ -210,6 +216,9 @@ class Daemon:
             servers = settings.upstreams().servers
             host = await look(ports.engine, ports.kernel, settings.state_dir, servers)
             examined = Examined(host=host)
+        elif node.renewing.has_expired:
+            # Other nodes refuse this one, so every probe would blame the network.
+            examined = await node.examiner.examine(())
         elif node.managing.manager is None:
             examined = await node.examiner.examine_worker()
         elif is_local:
@@ -316,22 +325,8 @@ class Daemon:
         return self.node is not None or self._life.locked is not None
 
     async def backup(self) -> State:
-        """See `Keeping`.  Yields to the event loop after each slice of the snapshot."""
-        manager = self._manager()
-        view = manager.store.view()
-        if view.cluster is None:
-            raise NoLeaderError
-        slices = []
-        for one in snapshot(view):
-            slices.append(one)
-            await asyncio.sleep(0)
-        return State(
-            release=swarmd.__version__,
-            index=view.index,
-            as_of=view.time,
-            is_current=manager.raft.hears_leader,
-            slices=tuple(slices),
-        )
+        """See `Keeping`."""
+        return await export(self._local_manager(), self._ports.clock)
 
     async def restore(self, state: State, request: InitRequest) -> NodeID:
         """See `Keeping`."""
@@ -358,9 +353,22 @@ class Daemon:
             if is_write:
                 manager.raft.check_room()
             address = node.following.leader
-        link = await node.links.to(address)
+        try:
+            link = await node.links.to(address)
+        except UnavailableError as error:
+            if manager.raft.has_room and not manager.hears_leader():
+                # Without a majority no election succeeds, so Raft still names the last leader.
+                raise NoLeaderError from error
+            raise
         return link.stream(methods.FORWARD, payload)
 
     async def wait_applied(self, index: Version) -> None:
         """See `Leadership`."""
         await self._manager().store.wait_for(index)
+
+
+def _expiry_error(node: Node) -> str:
+    """What to tell the user about the node's expired certificate; empty while it is valid."""
+    if not node.renewing.has_expired:
+        return ""
+    return HAS_EXPIRED if node.identity.role is Role.WORKER else MANAGER_HAS_EXPIRED

@@ -367,7 +367,7 @@ class Node:
         """The swarm was begun anew: what this node has of its former life counts no more."""
         log.warning(
             "another manager recovered the swarm: this node follows it",
-            extra={"managers": summons.managers},
+            extra={"managers": ",".join(manager.address for manager in summons.managers)},
         )
         key = self._ports.random.token(RAFT_KEY_BYTES)
         self.keep(following(self.identity, summons, key))

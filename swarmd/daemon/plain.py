@@ -58,6 +58,7 @@ RETRY_S: Seconds = 0.2
 _UNKNOWN_CALL = f"nobody may call {methods.ATTACH}"
 #: Docker's words.
 _FAILED = "attaching to network failed"
+_NEEDS_LEADER = "Only the swarm's leader can assign an address: run `swarmd doctor`"
 
 
 class PlainPorts(msgspec.Struct, frozen=True, kw_only=True):
@@ -282,7 +283,7 @@ class PlainLoop:
                         reason = str(error) or reason
                     await asyncio.sleep(RETRY_S)
         except TimeoutError:
-            raise UnavailableError(f"{_FAILED}: {reason}") from None
+            raise UnavailableError(f"{_FAILED}: {reason.rstrip('.')}. {_NEEDS_LEADER}") from None
 
     async def _attach(self, request: AttachRequest) -> Attached:
         if self._session is None:

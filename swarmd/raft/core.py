@@ -253,6 +253,15 @@ class Core:
 
     # ---- snapshots --------------------------------------------------------------------------------
 
+    def unapplied(self) -> dict[int, bytes]:
+        """The state machine's commands that follow the applied ones in the log, by index."""
+        applied = self.kernel.applied
+        return {
+            index: command[1:]
+            for command, index, _ in self.log.entries
+            if index > applied and command[0] == REGULAR
+        }
+
     def begin_snapshot(self) -> tuple[Head, Iterable[bytes]] | None:
         """Head and slices of the state as it is now; None if there is nothing new to keep."""
         index = self.kernel.applied

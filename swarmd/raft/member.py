@@ -424,6 +424,10 @@ class RaftDriver:
         """False while this member takes no part because its disk is full."""
         return not self._is_full
 
+    def unapplied(self) -> Mapping[int, bytes]:
+        """See `Core.unapplied`; they may not be committed.  Empty while the member does not run."""
+        return {} if self._core is None else self._core.unapplied()
+
     def hang_up(self) -> None:
         """Close all current connections to other members; new ones are made afterwards."""
         self._links.hang_up()

@@ -46,6 +46,11 @@ IS_LOCKED = (
     '"docker swarm unlock" to unlock it.'
 )
 HAS_EXPIRED = "Swarm certificates have expired. To replace them, leave the swarm and join again."
+#: Docker's advice alone would delete the last copy of the swarm's state.
+MANAGER_HAS_EXPIRED = (
+    f"{HAS_EXPIRED} Do that only if another manager works: leaving deletes this copy of the swarm. "
+    'If none does, check the clock, then run "swarmd recover" on one manager.'
+)
 
 #: class → (HTTP status, gRPC code named in the message; empty: the message is plain)
 _TABLE: dict[type[SwarmError], tuple[int, str]] = {

@@ -178,3 +178,10 @@ def test_a_mistyped_passphrase_does_not_spoil_a_backup_on_standard_output(
         canned.answers["POST /swarmd/backup"] = [Answer(pack(STATE))]
         assert run(["-H", canned.host, "backup", "-o", "-"]) == 0
     assert unseal(capsysbinary.readouterr().out, "horse") == pack(STATE)
+
+
+def test_a_backup_names_its_missing_directory(cli: Cli, tmp_path: Path, passphrase: str) -> None:
+    cli.answers({"POST /swarmd/backup": Answer(pack(STATE))})
+    file = tmp_path / "missing" / "swarm.backup"
+    ran = cli("backup", "-o", str(file), "--passphrase-file", passphrase)
+    assert ran == (1, "", f"cannot write {file}: create the directory {file.parent}\n")

@@ -1,11 +1,12 @@
 """Reads: whoever is asked, the answer shows all that anybody was told before."""
 
+import asyncio
 import json
 
 import pytest
 
 from swarmd.api.message import Request
-from swarmd.errors import UnavailableError
+from swarmd.errors import NoLeaderError, UnavailableError
 from swarmd.sim.world import Machine
 from tests.unit.daemon.swarm import API, WITHIN_S, Swarm
 
@@ -55,6 +56,23 @@ def test_a_leader_that_was_cut_off_tells_nobody_what_was_before(seed: int) -> No
         swarm.loop.run_until_complete(story())
     finally:
         swarm.end()
+
+
+@pytest.mark.parametrize("power", [False, True])
+def test_the_last_follower_says_that_there_is_no_leader(swarm: Swarm, *, power: bool) -> None:
+    """Operators look this sentence up; the dead leader's address tells them nothing."""
+
+    async def story() -> None:
+        await swarm.of_managers()
+        swarm.world.kill(swarm.first, power=power)
+        swarm.world.kill(swarm.second, power=power)
+        await asyncio.sleep(30)
+        with pytest.raises(NoLeaderError):
+            await names(swarm.third)
+        with pytest.raises(NoLeaderError):
+            await create(swarm.third, "web")
+
+    swarm.loop.run_until_complete(story())
 
 
 def leads(machine: Machine) -> bool:

@@ -1,10 +1,14 @@
 """A swarm that has lost the majority of its managers goes on with one, on simulated ports."""
 
 import asyncio
+import json
 
 import msgspec
 import pytest
 
+from swarmd.api.doctor import Doctor
+from swarmd.api.info import SwarmInfo
+from swarmd.api.message import Request
 from swarmd.doctor import between
 from swarmd.errors import BadRequestError, NotManagerError
 from swarmd.model.assignment import SessionMessage
@@ -14,7 +18,7 @@ from swarmd.sim.world import Machine
 from swarmd.wire.errors import HAS_EXPIRED
 from swarmd.wire.swarm import InitRequest
 from tests.unit.daemon.scene import INIT
-from tests.unit.daemon.swarm import WITHIN_S, Swarm
+from tests.unit.daemon.swarm import API, WITHIN_S, Swarm
 
 FORCE: InitRequest = msgspec.structs.replace(INIT, force_new_cluster=True)
 
@@ -256,7 +260,7 @@ def test_when_all_certificates_have_ended_the_swarm_is_begun_anew_and_the_nodes_
             machine.host.clock.jump(180 * 24 * 3600.0)
             world.revive(machine)
         assert await world.until(
-            lambda: all(m.daemon and m.daemon.standing().error == HAS_EXPIRED for m in machines),
+            lambda: all(m.daemon and HAS_EXPIRED in m.daemon.standing().error for m in machines),
             WITHIN_S,
         )
         await force(swarm)
@@ -274,5 +278,30 @@ def test_when_all_certificates_have_ended_the_swarm_is_begun_anew_and_the_nodes_
             ),
             60,
         )
+
+    swarm.loop.run_until_complete(story())
+
+
+def test_a_manager_whose_certificate_expired_answers_info_doctor_and_backup(swarm: Swarm) -> None:
+    """`swarmd recover` reads `/info` first, and leaving would delete the swarm."""
+
+    async def story() -> None:
+        await swarm.of_managers()
+        await asyncio.sleep(5)
+        for machine in swarm.world.machines:
+            swarm.world.kill(machine)
+            machine.host.clock.jump(180 * 24 * 3600.0)
+        swarm.world.revive(swarm.first)
+        await asyncio.sleep(60)
+        daemon = swarm.first.daemon
+        assert daemon is not None
+        with pytest.raises(NotManagerError, match=r"have expired.*swarmd recover") as refusal:
+            daemon.require_manager()
+        assert SwarmInfo(daemon).section()["Error"] == str(refusal.value)
+        assert (await daemon.backup()).slices
+        answer = await Doctor(daemon).examine(Request(method="GET", target="/", version=API))
+        texts = [finding["Text"] for finding in json.loads(answer.body)["Findings"]]
+        assert str(refusal.value) in texts
+        assert not [text for text in texts if "2377" in text]
 
     swarm.loop.run_until_complete(story())

@@ -10,11 +10,13 @@ from swarmd.errors import BadRequestError, UnavailableError
 from swarmd.model.node import NodeState, Role
 from swarmd.sim.world import Machine
 from swarmd.store.apply import restore
+from swarmd.store.entry import PutSecret
 from swarmd.wire.backup import State
 from tests.unit.daemon.asking import inspected, key_of, lock, remove, rotate
 from tests.unit.daemon.scene import INIT
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
 from tests.unit.daemon.test_recovering import back_as_worker, managers
+from tests.unit.daemon.test_secret_keys import KEY, SECRET, write
 
 
 async def taken(machine: Machine) -> State:
@@ -280,5 +282,36 @@ def test_a_former_manager_is_locked_with_the_key_of_the_backup(swarm: Swarm) -> 
             await asyncio.sleep(5)
             world.kill(second)
             await asyncio.sleep(1)
+
+    swarm.loop.run_until_complete(story())
+
+
+@pytest.mark.parametrize("has_snapshot", [False, True])
+def test_a_manager_that_restarted_without_a_majority_backs_up_all_acknowledged_writes(
+    swarm: Swarm, *, has_snapshot: bool
+) -> None:
+    """After a power cut only one host comes back, and has applied nothing of its log."""
+
+    async def story() -> None:
+        first = swarm.first
+        if has_snapshot:
+            earlier = await taken(first)
+            await empty(swarm, first)
+            await bring_back(first, earlier)
+        await swarm.join(swarm.second, Role.MANAGER)
+        assert await swarm.world.until(lambda: swarm.is_voter(swarm.node(swarm.second)), WITHIN_S)
+        await write(swarm, PutSecret(record=SECRET))
+        before = await taken(first)
+        swarm.world.kill(swarm.second)
+        swarm.world.kill(first, power=True)
+        swarm.world.revive(first)
+        await asyncio.sleep(10)
+        state = await taken(first)
+        assert not state.is_current
+        assert state.as_of >= before.as_of
+        assert first.manager is not None
+        assert not first.manager.store.view().secrets(), "its own store waits for a commit"
+        await bring_back(swarm.third, state)
+        assert restore((await taken(swarm.third)).slices).secrets()[SECRET.id].key == KEY
 
     swarm.loop.run_until_complete(story())

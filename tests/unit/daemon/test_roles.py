@@ -161,7 +161,7 @@ def test_a_node_that_was_away_until_its_certificate_ended_says_how_to_come_back(
             machine.host.clock.jump(100 * 24 * 3600.0)
         world.revive(third)
         assert await world.until(
-            lambda: third.daemon is not None and third.daemon.standing().error == HAS_EXPIRED, 60
+            lambda: third.daemon is not None and HAS_EXPIRED in third.daemon.standing().error, 60
         )
         assert third.daemon is not None
         assert third.daemon.standing().state == "error"
