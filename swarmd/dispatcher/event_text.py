@@ -231,3 +231,10 @@ def _cluster(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
         yield "unlock key changed"
     if before.begun_at != after.begun_at:
         yield "recovered or restored"
+    yield from (f"user {name} removed" for name in before.users if name not in after.users)
+    for name, (role, mark) in after.users.items():
+        old_role, old_mark = before.users.get(name, ("", mark))
+        if role != old_role:
+            yield f"user {name} {'given' if old_role else 'created with'} the role {role}"
+        if mark != old_mark:
+            yield f"password of user {name} changed"

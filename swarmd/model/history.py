@@ -72,6 +72,8 @@ class ClusterSummary(_Stored, frozen=True, tag="c"):
     root_hash: str
     lock_number: int
     begun_at: Timestamp
+    #: of the console: name → role, and a short hash of the salted password hash
+    users: dict[str, tuple[str, str]] = {}
 
 
 Summary = (

@@ -132,10 +132,15 @@ def _node(_view: View, node: Node) -> Summary:
 
 def _cluster(_view: View, cluster: Cluster) -> Summary:
     texts = (cluster.join_secrets.worker, cluster.join_secrets.manager, cluster.signing_root[0])
-    worker, manager, root = (hashlib.sha256(text.encode()).hexdigest()[:8] for text in texts)
+    worker, manager, root = map(_short_hash, texts)
+    users = {one.name: (one.role.value, _short_hash(one.password_hash)) for one in cluster.users}
     return ClusterSummary(
-        cluster.spec, worker, manager, root, cluster.lock.number, cluster.begun_at
+        cluster.spec, worker, manager, root, cluster.lock.number, cluster.begun_at, users
     )
+
+
+def _short_hash(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:8]
 
 
 #: The kinds that have a history, and how to summarize one of their records.

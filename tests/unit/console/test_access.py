@@ -173,3 +173,17 @@ async def test_users_need_upgraded_managers(daemon: Daemon) -> None:
     old = msgspec.structs.replace(daemon.cluster.view().cluster, feature_level=5)
     await daemon.cluster.commit(PutCluster(record=old))
     assert "too old for users" in (await daemon.api.refused("user_create", body=account()))[1]
+
+
+async def test_changes_of_accounts_are_in_the_history(daemon: Daemon) -> None:
+    await daemon.api.ask("user_create", body=account())
+    for change in ({"Role": "administer"}, {"PasswordHash": f"scrypt${'1' * 32}${'2' * 64}"}):
+        await daemon.api.ask("user_update", id="bob", body=change)
+    await daemon.api.ask("user_remove", id="bob")
+    events = (await daemon.api.get("history", kind="swarm"))["Events"]
+    assert [event["Text"] for event in events[-4:]] == [
+        "user bob created with the role read",
+        "user bob given the role administer",
+        "password of user bob changed",
+        "user bob removed",
+    ]
