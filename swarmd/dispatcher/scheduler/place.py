@@ -146,6 +146,8 @@ class _Group:
         self._filters: list[Filter] = pipeline(view, tasks[0])
         self._listeners = [one.on_placed for one in self._filters if one.on_placed]
         self._groupings = [one.grouping for one in self._filters if one.grouping]
+        #: for GROUP_BY: the first node of a branch → domain → heap of its nodes
+        self._queues: dict[NodeID, dict[tuple[str, ...], list[_Row]]] = {}
         self._ranking = Ranking(view.spec(service).labels)
         self._needs = Needs.of(self._spec)
         by_load = view.spec(service).labels.get(STRATEGY) == LEAST_LOAD
@@ -164,7 +166,7 @@ class _Group:
             candidate(self._view, node, self._needs, own=self._own.get(node.id, 0))
             for node in self._view.nodes().values()
         ]
-        # With GROUP_BY, a task in one branch of the preferences can make others eligible again.
+        # With topology constraints, only a sweep that places nothing counts all refusals.
         for _ in range(1 + _SWEPT_NODES // max(1, len(candidates))):
             placed = self._sweep(candidates, count - self._next)
             if self._next == count:
@@ -187,7 +189,14 @@ class _Group:
         placement = self._spec.task_template.placement
         preferences = placement.preferences if placement else ()
         descriptors = [p.spread.spread_descriptor for p in preferences if p.spread]
-        return spread(fit, descriptors, count, self._fill_evenly if self._groupings else self._fill)
+        if not self._groupings:
+            return spread(fit, descriptors, count, self._fill)
+        # A task in one branch of the preferences can make the others eligible again.
+        self._queues.clear()
+        left = count
+        while left and (placed := spread(fit, descriptors, left, self._fill_evenly)):
+            left -= placed
+        return count - left
 
     def _fill(self, candidates: Sequence[Candidate], count: int) -> int:
         """Best node first, one task at a time; a node that became unfit drops out."""
@@ -212,11 +221,8 @@ class _Group:
 
     def _fill_evenly(self, candidates: Sequence[Candidate], count: int) -> int:
         """Like `_fill`, for GROUP_BY.  Only each domain's best node is checked for a task."""
-        keys = [tuple(tally.domain(c.node) for tally in self._groupings) for c in candidates]
-        domains: dict[tuple[str, ...], list[_Row]] = {key: [] for key in keys}
-        for position, one in enumerate(candidates):
-            heapq.heappush(domains[keys[position]], (self._rank(one), position, one))
-        heap = sorted(heapq.heappop(rows) for rows in domains.values())
+        domains = self._queues_of(candidates) if candidates else {}
+        heap = sorted(rows[0] for rows in domains.values() if rows)
         ahead: list[_Row] = []
         done = 0
         while heap and done < count:
@@ -225,17 +231,29 @@ class _Group:
             if refusal is not None and self._filters[refusal].grouping:
                 ahead.append(heapq.heappop(heap))
                 continue
-            rows, floors = domains[keys[position]], self._floors()
+            rows, floors = domains[self._domain(best)], self._floors()
+            heapq.heappop(rows)
             if refusal is None:
                 self._assign(best, self._choice(heap))
                 heapq.heappush(rows, (self._rank(best), position, best))
                 done += 1
             heapq.heappop(heap)
             if rows:
-                heapq.heappush(heap, heapq.heappop(rows))
+                heapq.heappush(heap, rows[0])
             while ahead and self._floors() != floors:
                 heapq.heappush(heap, ahead.pop())
         return done
+
+    def _queues_of(self, branch: Sequence[Candidate]) -> dict[tuple[str, ...], list[_Row]]:
+        domains = self._queues.setdefault(branch[0].node.id, {})
+        if not domains:
+            for position, one in enumerate(branch):
+                rows = domains.setdefault(self._domain(one), [])
+                heapq.heappush(rows, (self._rank(one), position, one))
+        return domains
+
+    def _domain(self, one: Candidate) -> tuple[str, ...]:
+        return tuple(tally.domain(one.node) for tally in self._groupings)
 
     def _floors(self) -> list[int]:
         return [tally.floor for tally in self._groupings]

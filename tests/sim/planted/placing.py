@@ -7,10 +7,10 @@ from swarmd.dispatcher.scheduler import filters, place
 from swarmd.dispatcher.sessions import Sessions
 from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState
-from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.sim.outcome import Mix
+from swarmd.store.view import View
 from tests.sim.planted.bug import Seed, breaks
 
 #: What needs no fault to be seen is seen soonest where nothing else happens.
@@ -48,8 +48,8 @@ def its_own_silence_taken_for_that_of_nodes(patch: pytest.MonkeyPatch) -> None:
 def a_task_on_a_node_that_takes_none(patch: pytest.MonkeyPatch) -> None:
     rules = filters.pipeline
 
-    def careless(spec: ServiceSpec) -> list[filters.Filter]:
-        ready, *others = rules(spec)
+    def careless(view: View, task: Task) -> list[filters.Filter]:
+        ready, *others = rules(view, task)
         lives = msgspec.structs.replace(ready, passes=lambda c: _lives(c.node))
         return [lives, *others]
 
