@@ -244,7 +244,10 @@ def _check_placement_level(view: View, spec: ServiceSpec) -> None:
     for expression in placement.constraints if placement else ():
         if parse(expression).is_extended:
             check_level(view, PLACEMENT_LEVEL, f"the constraint '{expression}'")
-    if parse_preferences(spec.labels) or spec.labels.get(STRATEGY):
+    service = view.service(view.id_by_name("service", spec.name) or "")
+    stored = view.spec(service).labels if service else {}  # these may predate their meaning
+    changed = dict(spec.labels.items() - stored.items())
+    if parse_preferences(changed) or changed.get(STRATEGY):
         check_level(view, PLACEMENT_LEVEL, "weighted preferences and strategies")
     if priority(spec.labels):
         check_level(view, PLACEMENT_LEVEL, "priorities")

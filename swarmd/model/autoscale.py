@@ -77,7 +77,7 @@ def scaled(service: Service, spec: ServiceSpec) -> ServiceSpec:
 def read_policy(spec: ServiceSpec) -> Policy | None:
     """Parse the labels.  Raises InvalidArgumentError, which names the label and the remedy."""
     labels = spec.labels
-    if not settings.is_autoscaled(labels):
+    if not (labels.get(settings.AUTOSCALE) or labels.get(settings.TIMETABLE)):
         return None
     if spec.mode.kind is not ModeKind.REPLICATED:
         raise InvalidArgumentError("autoscaling is for replicated services: use --mode replicated")

@@ -102,13 +102,12 @@ def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
 
 
 def check_placement(spec: ServiceSpec) -> None:
-    """Raise for an invalid constraint or preference; bad syntax is UnknownCodeError, as in Docker."""
+    """Raise for an invalid constraint; bad syntax is UnknownCodeError, as in Docker."""
     expressions = (spec.task_template.placement or Placement()).constraints
     try:
         terms = [term for one in expressions for term in parse(one).terms if term.is_topology]
     except InvalidArgumentError as error:
         raise UnknownCodeError(str(error)) from error
-    parse_preferences(spec.labels)
     if any(t.operator in OF_ANOTHER and t.value.lower() == spec.name.lower() for t in terms):
         raise InvalidArgumentError(
             "NEAR and APART cannot name the service itself: use CLUSTER or UNIQUE"

@@ -127,8 +127,8 @@ def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
 
 
 def is_autoscaled(labels: Mapping[str, str]) -> bool:
-    """Whether the labels turn autoscaling on."""
-    return bool(labels.get(AUTOSCALE) or labels.get(TIMETABLE))
+    """Whether the labels turn autoscaling on.  Without a limit, they predate their meaning."""
+    return bool(labels.get(MAX) and (labels.get(AUTOSCALE) or labels.get(TIMETABLE)))
 
 
 def autoscaled_hint(name: str) -> str:

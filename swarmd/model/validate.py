@@ -14,7 +14,7 @@ import msgspec
 
 from swarmd.errors import BadRequestError, InvalidArgumentError, UnsupportedError
 from swarmd.model.autoscale import read_policy
-from swarmd.model.constraints import check_placement
+from swarmd.model.constraints import check_placement, parse_preferences
 from swarmd.model.container_options import check_options
 from swarmd.model.dependencies import parse_dependencies
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
@@ -187,6 +187,7 @@ def _label_problem(spec: ServiceSpec) -> str:
         check_settings(spec.labels)
         _check_stateful(spec)
         parse_dependencies(spec.labels)
+        parse_preferences(spec.labels)
         check_options(spec)
         check_schedule(spec.labels, is_job=spec.mode.kind.is_job)
         _check_overlap(spec)

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from swarmd.model.settings import is_autoscaled
 from swarmd.store.entry import PutSpec
 from tests.unit.api_nouns.parts import Api, service
 
@@ -28,7 +29,8 @@ async def test_scaling_is_warned_about_before_the_first_decision(api: Api) -> No
 
 
 @pytest.mark.parametrize(
-    "name", ["autoscale", "sticky", "rebalance", "strategy", "depends-on", "gpus", "timetable"]
+    "name",
+    ["autoscale", "sticky", "rebalance", "strategy", "depends-on", "gpus", "timetable", "prefer"],
 )
 async def test_a_label_that_an_older_version_accepted_blocks_no_update(api: Api, name: str) -> None:
     labels = {f"swarmd.{name}": "of course"}
@@ -38,6 +40,7 @@ async def test_a_label_that_an_older_version_accepted_blocks_no_update(api: Api,
     await api.cluster.commit(
         PutSpec(record=replace(stored, spec=replace(stored.spec, labels=labels)))
     )
+    assert not is_autoscaled(labels)  # or the CLI would refuse to scale
     assert await update(api, 5, labels) == {"Warnings": None}
     assert "message" in await update(api, 5, {f"swarmd.{name}": "why not"})
     assert "message" in await update(api, 5, {**labels, "swarmd.ordered": "true"})
