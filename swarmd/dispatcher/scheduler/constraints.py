@@ -40,7 +40,8 @@ def _holds(term: Term, node: Node) -> bool:
         return is_in is (term.operator == "IN")
     value = value_of(term.key, node)
     if term.operator in ("=~", "!~"):
-        return bool(value and is_like(term.value, value)) is (term.operator == "=~")
+        exists = value or _values(term.key, term.key.lower(), node)  # a label may be empty
+        return bool(exists and is_like(term.value, value)) is (term.operator == "=~")
     if order := _ORDERS.get(term.operator):
         return bool(NUMBER.fullmatch(value) and order(float(value), float(term.value)))
     return bool(value)

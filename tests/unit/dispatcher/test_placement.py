@@ -192,3 +192,9 @@ def test_the_explanation_names_the_taint() -> None:
     cluster.change_node("n1", labels={TAINTS: "gpu"})
     cluster.ask(spec())
     assert "tolerate gpu" in cluster.explained()
+
+
+def test_a_pattern_tells_an_empty_label_from_a_missing_one(cluster: Checked) -> None:
+    cluster.add_node("n7", gpu="")
+    cluster.ask(spec(None, placement=constraints("node.labels.gpu =~ .*")))
+    assert [task.node_id for task in cluster.tasks()] == ["n7"]
