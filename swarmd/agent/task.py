@@ -166,7 +166,9 @@ def _run(local: Local, now: Timestamp, rules: Rules) -> Step:
 
 def _alive(local: Local, container: Container) -> Local:
     """The process runs; a task that has a check is RUNNING once it has passed."""
-    process = ContainerStatus(container_id=container.id, pid=container.pid)
+    process = ContainerStatus(
+        container_id=container.id, pid=container.pid, has_volumes=container.has_volumes
+    )
     if container.health == "starting" and local.state is TaskState.STARTING:
         return with_status(local, msgspec.structs.replace(local.memory.status, container=process))
     running = TaskStatus(

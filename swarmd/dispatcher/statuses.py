@@ -13,7 +13,7 @@ import msgspec
 
 from swarmd.errors import NotPermittedError
 from swarmd.model.assignment import FoundImage, StatusUpdate
-from swarmd.model.features import DIGESTS_LEVEL, HISTORY_LEVEL
+from swarmd.model.features import DIGESTS_LEVEL, HISTORY_LEVEL, SCALING_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import PROTOCOLS
 from swarmd.model.task import TaskStatus
@@ -59,7 +59,10 @@ def _cut(status: TaskStatus, level: int) -> TaskStatus:
     if container is not None:
         output = container.health_output[:MOST_TEXT_CHARS] if level >= HISTORY_LEVEL else ""
         container = msgspec.structs.replace(
-            container, container_id=container.container_id[:_ID_CHARS], health_output=output
+            container,
+            container_id=container.container_id[:_ID_CHARS],
+            health_output=output,
+            has_volumes=container.has_volumes if level >= SCALING_LEVEL else None,
         )
     return msgspec.structs.replace(
         status,

@@ -93,12 +93,17 @@ class _NetworkSettings(msgspec.Struct, frozen=True, kw_only=True, rename="pascal
     ports: dict[str, list[_Binding] | None] | None = None
 
 
+class _Mount(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    type: str = ""
+
+
 class _Inspected(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     id: str
     name: str = ""
     state: _State = _State()
     config: _Config = _Config()
     host_config: _HostConfig = _HostConfig()
+    mounts: list[_Mount] | None = None
     network_settings: _NetworkSettings = _NetworkSettings()
 
 
@@ -239,6 +244,7 @@ def container(data: bytes) -> Container:
         # "none" is the engine's word for a check that is switched off.
         health="" if state.health is None or state.health.status == "none" else state.health.status,
         health_output=state.health.failure() if state.health else "",
+        has_volumes=any(mount.type == "volume" for mount in seen.mounts or ()),
         started_at=timestamp(state.started_at),
         finished_at=timestamp(state.finished_at),
         image=seen.config.image,

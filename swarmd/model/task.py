@@ -71,6 +71,8 @@ class ContainerStatus(Record, frozen=True, kw_only=True, gc=False):
     exit_code: int = 0
     #: of the last failed check of an unhealthy container; from `model.features.HISTORY_LEVEL` on
     health_output: str = ""
+    #: of a running container, including its image's; None = unknown, before `features.SCALING_LEVEL`
+    has_volumes: bool | None = None
 
 
 class HostPort(Record, frozen=True, kw_only=True, gc=False):

@@ -42,6 +42,8 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     health: str = ""
     #: the end of what the last failed check printed, unless a later one passed
     health_output: str = ""
+    #: including the anonymous ones that its image declares
+    has_volumes: bool = False
     started_at: Timestamp = 0
     finished_at: Timestamp = 0
     image: str = ""

@@ -62,11 +62,18 @@ def test_a_node_that_was_paused_gets_its_share(swarm: RealSwarm) -> None:
     swarm.docker(1, "node", "update", "--availability", "pause", swarm.host(3))
     swarm.docker(1, *CREATE, "web", "--replicas", "3", "busybox", "sleep", "600")
     swarm.docker(1, *CREATE, "db", "--replicas", "0", "--mount", "target=/data", "busybox")
+    for host in (1, 2):
+        plain = swarm.docker(host, "create", "busybox", "sleep", "600").strip()
+        swarm.docker(host, "commit", "--change", "VOLUME /data", plain, "localhost/with-volume")
+        swarm.docker(host, "rm", plain)
+    swarm.docker(1, *CREATE, "cache", "--replicas", "2", "localhost/with-volume")
+    swarm.settled("cache", 2)
     before = swarm.settled("web", 3)
     swarm.docker(1, "node", "update", "--availability", "active", swarm.host(3))
     plan = swarmd(swarm, "rebalance", "--dry-run")
     assert f"{swarm.host(3)} 0 → 1" in plan
     assert "db is skipped: it may hold data in /data" in plan
+    assert "cache is skipped: it may hold data in a VOLUME of its image" in plan
     assert swarm.running("web") == before
     assert swarmd(swarm, "rebalance").startswith(plan)
     swarm.eventually("a task has moved", lambda: bool(swarm.containers("web", [3])))

@@ -186,7 +186,10 @@ class _Search:
                 yield task
 
     def _is_replaceable(self, service: Service, task: Task) -> bool:
-        """It holds resources, is not being replaced already, and would get a replacement."""
+        """It holds resources, is not being replaced already, and would get a replacement with its data."""
+        container = task.status.container
+        if container and container.has_volumes and not homes(self._view, task):
+            return False
         slot = roster(self._view, service).slots.get(key_of(task))
         return (
             bool(Needs.of(self._view.spec_of(task)))

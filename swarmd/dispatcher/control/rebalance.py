@@ -9,7 +9,7 @@ lowers the number of running tasks.
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import msgspec
 
@@ -32,6 +32,7 @@ from swarmd.model.settings import (
     PREFER,
     REBALANCE,
     STRATEGY,
+    is_ordered,
     is_sticky,
     rebalance_moves,
 )
@@ -87,6 +88,8 @@ def _never_moved(spec: ServiceSpec) -> str:
         "it is not a replicated service": spec.mode.kind is not ModeKind.REPLICATED,
         "it publishes a port in host mode": any(not port.is_ingress for port in spec.ports),
         "it shares another service's network or volumes": options_of(spec).shared,
+        "it may hold data on a device": options_of(spec).devices or options_of(spec).privileged,
+        "two tasks of an ordered slot must not run at once": is_ordered(spec.labels),
         "it uses bin-packing": spec.labels.get(STRATEGY) == BINPACK,
         "it is placed by load": spec.labels.get(STRATEGY) == LEAST_LOAD,
         "it has weighted preferences for nodes": spec.labels.get(PREFER),
@@ -122,7 +125,20 @@ def obstacle(view: View, service: Service, now: Timestamp) -> str:
         slot.is_running for slot in listed.slots.values()
     ):
         return "some of its tasks are not running"
-    return unmet(view, service, now)
+    return _image_volumes(listed.quiet_tasks()) or unmet(view, service, now)
+
+
+def _image_volumes(tasks: Iterable[Task]) -> str:
+    """Only the nodes know whether the image declares a volume, which a move would delete."""
+    reports = {task.status.container.has_volumes for task in tasks if task.status.container}
+    if True in reports:
+        return "it may hold data in a VOLUME of its image"
+    if None in reports:
+        return (
+            "an older swarmd did not report whether its tasks have volumes: upgrade all nodes, "
+            "then run `swarmd service update --force`"
+        )
+    return ""
 
 
 def _failed_early(task: Task) -> bool:

@@ -46,7 +46,7 @@ def test_a_task_goes_through_swarms_states_with_swarms_messages() -> None:
     assert life.local.memory.status == TaskStatus(
         state=TaskState.RUNNING,
         message="started",
-        container=ContainerStatus(container_id="c1", pid=101),
+        container=ContainerStatus(container_id="c1", pid=101, has_volumes=False),
     )
     assert life.sees(container(status="exited")) is None
     assert life.messages == [

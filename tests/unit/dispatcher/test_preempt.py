@@ -20,7 +20,7 @@ from swarmd.model.spec import (
     RestartCondition,
     ServiceSpec,
 )
-from swarmd.model.task import TaskState
+from swarmd.model.task import ContainerStatus, TaskState
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, constraints, no_delay, spec
 from tests.unit.dispatcher.test_relations import Checked
@@ -41,6 +41,18 @@ def having(nodes: int, *specs: ServiceSpec) -> Checked:
         cluster.ask(one)
         cluster.settle()
     return cluster
+
+
+@pytest.mark.parametrize(("sticky", "running"), [("no", 1), ("yes", 0)])
+def test_a_task_with_a_volume_is_preempted_only_if_it_returns(sticky: str, running: int) -> None:
+    cluster = having(
+        1, msgspec.structs.replace(sized("db", 1, 8), labels={"swarmd.sticky": sticky})
+    )
+    container = ContainerStatus(container_id="c", has_volumes=True)
+    cluster.set_status(cluster.running("db")[0], TaskState.RUNNING, container=container)
+    cluster.ask(sized("web", 1, 4, 10))
+    cluster.settle()
+    assert len(cluster.running("db")) == running
 
 
 def test_the_room_is_held_until_the_last_victim_has_ended() -> None:

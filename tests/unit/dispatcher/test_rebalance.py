@@ -6,12 +6,13 @@ from random import Random
 import msgspec
 import pytest
 
+from swarmd.dispatcher.control.rebalance import obstacle
 from swarmd.dispatcher.explain_task import explain_task
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.settings import check_settings
 from swarmd.model.spec import ContainerSpec, Mount, Placement
-from swarmd.model.task import TaskState
+from swarmd.model.task import ContainerStatus, TaskState
 from swarmd.store.entry import PutService
 from tests.unit.dispatcher.cluster import Cluster, constraints, spec
 
@@ -68,6 +69,8 @@ def test_services_with_one_task_do_not_all_move():
     "parts",
     [
         {"labels": {}},
+        {"labels": {**ON, "swarmd.sticky": "yes"}},
+        {"labels": {**ON, "swarmd.ordered": "yes"}},
         {"labels": {**ON, "swarmd.strategy": "binpack"}},
         {"placement": constraints("node.id==n1")},
         {"container_spec": ContainerSpec(image="db", mounts=(Mount(target="/data"),))},
@@ -76,6 +79,22 @@ def test_services_with_one_task_do_not_all_move():
 )
 def test_what_must_stay_is_not_moved(parts):
     assert starting(crowded(spec(4, **{"labels": ON, **parts}))) == []
+
+
+@pytest.mark.parametrize(("has_volumes", "moves"), [(False, 2), (True, 0), (None, 0)])
+def test_tasks_move_only_if_their_nodes_report_no_volume(has_volumes, moves):
+    cluster = crowded(spec(4, labels=ON))
+    container = ContainerStatus(container_id="c", has_volumes=has_volumes)
+    for task in cluster.running():
+        cluster.set_status(task, TaskState.RUNNING, container=container)
+    assert len(starting(cluster)) == moves
+
+
+@pytest.mark.parametrize("labels", [{"swarmd.devices": "/dev/sdb"}, {"swarmd.privileged": "yes"}])
+def test_a_service_with_access_to_disks_stays(labels):
+    cluster = crowded(spec(container_spec=ContainerSpec(image="db", labels=labels)))
+    (service,) = cluster.tables.services().values()
+    assert obstacle(cluster.tables, service, cluster.now) == "it may hold data on a device"
 
 
 def test_a_service_stays_if_another_must_be_near_it():
