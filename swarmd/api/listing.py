@@ -11,11 +11,16 @@ SLICE = 250
 
 
 async def encoded_list(items: Iterable[bytes | None]) -> Response:
-    """Respond with a JSON array of the items, which are consumed lazily.  None is skipped."""
+    """Respond with `encoded_array`."""
+    return respond.encoded(await encoded_array(items))
+
+
+async def encoded_array(items: Iterable[bytes | None]) -> bytes:
+    """A JSON array of the items, which are consumed lazily.  None is skipped."""
     found: list[bytes] = []
     for count, item in enumerate(items, 1):
         if item is not None:
             found.append(item)
         if count % SLICE == 0:
             await asyncio.sleep(0)
-    return respond.encoded(b"[" + b",".join(found) + b"]")
+    return b"[" + b",".join(found) + b"]"

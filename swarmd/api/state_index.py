@@ -3,23 +3,53 @@
 Docker's events do not cover tasks, so without it a client would have to list them again and again.
 """
 
+import re
 from collections.abc import Mapping
+
+import msgspec
 
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.listing import encoded_array
 from swarmd.api.message import Response
+from swarmd.errors import InvalidArgumentError
+from swarmd.wire.node import encode
+from swarmd.wire.task import TaskEncoder
 
 
 async def index(call: Call) -> Response:
     """The log index of the state, and the status of managers, which is not in the log."""
     managers = call.cluster.manager_statuses()
+    since = call.request.query.get("since", "")
+    if not re.fullmatch("[0-9]{0,20}", since):
+        raise InvalidArgumentError("since must be 0, or the Index of an earlier response")
     return respond.json(
         {
             "Index": call.view.index,
             "Leader": next((key for key, status in managers.items() if status.is_leader), ""),
             "Unreachable": sorted(key for key, one in managers.items() if not one.is_reachable),
+            **(await _changes(call, int(since)) if since else {}),
         }
     )
+
+
+async def _changes(call: Call, since: int) -> dict[str, object]:
+    """The managers, and the nodes and tasks written after an index.  The ids reveal removals."""
+    view, managers = call.view, call.cluster.manager_statuses()
+    root = view.cluster.root_certificate if view.cluster else ""
+    encoder = TaskEncoder(view.networks())
+    nodes = (
+        encode(node, managers.get(node.id), root)
+        for node in view.nodes().values()
+        if node.meta.version > since or node.id in managers
+    )
+    tasks = (encoder.encode(t, view.spec_of(t)) for t in view.tasks() if t.meta.version > since)
+    return {
+        "NodeIDs": list(view.nodes()),
+        "TaskIDs": [key for own in view.services_with_tasks().values() for key in own],
+        "Nodes": msgspec.Raw(await encoded_array(nodes)),
+        "Tasks": msgspec.Raw(await encoded_array(tasks)),
+    }
 
 
 HANDLERS: Mapping[str, CallHandler] = {"state_index": index}

@@ -8,6 +8,7 @@ The browser never reaches that API.  It gets the few calls of `server`, each wit
     client     calls the daemon
     access     authenticates, using the pure `sessions` and `passwords`
     feed       keeps one copy of the swarm's state for all pages, in the form that `summary` gives it
+    mirror shortages    its copy of nodes and tasks, and its phrases for what waiting tasks lack
     details    what a page loads on demand
     actions    scale, update, restart, roll back and drain, each with its plan
     stacks     deploys uploaded Compose files, and rolls stacks back

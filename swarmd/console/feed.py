@@ -6,7 +6,9 @@ from collections.abc import AsyncGenerator
 import msgspec
 
 from swarmd.console.client import Client, HttpError
-from swarmd.console.summary import Tables, Task, delta, summarize
+from swarmd.console.mirror import Mirror
+from swarmd.console.shortages import Shortages
+from swarmd.console.summary import Tables, delta, summarize, unplaced
 from swarmd.lib.bell import Bell
 
 _POLL_S = 0.5
@@ -18,7 +20,6 @@ _LEADER_S = 3.0
 #: A page that hears nothing for much longer knows that its connection is dead.
 _KEEPALIVE_S = 10.0
 _LISTS = {
-    "nodes": {},
     "services": {"status": "1"},
     "networks": {"filters": '{"scope":["swarm"]}'},
     "secrets": {},
@@ -31,6 +32,7 @@ class Feed:
 
     def __init__(self, client: Client) -> None:
         self._client = client
+        self._mirror, self._shortages = Mirror(client), Shortages(client)
         self._pages: set[Bell] = set()
         self._wanted = Bell()
         self._index: object = None
@@ -45,11 +47,13 @@ class Feed:
         while True:
             if not self._pages:
                 self._index, self._tables, self._error = None, {}, ""
+                self._mirror = Mirror(self._client)
                 await self._wanted.wait()
             try:
                 taken_s = await self._poll()
             except HttpError as error:
-                taken_s = 0
+                # The daemon may come back with another state, such as a backup's.
+                taken_s, self._mirror = 0, Mirror(self._client)
                 self._publish(self._tables, str(error))
             await asyncio.sleep(min(max(_POLL_S, taken_s * _PAUSE_FACTOR), _MAX_PAUSE_S))
 
@@ -82,8 +86,13 @@ class Feed:
         began = clock()
         if index != self._index or self._error:
             lists = {key: await self._client.get(f"/{key}", query) for key, query in _LISTS.items()}
-            self._publish(summarize(lists, await self._client.get("/tasks", kind=list[Task])), "")
-            self._index = index
+            await self._mirror.update()
+            lists["nodes"] = list(self._mirror.nodes.values())
+            tasks = list(self._mirror.tasks.values())
+            waiting = unplaced(lists["services"], tasks)
+            shortages = await self._shortages.update(waiting)
+            self._publish(summarize(lists, tasks, shortages), "")
+            self._index = index if len(shortages) == len(waiting) else None
         return clock() - began
 
     def _publish(self, tables: Tables, error: str) -> None:

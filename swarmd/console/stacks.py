@@ -15,6 +15,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated
+from urllib.parse import quote
 
 import msgspec
 
@@ -85,9 +86,9 @@ async def deploy(client: Client, user: User, planned: Planned) -> None:
 
 
 async def plan_rollback(client: Client, _user: User, asked: Rollback) -> Json:
-    """What the rollback would change."""
+    """What the rollback would change.  Raises HttpError if one of its images is gone."""
     found = await client.get(f"/swarmd/stacks/{asked.stack}/rollback", {"to": str(asked.to)})
-    images = [f"The nodes must still have, or be able to pull, {one}." for one in found["Images"]]
+    images = [note for one in found["Images"] if (note := await _check_image(client, asked, one))]
     # Tasks move all the time; the user agrees to the changes of objects.
     keys = ("Kind", "Name", "Action", "Fields")
     changes = [[one[key] for key in keys] for one in found["Differences"] if one["Action"]]
@@ -96,6 +97,28 @@ async def plan_rollback(client: Client, _user: User, asked: Rollback) -> Json:
         "notes": "\n".join([*found["Warnings"], *images]),
         "version": hashlib.sha256(msgspec.json.encode(changes)).hexdigest(),
     }
+
+
+async def _check_image(client: Client, asked: Rollback, image: str) -> str:
+    """A warning if only this manager has the image; empty if its registry has it."""
+    name = quote(image, safe="/:@")
+    try:
+        await client.get(f"/distribution/{name}/json")
+    except HttpError as refusal:
+        try:
+            await client.get(f"/images/{name}/json")
+        except HttpError as error:
+            if error.status != 404:
+                raise
+            raise HttpError(
+                409,
+                f"The image {image} is not available: {refusal}\n"
+                "Nothing was changed. Push the image again. If its registry needs a login, run "
+                f"`swarmd stack rollback {asked.stack} {asked.to}`. "
+                "Add --no-resolve-image if the nodes still have the image.",
+            ) from None
+        return f"The image {image} was not found on a registry. Only nodes that have it can run it."
+    return ""
 
 
 async def roll_back(client: Client, user: User, asked: Rollback) -> None:

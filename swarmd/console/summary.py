@@ -70,8 +70,21 @@ class Task(_Part, frozen=True, kw_only=True):
         """Whether the swarm has not asked it to stop."""
         return self.desired_state.rank < TaskState.SHUTDOWN.rank
 
+    @property
+    def lacks_node(self) -> bool:
+        """Whether it waits because every node has refused it."""
+        return self.status.err.startswith("no suitable node") and self.is_wanted
 
-def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[Task]) -> Tables:
+
+def unplaced(services: Sequence[Json], tasks: Sequence[Task]) -> dict[str, object]:
+    """For each service whose tasks find no node, a value that changes with the cause."""
+    errors = {task.service_id: task.status.err for task in tasks if task.lacks_node}
+    return {s["ID"]: (s["Version"], errors[s["ID"]]) for s in services if s["ID"] in errors}
+
+
+def summarize(
+    lists: Mapping[str, Sequence[Json]], tasks: Sequence[Task], shortages: Mapping[str, str]
+) -> Tables:
     """The tables for the API's lists of nodes, services, networks, secrets and configs."""
     by_service, by_node = defaultdict(list), defaultdict(list)
     down = {node["ID"] for node in lists["nodes"] if node["Status"]["State"] == "down"}
@@ -94,7 +107,7 @@ def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[Task]) -> Tab
         "networks": {n["Id"]: _network(n) for n in lists["networks"] if n["Scope"] == "swarm"},
         "secrets": {one["ID"]: _payload(one) for one in lists["secrets"]},
         "configs": {one["ID"]: _payload(one) for one in lists["configs"]},
-        "problems": dict(_problems(nodes, services, by_service)),
+        "problems": dict(_problems(nodes, services, by_service, shortages)),
     }
 
 
@@ -191,7 +204,10 @@ def _payload(payload: Json) -> Json:
 
 
 def _problems(
-    nodes: Mapping[str, Json], services: Mapping[str, Json], tasks: Mapping[str, Sequence[Task]]
+    nodes: Mapping[str, Json],
+    services: Mapping[str, Json],
+    tasks: Mapping[str, Sequence[Task]],
+    shortages: Mapping[str, str],
 ) -> Iterator[tuple[str, Json]]:
     """At most one line for each node and service."""
     for key, node in nodes.items():
@@ -200,11 +216,11 @@ def _problems(
         elif node["unreachable"]:
             yield key, {"page": "nodes", "text": f"the manager {node['name']} is unreachable"}
     for key, service in services.items():
-        if text := _problem(service, tasks[key]):
+        if text := _problem(service, tasks[key], shortages.get(key, "")):
             yield key, {"page": "services", "text": text}
 
 
-def _problem(service: Json, tasks: Sequence[Task]) -> str:
+def _problem(service: Json, tasks: Sequence[Task], shortage: str) -> str:
     """Tasks that are merely starting are no problem."""
 
     def name(task: Task) -> str:
@@ -215,7 +231,7 @@ def _problem(service: Json, tasks: Sequence[Task]) -> str:
     if waiting:
         first = min(waiting, key=lambda task: task.slot)
         verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
-        return f"{name(first)} {verb}: {first.status.err}"
+        return f"{name(first)} {verb}: {shortage or first.status.err}"
     update = service["update"] or {}
     if update.get("State", "").endswith("paused"):
         return f"{service['name']}: {update.get('Message', 'update paused')}"

@@ -4,6 +4,8 @@ import { useEffect, useRef, useState } from "./ui.js";
 const TOKEN = "swarmd-session";
 const OFFLINE = "The console cannot be reached.";
 const RETRY_MS = 2000;
+const PAUSE_FACTOR = 4;
+const MAX_PAUSE_MS = 5000;
 
 export const hasSession = () => localStorage.getItem(TOKEN) !== null;
 
@@ -112,13 +114,17 @@ export function useLoaded(path, { stamp, everyMs } = {}) {
       if (isBusy) return;
       isBusy = true;
       clearTimeout(timer);
+      const began = performance.now();
       const result = await call(`/api${path}`).then(
         (data) => ({ data }),
         (error) => ({ error: error.message }),
       );
-      isBusy = false;
       if (isStopped) return;
       setState((old) => ({ data: old.data, ...result }));
+      // A slow answer, such as thousands of tasks, must not keep the leader busy all the time.
+      const pauseMs = result.error ? 0 : Math.min(MAX_PAUSE_MS, PAUSE_FACTOR * (performance.now() - began));
+      await new Promise((resolve) => (timer = setTimeout(resolve, pauseMs)));
+      isBusy = false;
       const delay = result.error ? RETRY_MS : isStale ? 200 : everyMs;
       if (delay) timer = setTimeout(load, delay);
     }

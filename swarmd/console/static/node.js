@@ -11,7 +11,13 @@ export function nodeState(node) {
 }
 
 export const NodeState = ({ node }) => html`<${Badge} text=${nodeState(node)} />`;
-export const cores = (value) => String(+value.toFixed(2));
+export const cores = (value) => String(+value.toFixed(value < 100 ? 2 : 0));
+
+/** Usage by node id. The manager asks every node for it, so a large swarm is asked less often. */
+export function useUsage(swarm) {
+  const { data, error } = useLoaded("/usage", { everyMs: Math.max(5000, 30 * swarm.nodes.length) });
+  return (!error && data?.Nodes) || {};
+}
 
 function Meter({ name, used, reserved = 0, total, format }) {
   const width = (value) => `width:${total ? Math.min(100, (100 * value) / total) : 0}%`;
@@ -51,7 +57,7 @@ function Room({ node, services }) {
 
 export function Node({ swarm, may, id }) {
   const node = swarm.nodes.find((one) => one.id === id);
-  const { data, error } = useLoaded("/usage", { everyMs: 5000 });
+  const usage = useUsage(swarm);
   if (!node) return html`<${Missing} kind="node" />`;
   const labels = Object.entries(node.labels).map((pair) => pair.join("="));
   const verbs = Object.entries({ active: "Activate", pause: "Pause", drain: "Drain" });
@@ -62,7 +68,7 @@ export function Node({ swarm, may, id }) {
     <//>
     <${Alert} text=${(node.state === "down" || node.unreachable) &&
       `This node does not answer the leader. Check that its host and its swarmd run, then run "swarmd doctor" there.`} />
-    <section class="card"><${Meters} node=${node} usage=${error ? null : data?.Nodes[id]} /><${MeterKey} /></section>
+    <section class="card"><${Meters} node=${node} usage=${usage[id]} /><${MeterKey} /></section>
     <div class="halves">
       <section><h2>Tasks</h2><${Table} rows=${node.tasks} empty="No task runs here." columns=${{
         Task: (task) => html`<${ServiceLink} service=${task.service} text=${task.name} />`,

@@ -1,6 +1,5 @@
 // The swarm at a glance: what is wrong, then each node with its tasks.
-import { useLoaded } from "./api.js";
-import { MeterKey, Meters, NodeState, nodeState } from "./node.js";
+import { MeterKey, Meters, NodeState, nodeState, useUsage } from "./node.js";
 import {
   count, Empty, Heading, href, html, includes, Search, ServiceLink, useFirst, useMemo, useState,
 } from "./ui.js";
@@ -42,20 +41,46 @@ const Column = ({ node, tasks, usage }) => html`<section class="card node ${node
 </section>`;
 
 /** Rendered again only if it looks different, which keeps a thousand of them cheap. */
-function Tile({ node, tasks }) {
+function Tile({ node, tasks, usage }) {
+  const load = usage ? Object.entries({
+    CPU: usage.Cores / node.cpus, memory: usage.MemoryBytes / node.memory, disk: usage.DiskBytes / usage.DiskTotalBytes,
+  }).map(([name, share]) => [name, Math.min(100, Math.round(100 * share) || 0)]) : [];
+  const label = load.map(([name, percent]) => `${name} ${percent}%`).join(", ");
   const state = nodeState(node);
   const look = tasks.map((task) => task.id + task.state + task.service.colour).join();
   return useMemo(() => html`<a class="card tile ${state}" href=${href("nodes", node.id)}>
-    <span>${node.name}</span>
+    <span title=${node.name}>${node.name}</span>
     ${state !== "ready" && html`<${NodeState} node=${node} />`}
     <${Squares} tasks=${tasks} />
-  </a>`, [node.name, state, look]);
+    ${usage && html`<div class="load" role="img" aria-label=${label} title=${label}>
+      ${load.map(([, percent]) => html`<b class=${percent > 90 ? "bad" : ""} style="--used:${percent}%" />`)}
+    </div>`}
+  </a>`, [node.name, state, look, label]);
 }
 
-function Columns({ shown }) {
-  const { data, error } = useLoaded("/usage", { everyMs: 5000 });
+/** The sum of all nodes that are up, then a tile for each node. */
+function Tiles({ shown, usage }) {
+  const up = shown.map((one) => one.node).filter((node) => node.state === "ready");
+  const measured = up.map((node) => usage[node.id]).filter(Boolean);
+  const sum = (rows, ...keys) =>
+    Object.fromEntries(keys.map((key) => [key, rows.reduce((total, row) => total + row[key], 0)]));
+  return html`<section class="card" aria-label="Total usage">
+    <${Meters} node=${sum(up, "cpus", "memory", "reservedCpus", "reservedMemory")}
+      usage=${measured.length ? sum(measured, "Cores", "MemoryBytes", "DiskBytes", "DiskTotalBytes") : null} />
+    <div class="row">
+      <small class="muted grow">Usage of ${count(measured.length, "node")}. Each tile's bars show CPU, memory and disk.</small>
+      <${MeterKey} />
+    </div>
+  </section>
+  <div class="tiles">${shown.map((one) => html`<${Tile} key=${one.node.id} ...${one} usage=${usage[one.node.id]} />`)}</div>`;
+}
+
+function Nodes({ swarm, shown }) {
+  const usage = useUsage(swarm);
+  if (!shown.length) return html`<${Empty}>No node or task matches.<//>`;
+  if (shown.length > MAX_COLUMNS) return html`<${Tiles} shown=${shown} usage=${usage} />`;
   return html`<div class="columns">${shown.map((one) => html`
-    <${Column} key=${one.node.id} ...${one} usage=${error ? null : data?.Nodes[one.node.id]} />`)}
+    <${Column} key=${one.node.id} ...${one} usage=${usage[one.node.id]} />`)}
   </div>
   <${MeterKey} />`;
 }
@@ -85,7 +110,5 @@ export function Overview({ swarm, may }) {
       <${ServiceLink} service=${service} />${" "}
       <span class="muted">${service.mode.endsWith("job") ? "job" : `${service.running}/${service.desired}`}</span>
     </span>`)}${more}</div>
-    ${!shown.length ? html`<${Empty}>No node or task matches.<//>`
-      : shown.length <= MAX_COLUMNS ? html`<${Columns} shown=${shown} />`
-      : html`<div class="tiles">${shown.map((one) => html`<${Tile} key=${one.node.id} ...${one} />`)}</div>`}`;
+    <${Nodes} swarm=${swarm} shown=${shown} />`;
 }

@@ -30,6 +30,8 @@ class Daemon:
         self.api = Api(self.cluster)
         self.host = f"unix://{folder}/api.sock"
         self.requests: list[Request] = []
+        #: paths that the engine would answer
+        self.engine_paths: set[str] = set()
 
     @contextlib.asynccontextmanager
     async def serving(self) -> AsyncIterator["Daemon"]:
@@ -62,6 +64,8 @@ class Daemon:
         )
 
     async def _answer(self, name: str, request: Request) -> Response:
+        if request.path in self.engine_paths:
+            return respond.json({})
         if not name:
             return respond.error(404, "page not found")
         if name in _CANNED:

@@ -109,3 +109,20 @@ async def test_an_autoscaled_service_says_why_its_replicas_stay(daemon: Daemon, 
     assert await page.status("/api/actions/plan", scale) == 400
     update = {"action": "update", "id": "web", "spec": service(replicas=5, Labels=labels)}
     assert "replicas is ignored" in (await page.ok("/api/actions/plan", update))["notes"]
+
+
+async def test_a_rollback_needs_its_images(daemon: Daemon, page: Page) -> None:
+    for files in (upload(WEB), upload(WEB.replace("busybox", "nginx"))):
+        planned = await page.ok("/api/stacks/plan", files)
+        await page.ok("/api/stacks/apply", files | {"version": planned["version"]})
+    asked = {"stack": "shop", "to": 1}
+    daemon.engine_paths = {"/distribution/busybox:latest/json"}
+    assert (await page.ok("/api/revert/plan", asked))["notes"] == ""
+    daemon.engine_paths = {"/images/busybox:latest/json"}
+    planned = await page.ok("/api/revert/plan", asked)
+    assert "Only nodes that have it" in planned["notes"]
+    daemon.engine_paths, before = set(), daemon.cluster.view().index
+    for step in ("plan", "apply"):
+        _, answer = await page.call(f"/api/revert/{step}", asked | {"version": planned["version"]})
+        assert "busybox:latest is not available" in answer["message"]
+    assert daemon.cluster.view().index == before

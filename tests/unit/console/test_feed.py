@@ -3,12 +3,15 @@ import contextlib
 
 import pytest
 
+from swarmd.console.client import Client
 from swarmd.console.logs import Decoder
+from swarmd.console.mirror import Mirror
+from swarmd.console.summary import Task
 from swarmd.model.task import TaskState, TaskStatus
-from swarmd.store.entry import PatchTask
+from swarmd.store.entry import Delete, Kind, PatchTask, PutNode
 from swarmd.wire.logs import frame
 from swarmd.wire.swarm import Standing
-from tests.unit.api_nouns.parts import service
+from tests.unit.api_nouns.parts import service, worker
 from tests.unit.console.parts import Daemon, Page
 
 
@@ -32,7 +35,7 @@ async def test_pages_share_one_listing_of_a_quiet_swarm(daemon: Daemon, page: Pa
             stream = await stack.enter_async_context(page.stream("/state"))
             assert "tables" in await stream.receive_json()
             await asyncio.sleep(0.02)
-    assert [request.path for request in daemon.requests].count("/tasks") == 1
+    assert [request.path for request in daemon.requests].count("/services") == 1
 
 
 async def test_a_node_that_is_no_manager_says_so_until_it_is(daemon: Daemon, page: Page) -> None:
@@ -50,8 +53,57 @@ async def test_waiting_tasks_are_one_problem(daemon: Daemon, page: Page) -> None
     web = await daemon.api.create(spec)
     await daemon.cluster.settle()
     found = await tables(page)
-    assert "and 1 more wait: no suitable node" in found["problems"][web]["text"]
+    assert (
+        "and 1 more wait: host-n1 does not have 3 GiB of memory free"
+        in found["problems"][web]["text"]
+    )
     assert found["nodes"]["n1"]["reservedMemory"] == 6 << 30
+
+
+@pytest.mark.parametrize(
+    ("reserved", "constraints", "text"),
+    [
+        ({"MemoryBytes": 9 << 30}, [], "no node has 9 GiB of memory free"),
+        ({"NanoCPUs": 5 * 10**9}, ["node.role==worker"], "no suitable node has 5 cores free"),
+        ({}, ["node.labels.disk==ssd"], "no node meets node.labels.disk==ssd"),
+    ],
+)
+async def test_each_problem_names_what_is_lacking(
+    daemon: Daemon, page: Page, reserved: object, constraints: list[str], text: str
+) -> None:
+    await daemon.cluster.commit(PutNode(record=worker("n2")))
+    names = "abcdefg"  # more than one update explains
+    for name in names:
+        spec = service(name, 1)
+        spec["TaskTemplate"]["Resources"] = {"Reservations": reserved}
+        spec["TaskTemplate"]["Placement"] = {"Constraints": constraints}
+        await daemon.api.create(spec)
+    await daemon.cluster.settle()
+    async with page.stream("/state") as stream:
+        found = (await stream.receive_json())["tables"]["problems"]
+        found |= (await stream.receive_json())["changes"]["problems"]
+    assert {one["text"] for one in found.values()} == {f"{n}.1 waits: {text}" for n in names}
+
+
+async def test_the_mirror_loads_only_what_changed(daemon: Daemon) -> None:
+    await daemon.api.create(service(replicas=3))
+    await daemon.cluster.settle()
+    async with contextlib.aclosing(Client(daemon.host)) as client:
+        mirror = Mirror(client)
+        await mirror.update()
+        kept, stopped, removed = mirror.tasks.values()
+        await daemon.cluster.commit(
+            PatchTask(id=stopped.id, desired_state=TaskState.SHUTDOWN),
+            Delete(kind=Kind.TASK, id=removed.id),
+            PutNode(record=worker("n2")),
+        )
+        await mirror.update()
+        assert mirror.tasks[kept.id] is kept
+        assert list(mirror.tasks.values()) == await client.get("/tasks", kind=list[Task])
+        assert list(mirror.nodes.values()) == await client.get("/nodes")
+        del mirror.tasks[kept.id]  # as if another log had brought an old task
+        await mirror.update()
+        assert mirror.tasks[kept.id] == kept
 
 
 async def test_a_failed_task_is_a_problem(daemon: Daemon, page: Page) -> None:

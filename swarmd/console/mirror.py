@@ -1,0 +1,43 @@
+"""A copy of the swarm's nodes and tasks, which are too many to list after every change."""
+
+import msgspec
+
+from swarmd.console.client import Client, Json
+from swarmd.console.summary import Task
+
+
+class _Changes(msgspec.Struct, frozen=True, rename="pascal"):
+    index: int
+    nodes: list[Json]
+    tasks: list[Task]
+    node_ids: list[str] = msgspec.field(name="NodeIDs")
+    task_ids: list[str] = msgspec.field(name="TaskIDs")
+
+
+class Mirror:
+    """Asks only for the objects that were written since its last update."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._index = 0
+        self.nodes: dict[str, Json] = {}
+        self.tasks: dict[str, Task] = {}
+
+    async def update(self) -> None:
+        """Catch up.  Starts over if the log is another one, as after a restore."""
+        if not await self._load(self._index):
+            await self._load(0)
+
+    async def _load(self, since: int) -> bool:
+        found: _Changes = await self._client.get("/swarmd/index", {"since": str(since)}, _Changes)
+        if found.index < since:
+            return False
+        nodes = self.nodes | {node["ID"]: node for node in found.nodes}
+        tasks = self.tasks | {task.id: task for task in found.tasks}
+        try:
+            self.nodes = {key: nodes[key] for key in found.node_ids}
+            self.tasks = {key: tasks[key] for key in found.task_ids}
+        except KeyError:
+            return False
+        self._index = found.index
+        return True
