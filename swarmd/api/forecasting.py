@@ -11,7 +11,8 @@ from swarmd.api import decide_service, respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.planning import Planning
-from swarmd.dispatcher.forecast import HORIZON, Forecast, compared
+from swarmd.dispatcher.differences import is_local_volume
+from swarmd.dispatcher.forecast import HORIZON, Forecast, Move, compared
 from swarmd.dispatcher.hasten import hastened
 from swarmd.errors import BadRequestError
 from swarmd.model.ids import NodeID, id_from
@@ -52,7 +53,28 @@ class Forecasting:
             forecast.change(*shorter)
         for _ in forecast.run():
             await asyncio.sleep(0)
-        return respond.json({"Services": compared(view, forecast.view()), "IsExact": is_exact})
+        after = forecast.view()
+        moves = compared(view, after)
+        warnings = [*_left_volumes(view, moves), *_lost_quorum(after)]
+        return respond.json({"Services": moves, "IsExact": is_exact, "Warnings": warnings})
+
+
+def _lost_quorum(view: View) -> Iterator[str]:
+    voters = [node for node in view.nodes().values() if node.member and not node.member.is_learner]
+    up = sum(node.status.state is not NodeState.DOWN for node in voters)
+    if voters and 2 * up <= len(voters):
+        yield (
+            f"The swarm would lose its quorum, with {up} of {len(voters)} managers up. "
+            "No task would move or restart until more than half are up."
+        )
+
+
+def _left_volumes(view: View, moves: Sequence[Move]) -> Iterator[str]:
+    for name in (move.service for move in moves if move.moves):
+        container = view.spec(find_service(view, name)).task_template.container_spec
+        mounts = container.mounts if container else ()
+        if paths := [mount.target for mount in mounts if is_local_volume(mount)]:
+            yield f"{name} would move without its data in {', '.join(paths)}."
 
 
 def _changes(

@@ -45,7 +45,9 @@ async def rebalance(call: Call) -> Response:
         await asyncio.sleep(0)
     if call.request.method == "POST":
         await call.write(decide)
-    return respond.json({"Services": compared(view, forecast.view()), "Skipped": skipped})
+    # A service that merely has pending tasks is no move.
+    moves = [one for one in compared(view, forecast.view()) if one.moves or one.before != one.after]
+    return respond.json({"Services": moves, "Skipped": skipped})
 
 
 def _requested(service: Service) -> Change:

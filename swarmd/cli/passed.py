@@ -1,6 +1,6 @@
 """`swarmd exec`, `cp`, `stats` and `top`: run the docker CLI against swarmd's socket.
 
-So they take tasks of all nodes: `swarmd exec -it web.2 sh`.
+So they take tasks of all nodes: `swarmd exec web.2 sh`.
 """
 
 import os
@@ -11,6 +11,8 @@ import click
 
 from swarmd.cli.command import Session
 from swarmd.errors import PreconditionError
+
+_SHELLS = ("sh", "ash", "bash", "dash", "zsh")
 
 
 class Passed(click.Command):
@@ -30,7 +32,14 @@ class Passed(click.Command):
                 f"`swarmd {self.name}` needs the docker command: install it (`apt install docker-cli`, "
                 "or docker.io before Debian 13)"
             )
-        os.execv(program, ["docker", "--host", session.host, str(self.name), *ctx.args])
+        flags = ["-it"] if self.name == "exec" and _wants_terminal(ctx.args) else []
+        os.execv(program, ["docker", "--host", session.host, str(self.name), *flags, *ctx.args])
+
+
+def _wants_terminal(args: list[str]) -> bool:
+    """Whether a person asks for just a shell, which without `-it` would exit at once."""
+    is_shell = len(args) == 2 and args[1].rpartition("/")[2] in _SHELLS
+    return is_shell and os.isatty(0) and os.isatty(1)
 
 
 exec_, cp, stats, top = (

@@ -136,9 +136,9 @@ def record(
         with contextlib.redirect_stdout(io.StringIO()):
             command(Session(client.host, client))
     except SwarmError:
-        if client.has_written and not is_json:
+        if client.has_written and not is_json and (found := client.outcome())["Differences"]:
             click.echo("These changes would be made before the error below:\n")
-            show(client.outcome(), is_json=False)
+            show(found, is_json=False)
         raise
     return client
 

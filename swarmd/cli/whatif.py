@@ -54,6 +54,8 @@ def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
         click.echo(json.dumps(found, indent=4, ensure_ascii=False))
     else:
         click.echo("\n".join(map(one_line, (*told(found["Services"]), *_totals(found)))))
+        for warning in found.get("Warnings", ()):
+            click.echo(one_line(f"Warning: {warning}"))
 
 
 def _client(session: Session, flags: Mapping[str, Any]) -> PlannedClient:

@@ -256,7 +256,7 @@ class _Service:
             return ()
         container = self._before.spec(service).task_template.container_spec
         mounts = container.mounts if container else ()
-        return tuple(mount.source for mount in mounts if mount.source and _is_of_one_node(mount))
+        return tuple(mount.source for mount in mounts if mount.source and is_local_volume(mount))
 
     def _outdated(self, service: Service) -> int:
         clean = Cleanliness(self._after, service)
@@ -307,7 +307,7 @@ def _waits(task: Task) -> bool:
     return task.status.state is TaskState.PENDING
 
 
-def _is_of_one_node(mount: Mount) -> bool:
+def is_local_volume(mount: Mount) -> bool:
     """A volume that the engine's own driver keeps on the node's disk."""
     driver = mount.volume_options.driver_config if mount.volume_options else None
     return mount.type == "volume" and (

@@ -85,7 +85,10 @@ def read_schedule(expression: str, zone: str) -> Schedule:
     try:
         is_ever = schedule.next_after(0) is not None
     except CronSimError as error:
-        raise InvalidArgumentError(f"schedule {expression!r}: {error}") from error
+        raise InvalidArgumentError(
+            f"schedule {expression!r}: {error}. Write a minute (0-59), an hour (0-23), "
+            "a day that the month has, a month (1-12) and a day of the week (0-7)"
+        ) from error
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError) as error:
         raise InvalidArgumentError(
             f"time zone {zone!r} is not known: write it as in Europe/Berlin"

@@ -219,3 +219,15 @@ def test_json_is_of_dry_runs_only(cli: Cli) -> None:
     ran = cli("node", "rm", "--json", "n")
     assert (ran.code, ran.err) == (1, "--json requires --dry-run\n")
     assert cli.canned.asked == []
+
+
+def test_an_error_after_writes_that_change_nothing_stands_alone(
+    cli: Cli, compose_file: str
+) -> None:
+    same = {"Status": 201, "Body": {"Id": "x"}}
+    refused = {"Status": 400, "Body": {"message": "port '80' is taken"}}
+    rounds = [(same,), (same, refused), (same,)]
+    cli.answers({"POST /swarmd/plan": [Answer(planned(answers=one)) for one in rounds]})
+    ran = cli("stack", "plan", "-c", compose_file, *ARGS)
+    assert (ran.code, ran.out) == (1, "")
+    assert "is taken" in ran.err

@@ -8,6 +8,7 @@ from swarmd.cli.whatif import told
 from swarmd.store.apply import snapshot
 from swarmd.wire import backup
 from swarmd.wire.packed import pack
+from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 from tests.unit.dispatcher.cluster import GIB, Cluster, spec
 from tests.unit.dispatcher.test_place import reserved
@@ -95,3 +96,9 @@ def test_each_service_is_a_line_with_its_nodes() -> None:
         "  1 without a node: no suitable node",
     ]
     assert list(told([])) == ["Every task would stay where it is."]
+
+
+def test_warnings_come_last(cli: Cli) -> None:
+    found = {"Services": [], "IsExact": True, "Warnings": ["No quorum."]}
+    cli.answers({"GET /swarmd/whatif": Answer(found)})
+    assert cli("whatif", "--down", "n1").out.endswith("Warning: No quorum.\n")
