@@ -1,5 +1,6 @@
 // A service's CPU, memory and connections over the last day.
 import { useLoaded } from "./api.js";
+import { usagePeriodMs } from "./node.js";
 import { Alert, bytes, count, html, number, time, useState } from "./ui.js";
 
 function Chart({ title, values = [], stepMs, format }) {
@@ -30,8 +31,8 @@ function Chart({ title, values = [], stepMs, format }) {
   </figure>`;
 }
 
-export function Usage({ service }) {
-  const { data, error } = useLoaded(`/services/${service.id}/usage`, { everyMs: 15000 });
+export function Usage({ swarm, service }) {
+  const { data, error } = useLoaded(`/services/${service.id}/usage`, { everyMs: 3 * usagePeriodMs(swarm) });
   if (data && !data.Cores.length && !service.running) return null;
   const stepMs = data?.StepSeconds * 1000;
   return html`<div class="charts" style=${service.colour}>

@@ -13,9 +13,12 @@ export function nodeState(node) {
 export const NodeState = ({ node }) => html`<${Badge} text=${nodeState(node)} />`;
 export const cores = (value) => String(+value.toFixed(value < 100 ? 2 : 0));
 
-/** Usage by node id. The manager asks every node for it, so a large swarm is asked less often. */
+/** The manager asks every node for its usage, so a large swarm is asked less often. */
+export const usagePeriodMs = (swarm) => Math.max(5000, 30 * swarm.nodes.length);
+
+/** Usage by node id. */
 export function useUsage(swarm) {
-  const { data, error } = useLoaded("/usage", { everyMs: Math.max(5000, 30 * swarm.nodes.length) });
+  const { data, error } = useLoaded("/usage", { everyMs: usagePeriodMs(swarm) });
   return (!error && data?.Nodes) || {};
 }
 

@@ -62,6 +62,7 @@ function Tile({ node, tasks, usage }) {
 function Tiles({ shown, usage }) {
   const up = shown.map((one) => one.node).filter((node) => node.state === "ready");
   const measured = up.map((node) => usage[node.id]).filter(Boolean);
+  const letters = Math.max(...shown.map((one) => one.node.name.split(".")[0].length));
   const sum = (rows, ...keys) =>
     Object.fromEntries(keys.map((key) => [key, rows.reduce((total, row) => total + row[key], 0)]));
   return html`<section class="card" aria-label="Total usage">
@@ -72,7 +73,8 @@ function Tiles({ shown, usage }) {
       <${MeterKey} />
     </div>
   </section>
-  <div class="tiles">${shown.map((one) => html`<${Tile} key=${one.node.id} ...${one} usage=${usage[one.node.id]} />`)}</div>`;
+  <div class="tiles" style="--letters:${letters}">${shown.map((one) => html`
+    <${Tile} key=${one.node.id} ...${one} usage=${usage[one.node.id]} />`)}</div>`;
 }
 
 function Nodes({ swarm, shown }) {

@@ -10,15 +10,26 @@ import { Terminal } from "./terminal.js";
 import { Timeline } from "./timeline.js";
 import { byName, Heading, href, html, Loading, Missing, Replicas, useFirst, useRef } from "./ui.js";
 
+/** One line for all nodes with the same reason. */
+function refusals(nodes) {
+  const all = nodes.flatMap((node) => node.Refusals.map((one) => ({ name: node.Hostname, text: one.Text })));
+  return [...Map.groupBy(all, (one) => one.text)].map(([text, same]) => {
+    const names = same.sort(byName).slice(0, 3).map((one) => one.name).join(", ");
+    return `${names}${same.length > 3 ? ` and ${same.length - 3} more` : ""}: ${text}`;
+  });
+}
+
 function Why({ service, problem }) {
   const { data } = useLoaded(`/services/${service.id}/explain`, { stamp: service.stamp });
   const [lines, more] = useFirst(data ? [
-    ...data.Nodes.flatMap((node) => node.Refusals.map((one) => `${node.Hostname}: ${one.Text}`)),
+    ...refusals(data.Nodes),
     ...data.Failures.map((one) => `${one.Count} × ${one.Text}${one.Hostname && `, last on ${one.Hostname}`}`),
   ] : [], 6);
   return html`<section class="card why" aria-label="Why">
     <h2>${problem.text}</h2>
     <ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>${more}
+    ${data?.Changes.length > 0 && html`<p class="muted">Any one of these changes would place a task:</p>
+      <ul>${data.Changes.map((line) => html`<li>${line}</li>`)}</ul>`}
     ${data?.Remedy && html`<p class="muted">This would help:</p><pre>${data.Remedy}</pre>`}
   </section>`;
 }
@@ -66,7 +77,7 @@ function Spec({ service }) {
     <div class="halves">${card("Current spec", data.current)}${card("Previous spec", data.previous)}</div>`;
 }
 
-const Tasks = (props) => html`<${Usage} service=${props.service} /><${Timeline} ...${props} />`;
+const Tasks = (props) => html`<${Usage} ...${props} /><${Timeline} ...${props} />`;
 const Changes = ({ service }) => html`<${History} query=${{ object: service.id, kind: "service" }} />`;
 
 const TABS = [
@@ -90,7 +101,7 @@ function Tabs({ swarm, service, may, tab }) {
   return html`<nav class="tabs" aria-label="Service">${tabs.map((one) => html`
       <a href=${href("services", service.id, one.path)} aria-current=${one === current && "page"}>${one.title}</a>`)}
     </nav>
-    ${tasks ? html`<${current.View} ...${{ service, tasks }} />` : html`<${Loading} error=${error} />`}`;
+    ${tasks ? html`<${current.View} ...${{ swarm, service, tasks }} />` : html`<${Loading} error=${error} />`}`;
 }
 
 export function Service(props) {
