@@ -71,14 +71,14 @@ class Task(_Part, frozen=True, kw_only=True):
         return self.desired_state.rank < TaskState.SHUTDOWN.rank
 
     @property
-    def lacks_node(self) -> bool:
-        """Whether it waits because every node has refused it."""
-        return self.status.err.startswith("no suitable node") and self.is_wanted
+    def is_waiting(self) -> bool:
+        """Whether the scheduler has tried it, and cannot assign it yet."""
+        return bool(self.status.err) and self.status.state is TaskState.PENDING and self.is_wanted
 
 
 def unplaced(services: Sequence[Json], tasks: Sequence[Task]) -> dict[str, object]:
     """For each service whose tasks find no node, a value that changes with the cause."""
-    errors = {task.service_id: task.status.err for task in tasks if task.lacks_node}
+    errors = {task.service_id: task.status.err for task in tasks if task.is_waiting}
     return {s["ID"]: (s["Version"], errors[s["ID"]]) for s in services if s["ID"] in errors}
 
 
@@ -226,8 +226,7 @@ def _problem(service: Json, tasks: Sequence[Task], shortage: str) -> str:
     def name(task: Task) -> str:
         return f"{service['name']}.{task.slot}" if task.slot else str(service["name"])
 
-    troubled = [task for task in tasks if task.status.err]
-    waiting = [t for t in troubled if t.is_wanted and t.status.state is TaskState.PENDING]
+    waiting = [task for task in tasks if task.is_waiting]
     if waiting:
         first = min(waiting, key=lambda task: task.slot)
         verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
@@ -235,19 +234,23 @@ def _problem(service: Json, tasks: Sequence[Task], shortage: str) -> str:
     update = service["update"] or {}
     if update.get("State", "").endswith("paused"):
         return f"{service['name']}: {update.get('Message', 'update paused')}"
-    if service["running"] < service["desired"] and (failed := _last_failure(tasks)):
+    is_short = service["running"] < service["desired"]
+    if is_short and (failed := _last_ended(tasks, TaskState.FAILED, TaskState.REJECTED)):
         return f"{name(failed)} failed: {failed.status.err}"
+    if is_short and not service["mode"].endswith("job"):
+        live = {t.slot or t.node_id for t in tasks if not t.status.state.is_terminal}
+        ended = _last_ended(tasks, TaskState.COMPLETE)
+        if ended and (ended.slot or ended.node_id) in live:
+            return f"{name(ended)} restarts: its command exited with status 0"
     return ""
 
 
-def _last_failure(tasks: Sequence[Task]) -> Task | None:
-    """The newest failed task whose slot has run nothing since."""
+def _last_ended(tasks: Sequence[Task], *states: TaskState) -> Task | None:
+    """The newest task in one of the states whose slot has run nothing since."""
     latest = {
         task.slot or task.node_id: task
         for task in sorted(tasks, key=lambda task: task.created_at)
         if task.status.state.rank >= TaskState.RUNNING.rank
     }
-    failed = [
-        t for t in latest.values() if t.status.state in (TaskState.FAILED, TaskState.REJECTED)
-    ]
-    return max(failed, key=lambda task: task.created_at, default=None)
+    ended = [t for t in latest.values() if t.status.state in states]
+    return max(ended, key=lambda task: task.created_at, default=None)

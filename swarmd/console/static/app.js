@@ -98,7 +98,7 @@ function Console() {
     </p>`}</div>
     <main ref=${main} tabindex="-1">${swarm && user
       ? html`<${Page} key="${path}/${id}" kind="page" ...${{ swarm, may, id, tab }} />`
-      : !error && html`<${Loading} />`}
+      : error ? html`<h1>Waiting for the swarm</h1>` : html`<${Loading} />`}
     </main>
     ${upload && html`<${Deploy} key=${upload} files=${upload} onFiles=${setUpload} onClose=${() => setUpload(null)} />`}`;
 }

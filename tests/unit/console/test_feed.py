@@ -106,6 +106,29 @@ async def test_the_mirror_loads_only_what_changed(daemon: Daemon) -> None:
         assert mirror.tasks[kept.id] == kept
 
 
+async def test_a_global_task_names_its_own_node(daemon: Daemon, page: Page) -> None:
+    spec = service(replicas=None)
+    spec["TaskTemplate"]["Resources"] = {"Reservations": {"MemoryBytes": 9 << 30}}
+    web = await daemon.api.create(spec)
+    await daemon.cluster.settle()
+    assert "host-n1 does not have 9 GiB" in (await tables(page))["problems"][web]["text"]
+
+
+@pytest.mark.parametrize("condition", ["any", "on-failure"])
+async def test_a_command_that_just_exits_is_a_problem_if_it_restarts(
+    daemon: Daemon, page: Page, condition: str
+) -> None:
+    spec = service(replicas=1)
+    spec["TaskTemplate"]["RestartPolicy"] = {"Condition": condition, "Delay": 3600 * 10**9}
+    await daemon.api.create(spec)
+    await daemon.cluster.settle()
+    (task,) = daemon.cluster.view().tasks()
+    done = TaskStatus(state=TaskState.COMPLETE, timestamp=daemon.cluster.now)
+    await daemon.cluster.commit(PatchTask(id=task.id, status=done))
+    await daemon.cluster.settle()
+    assert ("status 0" in str((await tables(page))["problems"])) == (condition == "any")
+
+
 async def test_a_failed_task_is_a_problem(daemon: Daemon, page: Page) -> None:
     web = await daemon.api.create(service(replicas=1))
     await daemon.cluster.settle()
