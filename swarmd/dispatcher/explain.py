@@ -139,7 +139,19 @@ def _cause(view: View, service: Service) -> str:
     if failures := _failures(view, list(latest.values())):
         first = failures[0]
         return f"on {first.hostname}: {first.text}" if first.hostname else first.text
+    if not latest and service.job is None and _restarts_after_success(tasks):
+        return (
+            "its command exits with status 0 and is restarted. "
+            "Keep it in the foreground, or run it once with --mode replicated-job"
+        )
     return next((task.status.err for task in latest.values()), "")
+
+
+def _restarts_after_success(tasks: Sequence[Task]) -> bool:
+    """Whether a task is about to replace one that exited with status 0."""
+    ended = {key_of(t): t for t in sorted(tasks, key=lambda one: one.created_at) if t.is_terminal}
+    starting = {key_of(t) for t in tasks if t.is_wanted and not (t.is_running or t.is_terminal)}
+    return any(t.state is TaskState.COMPLETE for key, t in ended.items() if key in starting)
 
 
 def _blocked(view: View, service: Service, waiting: Sequence[Task]) -> str:
@@ -196,7 +208,7 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
 def _failures(view: View, tasks: Sequence[Task]) -> tuple[Failure, ...]:
     found: dict[str, Failure] = {}
     for task in sorted(tasks, key=lambda one: one.observed_at):
-        is_stuck = task.is_wanted and task.node_id
+        is_stuck = task.is_wanted and task.node_id and task.state is not TaskState.PENDING
         text = task.status.err
         if text and (task.status.state in _FAILED or is_stuck):
             node = view.node(task.node_id)

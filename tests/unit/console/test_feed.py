@@ -7,6 +7,7 @@ from swarmd.console.client import Client
 from swarmd.console.logs import Decoder
 from swarmd.console.mirror import Mirror
 from swarmd.console.summary import Task
+from swarmd.dispatcher.control.control import control
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.store.entry import Delete, Kind, PatchTask, PutNode
 from swarmd.wire.logs import frame
@@ -18,6 +19,13 @@ from tests.unit.console.parts import Daemon, Page
 async def tables(page: Page) -> dict[str, dict]:
     async with page.stream("/state") as stream:
         return (await stream.receive_json())["tables"]
+
+
+async def decide(daemon: Daemon) -> None:
+    """Run the leader's passes without the agents."""
+    cluster = daemon.cluster
+    docket = cluster.agenda.take(cluster.tables, cluster.now)
+    await cluster.commit(*control(cluster.view(), docket, cluster.now).changes)
 
 
 async def test_a_page_gets_the_state_and_then_only_changes(daemon: Daemon, page: Page) -> None:
@@ -110,7 +118,7 @@ async def test_a_global_task_names_its_own_node(daemon: Daemon, page: Page) -> N
     spec = service(replicas=None)
     spec["TaskTemplate"]["Resources"] = {"Reservations": {"MemoryBytes": 9 << 30}}
     web = await daemon.api.create(spec)
-    await daemon.cluster.settle()
+    await decide(daemon)
     assert "host-n1 does not have 9 GiB" in (await tables(page))["problems"][web]["text"]
 
 
@@ -125,7 +133,7 @@ async def test_a_command_that_just_exits_is_a_problem_if_it_restarts(
     (task,) = daemon.cluster.view().tasks()
     done = TaskStatus(state=TaskState.COMPLETE, timestamp=daemon.cluster.now)
     await daemon.cluster.commit(PatchTask(id=task.id, status=done))
-    await daemon.cluster.settle()
+    await decide(daemon)
     assert ("status 0" in str((await tables(page))["problems"])) == (condition == "any")
 
 

@@ -205,3 +205,22 @@ def test_a_failed_update_was_rolled_back_or_can_be(action: FailureAction, remedy
     cluster.pass_time(60)
     found = explained(cluster)
     assert (found.remedy, found.is_rolled_back) == (remedy, not remedy)
+
+
+def test_a_command_that_just_exits_is_the_cause_until_its_slot_runs() -> None:
+    cluster = Cluster(nodes=1)
+    cluster.deploy(spec(1, restart_policy=no_delay()))
+    cluster.settle()
+    cluster.set_status(cluster.tasks()[0], TaskState.COMPLETE)
+    cluster.think()
+    assert "exits with status 0" in explained(cluster).cause
+    cluster.settle()
+    assert explained(cluster).cause == ""
+
+
+def test_a_global_task_without_room_has_not_failed() -> None:
+    cluster = Cluster(nodes=1)
+    cluster.deploy(spec(None, resources=reserved(memory=9 * GIB)))
+    cluster.settle()
+    found = explained(cluster)
+    assert (found.failures, found.cause) == ((), "insufficient resources on 1 node")
