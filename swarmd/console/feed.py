@@ -90,7 +90,7 @@ class Feed:
             lists["nodes"] = list(self._mirror.nodes.values())
             tasks = list(self._mirror.tasks.values())
             waiting = unplaced(lists["services"], tasks)
-            shortages = await self._shortages.update(waiting)
+            shortages = await self._shortages.update(waiting, began)
             self._publish(summarize(lists, tasks, shortages), "")
             self._index = index if len(shortages) == len(waiting) else None
         return clock() - began

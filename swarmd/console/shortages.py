@@ -1,6 +1,5 @@
 """Names what waiting tasks lack.  Their own error is Docker's, such as "insufficient resources"."""
 
-import asyncio
 import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -26,9 +25,8 @@ class Shortages:
         self._client = client
         self._known: dict[str, _Known] = {}
 
-    async def update(self, stamps: Mapping[str, object]) -> dict[str, str]:
+    async def update(self, stamps: Mapping[str, object], now: float) -> dict[str, str]:
         """The phrases known so far, by service id.  A new stamp discards the service's phrase."""
-        now = asyncio.get_running_loop().time()
         known = self._known = {k: v for k, v in self._known.items() if stamps.get(k) == v.stamp}
         due = [key for key in stamps if key not in known]
         due += [key for key, one in known.items() if now - one.at > _FRESH_S]
