@@ -10,7 +10,15 @@ from swarmd.dispatcher.scheduler import place
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.node import Availability
 from swarmd.model.settings import PREFER, STRATEGY, TAINTS, TOLERATE
-from swarmd.model.spec import Reservations, ResourceRequirements, UpdateConfig, UpdateOrder
+from swarmd.model.spec import (
+    Placement,
+    PlacementPreference,
+    Reservations,
+    ResourceRequirements,
+    Spread,
+    UpdateConfig,
+    UpdateOrder,
+)
 from swarmd.model.validate import check_service, normalised
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, constraints, spec
@@ -127,16 +135,20 @@ def test_groups_stay_even_when_scaling_down_and_when_a_rack_fails(cluster: Check
     assert racks(cluster) == "aaabbb"
 
 
-@pytest.mark.parametrize("domains", [3, 120])
+@pytest.mark.parametrize(("domains", "preferences"), [(3, 0), (120, 0), (3, 1)])
 def test_grouping_checks_each_node_and_task_only_a_few_times(
-    domains: int, monkeypatch: pytest.MonkeyPatch
+    domains: int, preferences: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = Checked(0)
     for number in range(120):
         cluster.add_node(f"n{number}", rack=str(number % domains))
     checks, first_no = [], place.first_no
     monkeypatch.setattr(place, "first_no", lambda *args: checks.append(1) or first_no(*args))
-    cluster.ask(spec(240, placement=constraints("node.labels.rack GROUP_BY")))
+    by_rack = (PlacementPreference(spread=Spread(spread_descriptor="node.labels.rack")),)
+    placement = Placement(
+        constraints=("node.labels.rack GROUP_BY",), preferences=by_rack[:preferences]
+    )
+    cluster.ask(spec(240, placement=placement))
     assert set(Counter(task.node_id for task in cluster.tasks()).values()) == {2}
     assert len(checks) <= 3 * (120 + 240)
 
