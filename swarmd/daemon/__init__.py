@@ -46,6 +46,7 @@ Every node:
     trust        verifies callers and servers
     dispatching  the agent's client of the dispatcher
     following    chooses the manager that the agent calls
+    liveness     verifies repeated reports that a node is dead
     witness      checks whether another node is alive
     visits       requests to another node's API
     autoscaling  reads metrics and scales services, on the leader

@@ -32,7 +32,7 @@ from swarmd.ingress.vips import VipLoop
 from swarmd.lib.tasks import supervise
 from swarmd.lib.upkeep import Kept, Upkeep
 from swarmd.model.assignment import SessionMessage
-from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork, PlaneNode
 from swarmd.model.devices import BRIDGE_PREFIX, VXLAN_PREFIX
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.spec import ContainerSpec
@@ -227,6 +227,10 @@ class DataPlanes:
         """The networks that the leader sent this node, and its node-local networks."""
         plane = self._serving.plane()
         return (*(() if plane is None else plane.networks), *self.local.networks)
+
+    def node(self, node_id: NodeID) -> PlaneNode | None:
+        """A node as the leader described it."""
+        return next((n for n in (self._serving.told or DataPlane()).nodes if n.id == node_id), None)
 
     @property
     def service_names(self) -> dict[ServiceID, str]:

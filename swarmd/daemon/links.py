@@ -116,6 +116,14 @@ class Links:
                 self._new.put_nowait((address, link))
             return link
 
+    async def answers(self, address: str, node_id: str) -> bool:
+        """Whether this very node accepts a new connection at the address."""
+        try:
+            (await self.dial(address, RPC, node_id=node_id)).close()
+        except UnavailableError:
+            return False
+        return True
+
     def _is_welcome(self, peer: Peer, address: str) -> bool:
         """Still: it may have been demoted since it was dialled."""
         try:

@@ -23,6 +23,7 @@ from swarmd.daemon.image_pruning import Pruner
 from swarmd.daemon.images import Images
 from swarmd.daemon.incoming import Incoming
 from swarmd.daemon.links import Links
+from swarmd.daemon.liveness import Liveness
 from swarmd.daemon.managing import Managing
 from swarmd.daemon.measuring import Collector, Sampler
 from swarmd.daemon.moving import elsewhere, placed
@@ -147,6 +148,7 @@ class Node:
             node_id=identity.node_id,
             cluster_id=identity.cluster_id,
         )
+        self._liveness = Liveness(self._on_liveness, self._answers)
         self.gossip = self._new_gossip()
         self.examiner = Examiner(
             ports,
@@ -178,6 +180,7 @@ class Node:
                     ("links", self.links.run),
                     ("peers", self.peers.run),
                     ("gossip", self._gossip),
+                    ("liveness", self._liveness.run),
                     ("agent", self.agent.run),
                     ("certificate", self.renewing.run),
                     ("connections", self._incoming.run),
@@ -375,13 +378,18 @@ class Node:
     def _door_of(self, host: str, node: NodeRecord | None) -> Address:
         return join_address(host, port_of(node, self.identity.advertise_address))
 
-    async def _tell_peer(self, node: PlaneNode, withdrawn: Withdrawn) -> None:
+    def _address_of(self, node: PlaneNode) -> str:
         host = node.addresses[0]
         address = join_address(host, node.port) if node.port else self._door_of(host, None)
-        for manager in self.identity.managers:
-            if manager.node_id == node.id:
-                address = Address(manager.address)
+        return next((m.address for m in self.identity.managers if m.node_id == node.id), address)
+
+    async def _tell_peer(self, node: PlaneNode, withdrawn: Withdrawn) -> None:
+        address = self._address_of(node)
         await self.peers.call(address, methods.WITHDRAWN, pack(withdrawn), timeout_s=TOLD_S)
+
+    async def _answers(self, node_id: NodeID) -> bool:
+        node = self.planes.node(node_id)
+        return node is not None and await self.peers.answers(self._address_of(node), node_id)
 
     def _records(self) -> View | None:
         manager = self.managing.manager
@@ -457,12 +465,15 @@ class Node:
         node_id = NodeID(member.node_id)
         if not is_gone:
             self._learn(elsewhere(self.identity.managers, node_id, member.address))
-        self.planes.on_liveness(node_id, is_alive=not is_gone)
-        if self.following.on_liveness(node_id, is_alive=not is_gone):
-            self.agent.manager_heard()
+        self._liveness.hear(node_id, is_alive=not is_gone)
         manager = self.managing.manager
         if member.status is Status.DEAD and manager is not None and manager.leading is not None:
             manager.leading.dispatcher.suspect(node_id)
+
+    def _on_liveness(self, node_id: NodeID, is_alive: bool) -> None:
+        self.planes.on_liveness(node_id, is_alive=is_alive)
+        if self.following.on_liveness(node_id, is_alive=is_alive):
+            self.agent.manager_heard()
 
     def _dead(self) -> list[NodeID]:
         members = self.gossip.members()

@@ -71,13 +71,36 @@ def registered(
         engine_reachable=request.engine_reachable,
         since=before.since if is_as_before else now,
     )
+    _check_data_path(view, node, request.description, status.addr)
     return _put(node, status=status, description=_readable(view, node, request.description))
 
 
 def described(view: View, node_id: NodeID, description: NodeDescription) -> Sequence[Change]:
     """The changes that record a node's new description."""
     node = view.node(node_id)
-    return () if node is None else _put(node, description=_readable(view, node, description))
+    if node is None:
+        return ()
+    _check_data_path(view, node, description, node.status.addr)
+    return _put(node, description=_readable(view, node, description))
+
+
+def _check_data_path(view: View, node: Node, description: NodeDescription, host: str) -> None:
+    """Raise InvalidArgumentError for a new data path address inside an overlay network.
+
+    All other nodes would refuse to set up that network.  `host` is the address that the node's
+    connection comes from, which is more than a claim.
+    """
+    text = _written(ipaddress.ip_address, description.data_path_address)
+    if text in ("", host, node.description and node.description.data_path_address):
+        return
+    for network in view.networks().values():
+        for subnet in () if network.spec.is_node_local else network.bridge_subnets:
+            if ipaddress.ip_address(text) in ipaddress.ip_network(subnet):
+                raise InvalidArgumentError(
+                    f"the data path address {text} is inside network {network.spec.name} "
+                    f"({subnet}): join with another --data-path-addr, or create that network with "
+                    "another subnet"
+                )
 
 
 def _readable(view: View, node: Node, description: NodeDescription) -> NodeDescription:

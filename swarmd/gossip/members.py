@@ -238,7 +238,7 @@ class GossipCore:
     ) -> None:
         if known is None:
             # Nobody needs to know of the dead whom he has not known alive.
-            if member.is_live:
+            if member.is_live and len(self._table) < self._settings.most_members:
                 self._take_over(member, by, own)
         elif member.overrules(known):
             self._take_over(member, by, own)

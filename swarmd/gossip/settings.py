@@ -29,6 +29,8 @@ class GossipSettings(msgspec.Struct, frozen=True, kw_only=True):
     reconnect_interval_s: Seconds = 1.0
     #: how long dead members are retried (networkdb: 24 h)
     forget_s: Seconds = 24 * 3600.0
+    #: further members are ignored, so that invented ones cannot fill the memory
+    most_members: int = 50_000
 
 
 DEFAULTS = GossipSettings()

@@ -22,6 +22,9 @@ class Table:
         self._live: list[str] = []
         self._digest: int | None = None
 
+    def __len__(self) -> int:
+        return len(self._members)
+
     @property
     def me(self) -> GossipMember:
         """This node as it describes itself."""

@@ -6,9 +6,10 @@ import pytest
 
 from swarmd.daemon import methods
 from swarmd.daemon.logs import JsonFormatter
-from swarmd.errors import NotPermittedError, SwarmError
-from swarmd.model.node import Role
+from swarmd.errors import InvalidArgumentError, NotPermittedError, SwarmError
+from swarmd.model.node import NodeDescription, Role
 from swarmd.usage.reports import Current, Load
+from swarmd.wire.packed import pack
 from swarmd.wire.swarm import JoinRequest
 from tests.unit.daemon.asking import inspected, lock, rotate
 from tests.unit.daemon.swarm import Swarm
@@ -37,6 +38,18 @@ def test_the_debug_log_holds_no_token_and_no_key(
         logged = "".join(map(JsonFormatter().format, caplog.records))
         assert swarm.node(swarm.third).id in logged
         assert [text for text in hidden if text in logged] == []
+
+    swarm.loop.run_until_complete(story())
+
+
+def test_a_worker_cannot_claim_an_address_inside_a_network(swarm: Swarm) -> None:
+    async def story() -> None:
+        await swarm.join(swarm.second, Role.WORKER)
+        (ingress,) = swarm.first.daemon.view().networks().values()
+        claim = NodeDescription(data_path_address=ingress.subnets[0].gateway)
+        node = node_of(swarm.second)
+        with pytest.raises(InvalidArgumentError, match="is inside network ingress"):
+            await node.links.call(node.following.leader, methods.DESCRIBE, pack(claim), timeout_s=5)
 
     swarm.loop.run_until_complete(story())
 

@@ -19,6 +19,7 @@ from swarmd.gossip.messages import (
     Status,
 )
 from swarmd.gossip.outbox import Send
+from swarmd.gossip.settings import GossipSettings
 from swarmd.ports import Address
 from tests.unit.gossip.swarm import SeededRandom, address_of
 
@@ -83,6 +84,15 @@ class Bench:
 
     def status(self, node_id: str) -> Status:
         return {row.node_id: row.status for row in self.core.members()}[node_id]
+
+
+def test_invented_members_do_not_grow_the_table_beyond_its_limit() -> None:
+    bench = Bench()
+    bench.core = GossipCore(member("me"), SeededRandom(7), START, GossipSettings(most_members=3))
+    for node_id in "abcd":
+        bench.hear("a", News(member(node_id), "a"))
+    bench.hear("b", News(member("b", status=Status.LEFT), "b"))
+    assert bench.core.alive() == ("a", "me")
 
 
 def test_a_ping_is_answered_at_once_if_it_is_meant_for_this_node() -> None:

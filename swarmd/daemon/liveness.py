@@ -1,0 +1,69 @@
+"""Passes gossip's verdicts on, and verifies those about a node that keeps refuting them.
+
+All nodes share gossip's keys, so any of them can report another one dead.  The victim refutes that
+within a second, but a repeated lie would keep traffic and agents away from it.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import NodeID
+from swarmd.ports import Seconds
+
+#: So many reports of a node's death are believed unchecked, until there was none for `QUIET_S`.
+UNCHECKED = 3
+QUIET_S: Seconds = 60.0
+#: The longest wait for a node's answer, and the pause before it is asked again.
+VERIFY_S: Seconds = 1.0
+
+
+class Liveness:
+    """Calls `tell(node_id, is_alive)`.  `answers` must verify the node's certificate."""
+
+    def __init__(
+        self, tell: Callable[[NodeID, bool], None], answers: Callable[[NodeID], Awaitable[bool]]
+    ) -> None:
+        self._tell, self._answers = tell, answers
+        #: node → how often it was reported dead, and when last; the oldest comes first
+        self._reports: dict[NodeID, tuple[int, Seconds]] = {}
+        #: reported dead, but still treated as alive
+        self._doubted: dict[NodeID, None] = {}
+        self._bell = Bell()
+
+    def hear(self, node_id: NodeID, *, is_alive: bool) -> None:
+        """Take one of gossip's verdicts."""
+        if is_alive or self._count(node_id) <= UNCHECKED:
+            self._doubted.pop(node_id, None)
+            self._tell(node_id, is_alive)
+        else:
+            self._doubted[node_id] = None
+            self._bell.ring()
+
+    def _count(self, node_id: NodeID) -> int:
+        now, reports = asyncio.get_running_loop().time(), self._reports
+        while reports and reports[oldest := next(iter(reports))][1] < now - QUIET_S:
+            del reports[oldest]
+        count = reports.pop(node_id, (0, now))[0] + 1
+        reports[node_id] = count, now
+        return count
+
+    async def run(self) -> None:
+        """Verify doubted reports until cancelled."""
+        while True:
+            await self._bell.wait()
+            while self._doubted:
+                async with asyncio.TaskGroup() as group:
+                    for node_id in self._doubted:
+                        group.create_task(self._verify(node_id))
+                    await asyncio.sleep(VERIFY_S)
+
+    async def _verify(self, node_id: NodeID) -> None:
+        try:
+            async with asyncio.timeout(VERIFY_S):
+                is_alive = await self._answers(node_id)
+        except TimeoutError:
+            is_alive = False
+        if not is_alive and node_id in self._doubted:
+            del self._doubted[node_id]
+            self._tell(node_id, is_alive)

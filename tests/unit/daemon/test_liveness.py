@@ -1,0 +1,36 @@
+"""A worker that keeps reporting another node dead cannot keep traffic away from it."""
+
+import asyncio
+
+import pytest
+
+from swarmd.daemon.liveness import QUIET_S, UNCHECKED, VERIFY_S
+from swarmd.gossip.messages import Status
+from swarmd.model.node import Role
+from tests.unit.daemon.test_who_may import node_of
+
+
+@pytest.mark.parametrize(("role", "lie"), [(Role.MANAGER, Status.DEAD), (Role.WORKER, Status.LEFT)])
+def test_repeated_reports_of_a_death_are_verified(swarm, role, lie):
+    async def story():
+        await swarm.join(swarm.second, Role.WORKER)
+        await swarm.join(swarm.third, role)
+        await asyncio.sleep(3)
+        hearer, victim = node_of(swarm.second), node_of(swarm.third)
+        (row,) = (m for m in hearer.gossip.members() if m.node_id == victim.identity.node_id)
+
+        async def is_believed():
+            hearer._gossip_changed(row.seen_as(lie))
+            await asyncio.sleep(3 * VERIFY_S)
+            is_dead = row.node_id in hearer.planes._serving._dead
+            hearer._gossip_changed(row)
+            return is_dead
+
+        for pause_s in (0, QUIET_S):
+            await asyncio.sleep(pause_s)
+            believed = [await is_believed() for _ in range(UNCHECKED + 2)]
+            assert believed == [True] * UNCHECKED + [False] * 2
+        victim._incoming.close()
+        assert await is_believed()
+
+    swarm.loop.run_until_complete(story())
