@@ -45,6 +45,7 @@ _RESTORE = (
     "The only way to restore a swarm that has lost consensus is to reinitialize it with "
     "`--force-new-cluster`. Use `--force` to suppress this message."
 )
+_CONSENSUS = "Doing so may lose the consensus of your cluster. " + _RESTORE
 _SETTINGS_STAY = "a recovered swarm keeps its settings: change them afterwards with `swarm update`"
 _PORTS = range(1024, 49152)
 _MAX_SUBNET_SIZE = 29
@@ -103,7 +104,7 @@ class SwarmHandlers:
             raise UnavailableError(_NOT_IN_SWARM)
         if standing.state == "locked" and not request.flag("force"):
             raise UnavailableError(_LOCKED)
-        if standing.is_manager and not request.flag("force"):
+        if (standing.is_manager or standing.has_log) and not request.flag("force"):
             raise UnavailableError(_LEAVING + self._what_is_lost())
         await self._cluster.leave()
         return respond.empty()
@@ -126,6 +127,8 @@ class SwarmHandlers:
         statuses = self._cluster.manager_statuses().values()
         reachable = sum(status.is_reachable for status in statuses)
         unreachable = len(statuses) - reachable
+        if not reachable:  # the store is older than this manager's own membership
+            return _CONSENSUS
         if len(statuses) <= 1:
             return _LAST
         if reachable - 2 <= unreachable:
@@ -133,7 +136,7 @@ class SwarmHandlers:
                 f"Removing this node leaves {reachable - 1} managers out of {len(statuses)}. "
                 "Without a Raft quorum your swarm will be inaccessible. " + _RESTORE
             )
-        return "Doing so may lose the consensus of your cluster. " + _RESTORE
+        return _CONSENSUS
 
 
 def _locking(asked: InitRequest) -> InitRequest:

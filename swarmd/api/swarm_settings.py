@@ -65,7 +65,11 @@ class Settings:
 
     async def show_unlock_key(self, call: Call) -> Response:
         """Respond with the unlock key, which is empty if autolock is off."""
-        return respond.json({"UnlockKey": unlock_key(_cluster(call).lock)})
+        lock, cluster = call.cluster.standing().lock, call.view.cluster
+        # After a restart without a majority the store is older than the key that unlocked it.
+        if not lock.key or (cluster is not None and cluster.lock.number >= lock.number):
+            lock = _cluster(call).lock
+        return respond.json({"UnlockKey": unlock_key(lock)})
 
 
 def _cluster(call: Call) -> Cluster:

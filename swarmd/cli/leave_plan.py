@@ -16,7 +16,9 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
     if swarm["LocalNodeState"] == "inactive":
         raise PreconditionError("This node is not part of a swarm")
     is_manager = swarm.get("ControlAvailable")
-    if (is_manager or swarm["LocalNodeState"] == "locked") and not force:
+    # A manager that restarted without a majority has no `ControlAvailable` yet.
+    is_listed = any(one["NodeID"] == swarm["NodeID"] for one in swarm.get("RemoteManagers") or [])
+    if (is_manager or is_listed or swarm["LocalNodeState"] == "locked") and not force:
         raise PreconditionError(
             "a manager leaves only with --force: add it, or demote the node first"
         )

@@ -141,6 +141,8 @@ class Daemon:
         return Standing(
             state=state,
             is_manager=is_manager,
+            has_log=node.managing.manager is not None,
+            lock=identity.lock,
             error=error,
             node_id=identity.node_id,
             node_address=identity.host,

@@ -12,7 +12,7 @@ from swarmd.errors import BadRequestError, UnsupportedError
 from swarmd.lib.discreet import discreet
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.base import Record
-from swarmd.model.cluster import CFSSL, DEFAULT_ADDR_POOL, Cluster, ClusterSpec
+from swarmd.model.cluster import CFSSL, DEFAULT_ADDR_POOL, Cluster, ClusterSpec, Lock
 from swarmd.model.node import Availability, TLSInfo
 from swarmd.ports import CertificateFacts
 from swarmd.wire.codec import at_path, canonical, convert, parse, to_docker
@@ -184,6 +184,10 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     state: str = "inactive"
     #: it is active as a manager, and can answer for the cluster
     is_manager: bool = False
+    #: it has a Raft log; after a restart without a majority, `is_manager` may still be false
+    has_log: bool = False
+    #: what its keys on disk are encrypted with; never part of `/info`
+    lock: Lock = Lock()
     error: str = ""
     node_id: str = ""
     node_address: str = ""

@@ -316,3 +316,20 @@ def test_the_key_from_before_the_lock_does_not_open_the_raft_files(scene: Scene)
         assert daemon.standing().is_manager
 
     scene.run(story())
+
+
+def test_the_first_manager_unlocked_after_a_power_cut_shows_the_key(swarm: Swarm) -> None:
+    async def story() -> None:
+        await swarm.of_managers()
+        world, first = swarm.world, swarm.first
+        assert first.daemon is not None
+        key = await lock(first.daemon)
+        await asyncio.sleep(5)
+        for machine in world.machines:
+            world.kill(machine, power=True)
+        world.revive(first)
+        assert await world.until(lambda: first.is_up, WITHIN_S)
+        await first.daemon.unlock(parse_unlock_key(key))
+        assert await key_of(first.daemon) == key
+
+    swarm.loop.run_until_complete(story())

@@ -10,13 +10,14 @@ from swarmd.api.doctor import Doctor
 from swarmd.api.info import SwarmInfo
 from swarmd.api.message import Request
 from swarmd.doctor import between
-from swarmd.errors import BadRequestError, NotManagerError
+from swarmd.errors import BadRequestError, NotManagerError, UnavailableError
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.node import NodeState, Role
 from swarmd.model.spec import SECOND
 from swarmd.sim.world import Machine
 from swarmd.wire.errors import HAS_EXPIRED
 from swarmd.wire.swarm import InitRequest
+from tests.unit.daemon.asking import ask
 from tests.unit.daemon.scene import INIT
 from tests.unit.daemon.swarm import API, WITHIN_S, Swarm
 
@@ -303,5 +304,24 @@ def test_a_manager_whose_certificate_expired_answers_info_doctor_and_backup(swar
         texts = [finding["Text"] for finding in json.loads(answer.body)["Findings"]]
         assert str(refusal.value) in texts
         assert not [text for text in texts if "2377" in text]
+
+    swarm.loop.run_until_complete(story())
+
+
+def test_a_manager_that_restarted_without_a_majority_leaves_only_by_force(swarm: Swarm) -> None:
+    """Its store is empty, but its log may be the last copy of the swarm."""
+
+    async def story() -> None:
+        await swarm.of_managers()
+        for machine in swarm.world.machines:
+            swarm.world.kill(machine, power=True)
+        swarm.world.revive(swarm.first)
+        await asyncio.sleep(10)
+        daemon = swarm.first.daemon
+        assert daemon is not None
+        with pytest.raises(UnavailableError, match="--force-new-cluster"):
+            await ask(daemon, "swarm_leave", body={})
+        await ask(daemon, "swarm_leave", {"force": "1"}, {})
+        assert daemon.standing().state == "inactive"
 
     swarm.loop.run_until_complete(story())
