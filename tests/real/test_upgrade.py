@@ -2,7 +2,10 @@
 
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -61,6 +64,43 @@ def test_hosts_are_upgraded_one_after_another_and_no_container_notices(
             assert {task.place for task in running} == {1, 2, 3}
         assert swarm.settled("kept", 6) == before
         assert swarm.containers("kept") == started
+
+
+def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> None:
+    old = swarm.daemons[1].source
+    swarm.docker(1, *CREATE, "kept", "--replicas", "3", "--publish", "8080:80", *SERVE)
+    before = swarm.settled("kept", 3)
+    with _under_load(swarm):
+        for step, (number, to) in enumerate([(2, None), (2, old), (2, None), (1, None), (3, None)]):
+            _upgrade(swarm, number, to=to)
+            swarm.awaited("a service is made", partial(_create, swarm, 2, f"step{step}"))
+            swarm.settled(f"step{step}", 1)
+    assert swarm.settled("kept", 3) == before
+
+
+@contextmanager
+def _under_load(swarm: RealSwarm) -> Iterator[None]:
+    """A client outside asks port 8080 of every node all the time, and must get every answer."""
+    urls = [f"http://{swarm.ip(number)}:8080/" for number in swarm.numbers]
+    argv = ["curl", "-sSf", "--fail-early", "--max-time", "10", "--rate", "30/s", *urls * 10]
+    done = threading.Event()
+
+    def ask() -> None:
+        while not done.is_set():
+            swarm.lab.run(swarm.host(4), argv)
+
+    def replicas_behind(url: str) -> int:
+        once = ["curl", "-s", "--fail-early", "--max-time", "2", *[url] * 20]
+        return len(set(swarm.lab.run(swarm.host(4), once, is_checked=False).split()))
+
+    swarm.eventually("all replicas answer", lambda: all(replicas_behind(u) == 3 for u in urls))
+    with ThreadPoolExecutor(1) as pool:
+        asking = pool.submit(ask)
+        try:
+            yield
+        finally:
+            done.set()
+        asking.result()
 
 
 def test_what_a_later_version_brought_waits_for_the_nodes_that_know_it(
