@@ -114,6 +114,7 @@ class _Converter:
             raise self._at().refusal(f'"{full_name}": {problem}')
         deploy = self._service.get("deploy", {})
         image = self._image()
+        self._check_constraints(deploy.get("placement", {}).get("constraints", []))
         labels = {
             **service_labels(self._service, self.stack),
             **deploy.get("labels", {}),
@@ -136,6 +137,17 @@ class _Converter:
             return expand_per_slot(spec, "" if "network_of" in self._service else self.name)
         except InvalidArgumentError as error:
             raise self._at("volumes").refusal(str(error)) from error
+
+    def _check_constraints(self, constraints: list[str]) -> None:
+        """The daemon would refuse one only after the services before it were deployed."""
+        for constraint in constraints:
+            from swarmd.model.constraints import parse  # noqa: PLC0415 - slow to import
+
+            try:
+                parse(constraint)
+            except InvalidArgumentError as error:
+                at = self._at("deploy", "placement", "constraints")
+                raise at.refusal(f'"{constraint}": {error}') from error
 
     def _image(self) -> str:
         image = self._service.get("image", "")

@@ -49,7 +49,7 @@ FULL: dict[str, Json] = {
                         ]
                     },
                 },
-                "placement": {"constraints": ["a==b"], "preferences": [{"spread": "x"}]},
+                "placement": {"constraints": ["node.id==b"], "preferences": [{"spread": "x"}]},
             },
         },
         "db": {"image": "db", "deploy": None},

@@ -173,6 +173,15 @@ def test_restart_no_is_no_policy() -> None:
     assert "RestartPolicy" not in template
 
 
+def test_a_bad_constraint_is_named_before_anything_is_deployed() -> None:
+    text = (
+        "services:\n web:\n  image: a\n  deploy:\n   placement: {constraints: [node.role = worker]}"
+    )
+    said = ':5: service web: deploy.placement.constraints: "node.role = worker": '
+    with pytest.raises(InvalidArgumentError, match=said):
+        stack(text)
+
+
 def test_resources_placement_and_logging() -> None:
     body = """
     logging: {driver: json-file, options: {max-size: 1m, max-file: 3}}
