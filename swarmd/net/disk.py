@@ -7,6 +7,7 @@ disk is the order in which the loop decided them.
 """
 
 import asyncio
+import errno
 import fcntl
 import os
 from collections.abc import Callable, Sequence
@@ -68,7 +69,11 @@ class FileDisk:
             beside.unlink()  # half a file would keep the room that others need on a full disk
             raise
         beside.replace(path)
-        _sync_folder(path.parent)
+        try:
+            _sync_folder(path.parent)
+        except OSError as error:
+            # Never ENOSPC, which tells callers that the old file is still there.
+            raise OSError(errno.EIO, f"cannot sync {path.parent}: {error.strerror}") from error
 
     def rename(self, old: str, new: str) -> None:
         """Rename a file atomically and durably, replacing `new`."""

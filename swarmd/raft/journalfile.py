@@ -42,6 +42,8 @@ class JournalFile:
         #: number of the last batch, where the next one goes, and how far the zeros reach
         self._number, self._end, self._reserved = 0, 0, 0
         self._is_torn = False
+        #: why the open file may no longer be the last segment; nothing is written then
+        self._failure: JournalError | None = None
         #: the next step could not be reserved: there is room for what is under way, not for more
         self.is_short = False
         #: the last batch is empty, so corruption of the one before it would be detected
@@ -99,6 +101,8 @@ class JournalFile:
 
         Raises NoSpaceError, JournalError.
         """
+        if self._failure is not None:
+            raise self._failure
         if salt is not None:
             self._begin(batch, salt)
         else:
@@ -214,18 +218,30 @@ class JournalFile:
         self._sealer = sealer
 
     def reseal(self, name: str) -> None:
-        """Rewrite a segment with the current key.  After OSError the segment is unchanged."""
+        """Rewrite a segment with the current key.  Raises JournalError.
+
+        After OSError the segment is intact, and the call may be repeated.
+        """
         data = self._disk.read(name)
         if data is None:
             return  # nothing in it was needed any more
-        self._disk.write(name, resealed(data, self._sealer))
+        data = resealed(data, self._sealer)
         if name != next(reversed(self._segments)) or self._file is None:
+            self._disk.write(name, data)
             return
-        self._file.close()
+        is_replaced = False
         try:
-            self._file = self._disk.open(name)
+            self._disk.write(name, data)
+            is_replaced = True
+            file = self._disk.open(name)
         except OSError as error:
-            raise JournalError(f"journal: {error}") from error
+            if is_full(error) and not is_replaced:
+                raise
+            # A write can fail after its rename.  Batches would then go to a deleted file.
+            self._failure = JournalError(f"journal: {error}")
+            raise self._failure from error
+        self._file.close()
+        self._file = file
 
     def close(self) -> None:
         """Close the open segment; idempotent."""

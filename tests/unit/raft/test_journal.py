@@ -1,10 +1,14 @@
 """What the journal must survive, and what it must refuse; plain and sealed."""
 
+import errno
 import random
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from swarmd.ca.crypto import X509Crypto
+from swarmd.net.disk import FileDisk
 from swarmd.raft.interface import CorruptError, JournalError
 from swarmd.raft.journal import FIRST_BATCH, HEAD_BYTES
 from swarmd.raft.journalfile import PREFIX, JournalFile, NoSpaceError
@@ -292,3 +296,24 @@ def test_an_unread_sync_of_the_process_before_is_made_up_at_the_start() -> None:
 def test_a_record_of_a_newer_version_is_refused() -> None:
     with pytest.raises(CorruptError, match="newer"):
         Log().replay(b"\x01\0\0\0\x09x")
+
+
+@pytest.mark.parametrize("number", [errno.EIO, errno.EMFILE, errno.ENOSPC])
+def test_no_batch_goes_to_a_segment_that_a_failed_reseal_replaced(
+    tmp_path: Path, number: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(_folder: Path) -> None:
+        raise OSError(number, "failed")
+
+    with (
+        closing(FileDisk(tmp_path)) as disk,
+        closing(JournalFile(disk, SEALERS[1], step_bytes=1024, segment_bytes=1 << 20)) as journal,
+    ):
+        log = Log()
+        journal.write(log.take(), bytes(16))
+        monkeypatch.setattr("swarmd.net.disk._sync_folder", fail)
+        with pytest.raises((OSError, JournalError)):
+            journal.reseal(FIRST)
+        log.add(b"\0command", 1, 1)
+        with pytest.raises(JournalError, match="cannot sync"):
+            journal.write(log.take(), None)
