@@ -3,6 +3,7 @@
 Both commands hold all of the swarm's keys unencrypted in memory.
 """
 
+import errno
 import os
 import sys
 from pathlib import Path
@@ -140,6 +141,7 @@ def _write(output: str, data: bytes) -> bool:
     """
     if output == "-":
         sys.stdout.buffer.write(data)
+        sys.stdout.buffer.flush()
         return False
     file = Path(output)
     if file.exists() and not file.is_file():
@@ -158,4 +160,18 @@ def _write(output: str, data: bytes) -> bool:
         except BaseException:
             Path(new.name).unlink()
             raise
+    _sync_directory(file.parent)
     return True
+
+
+def _sync_directory(directory: Path) -> None:
+    """Make a rename durable, unless the directory is write-only or cannot be synced, as on CIFS."""
+    try:
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EINVAL, errno.ENOTSUP):
+            raise

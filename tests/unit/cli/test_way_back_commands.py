@@ -185,3 +185,13 @@ def test_a_backup_names_its_missing_directory(cli: Cli, tmp_path: Path, passphra
     file = tmp_path / "missing" / "swarm.backup"
     ran = cli("backup", "-o", str(file), "--passphrase-file", passphrase)
     assert ran == (1, "", f"cannot write {file}: create the directory {file.parent}\n")
+
+
+def test_a_backup_and_its_directory_are_synced(
+    cli: Cli, tmp_path: Path, passphrase: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cli.answers({"POST /swarmd/backup": Answer(pack(STATE))})
+    file, synced = tmp_path / "swarm.backup", []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_ino))
+    assert cli("backup", "-o", str(file), "--passphrase-file", passphrase).code == 0
+    assert synced == [file.stat().st_ino, tmp_path.stat().st_ino]
