@@ -124,7 +124,7 @@ def _added(view: View, text: str, now: Timestamp) -> Sequence[Change]:
 def _scaled(view: View, text: str, now: Timestamp) -> Sequence[Change]:
     """As `service scale`.  Raises SwarmError."""
     name, _, number = text.rpartition("=")
-    if not (name and number.isdecimal() and int(number) <= _MOST_REPLICAS):
+    if not (name and re.fullmatch(r"\d{1,20}", number) and int(number) <= _MOST_REPLICAS):
         raise BadRequestError(
             f"scale {text}: write SERVICE=REPLICAS, with {_MOST_REPLICAS} replicas at most"
         )

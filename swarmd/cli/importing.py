@@ -12,6 +12,7 @@ from swarmd.cli.command import Session, command, switch
 from swarmd.cli.files import STDIN, text
 from swarmd.defaults import ENGINE_HOST
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
+from swarmd.importing.listed import check_lists, used_networks
 from swarmd.importing.output import stack_file, summary
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
@@ -84,16 +85,12 @@ def _read_swarm(host: str) -> Lists:
     client = Client(host, _PATIENCE_S)
     try:
         lists = {kind: client.list(path(kind)) for kind in LISTS}
+        check_lists(lists)
         # Services refer to `host` and `bridge` by ids that the list of networks lacks.
         known = {one[key] for one in lists["networks"] for key in ("Id", "Name")}
-        specs = [one["Spec"] for one in lists["services"]]
-        used = {
-            one["Target"]
-            for spec in specs
-            for one in spec["TaskTemplate"].get("Networks") or spec.get("Networks") or ()
-        }
+        used = used_networks(lists["services"])
         lists["networks"] += [client.get(path("networks", i)) | {"Id": i} for i in used - known]
-    except (ApiError, UnavailableError) as error:
+    except (ApiError, UnavailableError, ValueError, RecursionError) as error:
         raise PreconditionError(
             f"cannot read a swarm at {host}: run this on one of its managers, or name a manager's "
             f"engine with --engine\n{error}"

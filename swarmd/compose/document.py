@@ -363,13 +363,18 @@ def _scalar(tag: str, text: str) -> Json:
             raise ValueError(f"cannot use the tag {tag.replace(_TAG, '!!')} in a compose file")
 
 
-def _integer(text: str) -> int:
+def _integer(text: str) -> int | str:
     digits = text.replace("_", "").lower()
-    if re.fullmatch(r"[-+]?0[0-7]+", digits):
+    if re.fullmatch(r"[-+]?0+[0-7]{1,22}", digits):
         return int(digits, 8)  # 0644, as YAML 1.1 and go-yaml have it
     if re.fullmatch(r"[-+]?[0-9]+", digits):
         return int(digits)  # 08 is no octal number; go-yaml reads it as the float 8
-    return int(digits, 0)
+    return integer_or_text(int(digits, 0), text)
+
+
+def integer_or_text(value: int, text: str) -> int | str:
+    """The value if it fits 64 bits.  In go-yaml a longer one, such as a key in hex, is a string."""
+    return value if -(2**63) <= value < 2**64 else text
 
 
 def _child(node: yaml.Node, part: str | int) -> tuple[yaml.Node, yaml.Node] | None:

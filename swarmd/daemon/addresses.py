@@ -13,6 +13,7 @@ import msgspec
 
 from swarmd.defaults import LISTEN_ADDRESS, NODE_PORT
 from swarmd.errors import BadRequestError, InvalidArgumentError
+from swarmd.lib.decoding import json_list
 from swarmd.model.devices import GOSSIP_PORT
 from swarmd.model.node import Node
 from swarmd.net.addresses import join_address, split_address
@@ -85,7 +86,7 @@ def on_the_way(remotes: Sequence[str], network: Network) -> Interfaces:
 
 
 def _up(ip_json: bytes) -> Iterator[tuple[_Link, list[str]]]:
-    for link in msgspec.json.decode(ip_json, type=list[_Link]):
+    for link in json_list(ip_json, _Link):
         # A temporary address (RFC 8981) is another one tomorrow.
         lasting = [address for address in link.addr_info if not address.get("temporary")]
         if lasting and "UP" in link.flags:

@@ -142,6 +142,11 @@ def _kernel(facts: HostFacts) -> Iterator[Finding]:
             "sysctl -w net.ipv4.ip_forward=1",
         )
     drops = facts.drops
+    if drops.is_unreadable:
+        yield _warning(
+            "swarmd cannot parse this host's nftables rules. Check that they allow the swarm's ports.",
+            "nft list ruleset",
+        )
     for chain in dict.fromkeys(drops.ports.values()):
         shut = [port for port, by in drops.ports.items() if by == chain]
         yield _problem(

@@ -18,7 +18,7 @@ from swarmd.doctor.facts import HostFacts, Room, Taken
 from swarmd.doctor.firewall import active_zones, has_engine_rules
 from swarmd.doctor.host import PACKAGES, ports
 from swarmd.doctor.limits import limits
-from swarmd.doctor.nftables import Tables, drops_of
+from swarmd.doctor.nftables import read_drops
 from swarmd.errors import EngineError
 from swarmd.ingress.reserve import listeners
 from swarmd.model.cluster import DEFAULT_ADDR_POOL
@@ -88,14 +88,14 @@ async def _look(
     kept = await _said(kernel, "timedatectl", "show", "-p", "NTPSynchronized", "--value")
     tunnel_port, silent_tunnels = tunnels(await _said(kernel, "wg", "show", TUNNEL, "dump"))
     needed = (*ports(overlay_port or VXLAN_PORT, node_port), *filter(None, [tunnel_port]))
-    tables = Tables(await _said(kernel, "nft", "-j", "list", "ruleset"), has_iptables=bool(rules))
+    ruleset = await _said(kernel, "nft", "-j", "list", "ruleset")
     return HostFacts(
         engine=info,
         engine_error=reason,
         missing_commands=missing,
         missing_features=() if missing else await _refused(kernel),
         rules=rules,
-        drops=drops_of(tables, needed),
+        drops=read_drops(ruleset, needed, has_iptables=bool(rules)),
         firewalld=await _firewalld(kernel),
         has_ufw="ufw-user-input" in rules,
         is_forwarding=info is None or _is_forwarding(),

@@ -192,3 +192,11 @@ def drops_of(tables: Tables, ports: Iterable[str]) -> Drops:
         names=tables.dropping("input", Packet("udp", RESOLVER_PORT, comes_by=link)),
         outwards=tables.dropping("forward", Packet("tcp", 443, comes_by=link)),
     )
+
+
+def read_drops(listing: str, ports: Iterable[str], *, has_iptables: bool) -> Drops:
+    """`drops_of` for a listing.  The format varies with nft's version, so it may be unreadable."""
+    try:
+        return drops_of(Tables(listing, has_iptables=has_iptables), ports)
+    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+        return Drops(is_unreadable=True)

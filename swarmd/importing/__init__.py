@@ -4,6 +4,7 @@
     sources     parses files, and recognises their system
     stack       the stack that is being built       output      validates and renders it
     swarm       Docker Swarm's objects              marathon    apps, groups and pods
+    listed      checks the objects that a swarm's API lists
     kubernetes  workloads and autoscalers           manifests   finds Kubernetes objects
     pods        pod specs and containers            storage     their volumes and variables
     affinity    their placement                     exposure    Kubernetes Services

@@ -1,16 +1,20 @@
 """Parses the files of an import, and passes each object to the translator of its system."""
 
+import itertools
 import json
 from collections.abc import Iterator, Sequence
 
 import yaml
 
+from swarmd.compose.document import integer_or_text
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing import kubernetes, marathon
 from swarmd.importing.fields import Field
 from swarmd.importing.stack import Stack
 
 _SUPPORTED = "import reads Kubernetes manifests and Marathon's app, group and pod files"
+#: Values that aliases may add to a file.
+_MAX_ALIASED = 20_000
 #: A top-level key → what the file is, and what to do.
 _OTHERS = {
     "services": "a Compose file: deploy it directly with `swarmd stack deploy -c`",
@@ -21,11 +25,16 @@ _OTHERS = {
 
 
 class _Loader(yaml.SafeLoader):
-    """Reads dates and `=` as strings, as Kubernetes does."""
+    """Reads dates, `=` and very long numbers as strings, as Kubernetes does."""
+
+
+def _integer(loader: _Loader, node: yaml.ScalarNode) -> int | str:
+    return integer_or_text(loader.construct_yaml_int(node), node.value)
 
 
 for _tag in ("timestamp", "value"):
     _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", lambda _, node: node.value)
+_Loader.add_constructor("tag:yaml.org,2002:int", _integer)
 
 
 def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
@@ -60,6 +69,7 @@ def _parse(name: str, text: str) -> object:
         if name.endswith(".json"):
             raise InvalidArgumentError(f"{name} is not valid JSON: {error}") from error
     try:
+        _check_aliases(name, text)
         return list(yaml.load_all(text, _Loader))
     except (yaml.YAMLError, ValueError, LookupError, OverflowError) as error:  # as for `!!bool x`
         mark = getattr(error, "problem_mark", None)
@@ -67,6 +77,23 @@ def _parse(name: str, text: str) -> object:
         problem = getattr(error, "problem", "an invalid character or number")
         advice = "render templates first, as with `helm template`" if "{{" in text else _SUPPORTED
         raise InvalidArgumentError(f"{place}: invalid YAML ({problem}): {advice}") from error
+
+
+def _check_aliases(name: str, text: str) -> None:
+    """Refuse a file whose aliases form a cycle, or expand to too many values."""
+    pending = list(yaml.compose_all(text, _Loader)) if "&" in text and "*" in text else []
+    left = len(text) + _MAX_ALIASED
+    while pending:
+        node = pending.pop()
+        if isinstance(node, yaml.ScalarNode):
+            continue
+        left -= len(node.value)
+        if left < 0:
+            raise InvalidArgumentError(
+                f"{name} has too many aliases, or they are nested too deeply: write the values out"
+            )
+        is_mapping = isinstance(node, yaml.MappingNode)
+        pending += itertools.chain.from_iterable(node.value) if is_mapping else node.value
 
 
 def _objects(value: object, name: str) -> Iterator[Field]:

@@ -8,6 +8,7 @@ from typing import Any
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Field, Table, reasons_by_key
+from swarmd.importing.listed import check_lists
 from swarmd.importing.stack import Entry, Stack, cores, size, slug
 from swarmd.lib.golang import duration_text
 from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
@@ -49,7 +50,10 @@ def _hosts(source: Field) -> list[str]:
 
 
 def _ulimits(source: Field) -> dict[str, object]:
-    return {one["Name"]: {"soft": one["Soft"], "hard": one["Hard"]} for one in source.value}
+    return {
+        one["Name"].required(): {"soft": one["Soft"].value, "hard": one["Hard"].value}
+        for one in source.each()
+    }
 
 
 def _unchanged(**paths: str) -> Table:
@@ -143,6 +147,7 @@ Lists = Mapping[str, Sequence[dict[str, Any]]]
 
 def import_swarm(stack: Stack, lists: Lists, only: str) -> None:
     """Translate the stack named `only`, or all services.  Raises InvalidArgumentError."""
+    check_lists(lists)
     services = [one for one in lists["services"] if only in ("", _stack_of(one["Spec"]))]
     if not services:
         raise InvalidArgumentError(
@@ -162,8 +167,8 @@ def _stack_of(spec: Mapping[str, Any]) -> str:
 
 def _assigned(port: Mapping[str, Any], service: Mapping[str, Any]) -> dict[str, int]:
     """The published port that the old swarm chose, because clients already use it."""
-    for actual in service.get("Endpoint", {}).get("Ports") or ():
-        if port.items() <= actual.items() and actual.get("PublishedPort"):
+    for actual in (service.get("Endpoint") or {}).get("Ports") or ():
+        if port and actual and port.items() <= actual.items() and actual.get("PublishedPort"):
             return {"published": actual["PublishedPort"]}
     return {}
 
@@ -174,7 +179,7 @@ class _Swarm:
     def __init__(self, stack: Stack, lists: Lists, only: str) -> None:
         self._stack, self._lists, self._only = stack, lists, only
         self._hostnames = {
-            node["ID"]: node.get("Description", {}).get("Hostname", node["ID"])
+            node["ID"]: (node.get("Description") or {}).get("Hostname") or node["ID"]
             for node in lists["nodes"]
         }
 
@@ -229,7 +234,9 @@ class _Swarm:
     def _attach(self, service: Entry, attachment: Field) -> None:
         target = attachment["Target"].to("networks").text()
         known = (one for one in self._lists["networks"] if target in (one["Id"], one["Name"]))
-        network = next(known)
+        network = next(known, None)
+        if network is None:
+            raise attachment["Target"].error("names a network that the swarm does not have")
         name, declared = network["Name"], self._stack.top.at("networks")
         options = Entry().copy(attachment, _unchanged(DriverOpts="driver_opts"))
         for alias in attachment["Aliases"].kept("aliases").texts():
@@ -242,12 +249,12 @@ class _Swarm:
         if name in PREDEFINED_NETWORKS:
             return
         source = self._report("network", network)
-        if self._is_own(network) and network["Driver"] == "overlay":
+        if self._is_own(network) and source["Driver"].text() == "overlay":
             declared[name] = Entry().copy(source, _NETWORK).body
             source["IPAM"].left_out("the new swarm chooses a free subnet: add `ipam` to fix one")
         else:
             source.left_out("the stack does not own it: create it with the same options")
-            self._stack.steps.append(f"swarmd network create -d {network['Driver']} {name}")
+            self._stack.steps.append(f"swarmd network create -d {source['Driver'].text()} {name}")
 
     def _files(self, service: Entry, container: Field) -> None:
         for noun, section in (("Secret", "secrets"), ("Config", "configs")):
@@ -262,7 +269,7 @@ class _Swarm:
         body = {"type": "bind"} | Entry().copy(mount, _MOUNT).body
         if body["type"] == "volume" and body.get("source"):
             volume, declared = Entry().copy(mount, _VOLUME).body, self._stack.top.at("volumes")
-            key = slug(body["source"])
+            key = slug(mount["Source"].text())
             while declared.setdefault(key, volume) != volume:
                 key += "_"
             body["source"] = key
@@ -295,14 +302,14 @@ class _Swarm:
                     self._payload(section, self._report(section[:-1], spec))
         for network in self._lists["networks"]:
             is_used = network["Name"] in stack.top.body.get("networks", ())
-            if network["Scope"] == "swarm" and self._is_own(network) and not is_used:
+            if network.get("Scope") == "swarm" and self._is_own(network) and not is_used:
                 self._report("network", network).left_out(
                     "the new swarm has its own"
-                    if network["Ingress"]
+                    if network.get("Ingress")
                     else "no imported service uses it"
                 )
         for node in self._lists["nodes"]:
-            for key, value in (node["Spec"].get("Labels") or {}).items():
+            for key, value in Field(node, "node")["Spec.Labels"].pairs().items():
                 words = shlex.join([f"{key}={value}", self._hostnames[node["ID"]]])
                 stack.steps.append(f"swarmd node update --label-add {words}")
 
@@ -312,7 +319,11 @@ class _Swarm:
             spec["Name"].to("an external secret; Docker's API does not reveal its data")
             self._stack.external(section, name)
             return
-        data = base64.b64decode(spec["Data"].to("the config's data").text())
+        encoded = spec["Data"].to("the config's data").text()
+        try:
+            data = base64.b64decode(encoded)
+        except ValueError:
+            raise spec["Data"].error("must be base64") from None
         if self._is_own(spec.value):
             self._stack.payload(section, name, data).update(Entry().copy(spec, _CONFIG).body)
         else:

@@ -8,6 +8,7 @@ sends again, meets another backend and only loses a second; with a single replic
 
 import msgspec
 
+from swarmd.lib.decoding import json_list
 from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.devices import bridge_name, vxlan_name
 
@@ -28,7 +29,7 @@ class BridgePorts(msgspec.Struct, frozen=True):
 
 def read_ports(ingress: PlaneNetwork, listed: str) -> BridgePorts:
     """Parse the output of `ports_command`.  Raises ValueError if its format is unexpected."""
-    links = msgspec.json.decode(listed.strip() or "[]", type=list[_Link])
+    links = json_list(listed, _Link)
     tunnel = vxlan_name(ingress.vni)
     return BridgePorts(
         has_tunnel=any(link.ifname == tunnel for link in links),

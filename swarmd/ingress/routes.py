@@ -19,6 +19,7 @@ from swarmd.ingress.marks import (
     ROUTE_TABLE,
     RULE_PREFERENCE,
 )
+from swarmd.lib.decoding import json_list
 from swarmd.model.dataplane import NO_TASK, DataPlane, Endpoint
 from swarmd.model.devices import BRIDGE_PREFIX, bridge_name, vxlan_name
 from swarmd.model.planechanges import moved_tasks
@@ -48,8 +49,8 @@ class Routes(msgspec.Struct, frozen=True):
 
 def read_routes(routes: str, rules: str) -> Routes:
     """Parse the routes and rules that `ip` lists.  Raises ValueError for an unexpected format."""
-    decoded = msgspec.json.decode(routes.strip() or "[]", type=list[_Route])
-    preferences = msgspec.json.decode(rules.strip() or "[]", type=list[_Rule])
+    decoded = json_list(routes, _Route)
+    preferences = json_list(rules, _Rule)
     return Routes(
         # Whoever else uses our protocol's number has nothing to do with our bridges.
         ways={

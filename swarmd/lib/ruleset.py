@@ -172,7 +172,8 @@ def _read_part(keyword: str, name: str, body: str) -> Chain | Set:
     lines = tuple(line.strip() for line in body.splitlines())
     if keyword != "chain":
         found = _ELEMENTS.search(body)
-        return Set(name, lines[0], frozenset(map(str.strip, found[1].split(",") if found else ())))
+        elements = frozenset(map(str.strip, found[1].split(",") if found else ()))
+        return Set(name, lines[0] if lines else "", elements)
     if lines and lines[0].startswith("type "):
         return Chain(name, lines[1:], lines[0])
     return Chain(name, lines)

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
+from swarmd.lib.decoding import json_list
 from swarmd.model.dataplane import LocalTask, PlaneNetwork
 from swarmd.model.devices import bridge_name, mac_of
 from swarmd.model.ids import NetworkID
@@ -55,7 +56,7 @@ def attach_lines(
     """
     mac = mac_of(task.addresses[network_id])
     ends = {link.index: link for link in links.values()}
-    for inner in msgspec.json.decode(listed.strip() or "[]", type=list[_Inner]):
+    for inner in json_list(listed, _Inner):
         end = ends.get(inner.link_index)
         if inner.address == mac and end is not None and end.master != bridge:
             yield f"link set {end.name} master {bridge} up"

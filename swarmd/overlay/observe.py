@@ -4,14 +4,12 @@ Only the fields in use are declared; newer tools may print more.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 
+from swarmd.lib.decoding import json_list
 from swarmd.model.devices import VXLAN_PREFIX
 from swarmd.ports import EngineNetwork
-
-T = TypeVar("T")
 
 #: The commands whose output is read here.
 LINKS = ("ip", "-j", "-d", "address", "show")
@@ -86,7 +84,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 def read_routes(routes: str) -> tuple[Route, ...]:
     """Parse the routes that `ip` lists.  Raises ValueError for an unexpected format."""
     beside = ("local", "broadcast", "throw")
-    return tuple(route for route in _decode(routes, Route) if route.type not in beside)
+    return tuple(route for route in json_list(routes, Route) if route.type not in beside)
 
 
 def read(
@@ -95,12 +93,12 @@ def read(
     """Parse the output of `ip` and `bridge`.  Raises ValueError for an unexpected format."""
     return Observed(
         networks=tuple(networks),
-        links={link.name: link for link in map(_link, _decode(links, _Link))},
+        links={link.name: link for link in map(_link, json_list(links, _Link))},
         neighbours=_by_device(
-            (n.dev, n.dst, n.lladdr) for n in _decode(neighbours, _Neighbour) if n.lladdr
+            (n.dev, n.dst, n.lladdr) for n in json_list(neighbours, _Neighbour) if n.lladdr
         ),
         forwarding=_by_device(
-            (f.ifname, f.mac, f.dst) for f in _decode(forwarding, _Forward) if f.dst
+            (f.ifname, f.mac, f.dst) for f in json_list(forwarding, _Forward) if f.dst
         ),
     )
 
@@ -154,11 +152,6 @@ def way_mtu(address: str, links: Mapping[str, Link]) -> int:
     carriers = [link.mtu for link in links.values() if address in link.addresses]
     cards = [link.mtu for link in links.values() if not link.kind and link.is_up and link.addresses]
     return min(carriers or [_USUAL_MTU, *cards])
-
-
-def _decode(text: str, kind: type[T]) -> list[T]:
-    """iproute2 says nothing at all, or `[{}]`, when there is nothing to list."""
-    return msgspec.json.decode(text.strip() or "[]", type=list[kind])  # type: ignore[valid-type]  # a type made at run time
 
 
 def _link(link: _Link) -> Link:

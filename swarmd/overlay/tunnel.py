@@ -231,6 +231,8 @@ def is_configured(
     WireGuard itself learns where a peer has moved to; that is kept if `may_have_moved`.
     """
     interface, *others = [line.split("\t") for line in dump.splitlines()] or [[]]
+    if any(len(peer) < 4 for peer in others):
+        return False
     found = {key: (ways, may_have_moved or place) for key, _, place, ways, *_ in others}
     wanted = {
         node.tunnel_key: (f"{tunnel_address(node.id)}/128", may_have_moved or _endpoint(node))

@@ -12,6 +12,7 @@ from typing import TypeAlias
 import msgspec
 
 from swarmd.errors import WireError
+from swarmd.lib.decoding import UNREADABLE
 from swarmd.model.history import Event
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
@@ -23,6 +24,8 @@ MAX_AGE = 30 * 24 * 3600 * SECOND
 #: A chunk is closed at this size, which takes under a millisecond to compress, or at this age.
 CHUNK_BYTES = 64 << 10
 CHUNK_AGE = 24 * 3600 * SECOND
+#: The longest header of a msgpack array.
+_ARRAY_HEAD_BYTES = 5
 
 #: A linked list of encoded events, newest first.
 _Tail: TypeAlias = "tuple[bytes, _Tail] | None"
@@ -40,11 +43,18 @@ class Chunk(msgspec.Struct, frozen=True, array_like=True, gc=False):
     data: bytes
 
     def events(self, containing: Iterable[bytes] = ()) -> list[Event]:
-        """The events, newest first; none if one of the lower-case search terms occurs nowhere."""
-        data = zlib.decompress(self.data)
-        if not all(term in data.lower() for term in containing):
-            return []
-        return _events.decode(data)
+        """The events, newest first; none if one of the lower-case search terms occurs nowhere.
+
+        Raises WireError if the chunk is damaged.
+        """
+        limit = min(max(self.size, 0), TASK_BYTES) + _ARRAY_HEAD_BYTES
+        try:
+            data = zlib.decompressobj().decompress(self.data, limit)
+            if not all(term in data.lower() for term in containing):
+                return []
+            return _events.decode(data)
+        except (zlib.error, *UNREADABLE) as error:
+            raise WireError(f"a chunk of the history is damaged: {error}") from error
 
 
 class _Head(msgspec.Struct, frozen=True, array_like=True):
@@ -136,7 +146,9 @@ class History(msgspec.Struct, frozen=True, gc=False):
         try:
             head = decode(next(slices, b""), type=_Head)
             closed = tuple(decode(next(slices, b""), type=Chunk) for _ in range(head.chunks))
-        except msgspec.DecodeError as error:
+            for data in head.tail:  # a later log entry decodes them, and must not fail
+                _event.decode(data)
+        except UNREADABLE as error:
             raise WireError(f"history in a snapshot: {error}") from error
         tail: _Tail = None
         for data in reversed(head.tail):

@@ -1,7 +1,12 @@
 """What nodes send one another: raft, gossip, calls, snapshots, certificates."""
 
+import zlib
 from typing import Any
 
+import msgspec
+from hypothesis import strategies as st
+
+from swarmd.agent.actions import Pull
 from swarmd.api.leader import ForwardedRequest, ForwardedResponse
 from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.anew import Summoned, Summons
@@ -15,6 +20,8 @@ from swarmd.gossip import wire as gossip
 from swarmd.gossip.keyring import keyring
 from swarmd.model import assignment, plain
 from swarmd.model.cluster import Lock
+from swarmd.model.history import Event
+from swarmd.model.node import NodeDescription
 from swarmd.model.planeparts import PlaneChange
 from swarmd.net import rpc
 from swarmd.net.frames import FrameDecoder, frame_header
@@ -48,7 +55,8 @@ from tests.unit.store import records
 PAYLOADS: tuple[Any, ...] = (
     *(ForwardedRequest, ForwardedResponse, Directory, EnlistCall, JoinCall, RenewCall, Issued),
     *(Withdrawn, Summons, Summoned, PlaneChange, Asked, Examined, Current, Series, Lock),
-    *(PutPlan, PutStackObject, PutStackRevision),
+    *(PutPlan, PutStackObject, PutStackRevision, NodeDescription),
+    *(Pull, str, list[str], frozenset[str]),  # the `images.*` calls
     *(plain.AttachRequest, plain.Attached, plain.PlainContainers, plain.Misplaced),
     *(assignment.SessionRequest, assignment.SessionMessage, assignment.Heartbeat),
     *(assignment.Assignments, assignment.PayloadRequest, assignment.PayloadData),
@@ -56,6 +64,7 @@ PAYLOADS: tuple[Any, ...] = (
 )
 
 _PACKET = gossip.pack("n1", [gossip.encode(message) for message in MESSAGES])
+_EVENTS = packed_sample(list[Event])
 _KEYRING = keyring(KEYS[:2])
 _ROOT = X509Crypto().new_root("cluster", 0)
 _REQUEST = X509Crypto().new_request()[0]
@@ -105,7 +114,11 @@ def _snapshot(data: bytes) -> None:
 
 
 def _history(head: bytes) -> None:
-    NO_TASK_HISTORY.restored(iter([head, packed_sample(Chunk)]))
+    NO_TASK_HISTORY.restored(iter([head, packed_sample(Chunk)])).chunks()
+
+
+def _chunk(data: bytes) -> None:
+    Chunk(1, 1, 1, len(_EVENTS), data).events()
 
 
 def _answer(frame: bytes) -> None:
@@ -180,7 +193,15 @@ DECODERS = (
     Decoder(
         name="history in a snapshot",
         read=_history,
-        inputs=packed([packed_sample(_Head)]),
+        inputs=packed([msgspec.msgpack.encode(_Head(1, 1, 1, [packed_sample(Event)], 1))]),
+        raises=(WireError,),
+    ),
+    Decoder(
+        name="history chunk",
+        read=_chunk,
+        inputs=packed([_EVENTS]).map(zlib.compress)
+        | damaged([zlib.compress(_EVENTS)])
+        | st.just(zlib.compress(bytes(4 << 20))),
         raises=(WireError,),
     ),
     *map(_payload, PAYLOADS),

@@ -7,8 +7,6 @@ from pathlib import Path
 import msgspec
 import yaml
 
-from swarmd.dispatcher.scheduler import expressions
-from swarmd.dispatcher.scheduler.ranking import parse_preferences
 from swarmd.errors import SwarmError
 from swarmd.importing.output import stack_file
 from swarmd.importing.sources import import_files
@@ -16,7 +14,7 @@ from swarmd.importing.stack import Stack
 from swarmd.lib import golang
 from swarmd.lib.gotemplate import template
 from swarmd.lib.gotemplate.errors import TemplateError
-from swarmd.model import container_options, settings
+from swarmd.model import constraints, container_options, settings
 from swarmd.model.autoscale import read_policy
 from swarmd.model.dependencies import parse_dependencies
 from swarmd.model.schedule import read_schedule
@@ -27,6 +25,7 @@ from tests.fuzz.decoder import Decoder
 _IMPORTS = Path(__file__).parents[1] / "unit" / "importing"
 _MANIFESTS = (_IMPORTS / "shop.yml").read_bytes()
 _TAGGED = b"kind: Pod\na: [!!int 1, !!bool yes, !!float 1.5, !!binary YQ==, 0x1f, &a {b: 1}, *a]\n"
+_ALIASES = b"- &a0 []\n" + b"".join(b"- &a%d [*a%d, *a%d]\n" % (n + 1, n, n) for n in range(40))
 _NOW = 1_800_000_000 * 10**9
 
 _AUTOSCALED = {
@@ -90,13 +89,13 @@ DECODERS = (
     _language("cron", lambda one: read_schedule(one, "").last_due(_NOW), "*/5 1-3,7 * jan mon"),
     _language(
         "constraint",
-        expressions.parse,
+        constraints.parse,
         "node.labels.a IN (b, c) || node.labels.d >= 1.5",
         r"node.hostname =~ ^(a|b)[0-9]{1,3}\.c$",
         "node.labels.zone MAX_PER 2",
     ),
     *(_language(label, partial(_autoscaling, label), one) for label, one in _AUTOSCALED.items()),
-    _label(parse_preferences, settings.PREFER, "-5:node.labels.a==b;node.labels.c>1"),
+    _label(constraints.parse_preferences, settings.PREFER, "-5:node.labels.a==b;node.labels.c>1"),
     _label(parse_dependencies, settings.DEPENDS_ON, "db:healthy,cache"),
     _label(settings.check_settings, settings.MIN_RUNNING, "2", "50%"),
     _label(settings.check_settings, settings.REBALANCE, "2"),
@@ -106,7 +105,9 @@ DECODERS = (
     _option(container_options.GPUS, "2", "device=0,1"),
     _option(container_options.VOLUMES_FROM, "a:ro,b"),
     Decoder(
-        name="imported YAML", read=_import, inputs=damaged([_TAGGED, b"!!bool x", rb'"\UFFFFFFFF"'])
+        name="imported YAML",
+        read=_import,
+        inputs=damaged([_TAGGED, _ALIASES, b"!!bool x", rb'"\UFFFFFFFF"']),
     ),
     Decoder(
         name="Kubernetes manifests",

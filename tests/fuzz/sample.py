@@ -36,7 +36,7 @@ def _of(node: Any, depth: int) -> Any:
             made = next(text for text in _TEXTS if re.search(pattern, text))
         case inspect.StructType():
             made = _struct(node, depth + 1)
-        case inspect.ListType() | inspect.VarTupleType():
+        case inspect.ListType() | inspect.VarTupleType() | inspect.FrozenSetType():
             made = [] if depth > _DEEPEST else [_of(node.item_type, depth)]
         case inspect.TupleType():
             made = [_of(item, depth) for item in node.item_types]

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from swarmd.doctor.facts import Drops
-from swarmd.doctor.nftables import Tables, drops_of
+from swarmd.doctor.nftables import Tables, drops_of, read_drops
 
 PORTS = ("2377/tcp", "7946/udp", "4789/udp")
 ALL = dict.fromkeys(PORTS, "inet filter input")
@@ -110,3 +110,8 @@ def test_tables_of_swarmd_the_engine_and_iptables_are_not_judged() -> None:
     assert drops_of(Tables(by_iptables, has_iptables=True), PORTS) == Drops()
     assert drops_of(Tables(by_iptables, has_iptables=False), PORTS).names == "ip filter input"
     assert drops_of(Tables("", has_iptables=True), PORTS) == Drops()
+
+
+@pytest.mark.parametrize("listing", [tables()[:-9], tables([meta("iif", 7), ACCEPT])])
+def test_a_listing_that_cannot_be_parsed_is_reported(listing: str) -> None:
+    assert read_drops(listing, PORTS, has_iptables=False) == Drops(is_unreadable=True)

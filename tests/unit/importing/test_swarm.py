@@ -14,7 +14,7 @@ TASK = {
     "Placement": {"Constraints": ["node.id!=n2"]},
 }
 SWARM: Lists = {
-    **dict.fromkeys(LISTS, ()),
+    **{kind: [] for kind in LISTS},
     "services": [
         {
             "ID": "s",

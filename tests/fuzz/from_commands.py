@@ -1,0 +1,98 @@
+"""The output of `ip`, `bridge`, `nft` and `wg`."""
+
+from collections.abc import Callable
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+from hypothesis import strategies as st
+
+from swarmd.daemon import addresses
+from swarmd.doctor.look import tunnels
+from swarmd.doctor.nftables import read_drops
+from swarmd.ingress import hairpin, routes
+from swarmd.lib.ruleset import read_table
+from swarmd.overlay import ends, observe
+from swarmd.overlay.tunnel import is_configured
+from tests.fuzz.damage import damaged, json
+from tests.fuzz.decoder import Decoder
+from tests.fuzz.sample import sample
+from tests.unit.doctor.test_nftables import ACCEPT, NEW_STATES, PORTS, meta, port, tables
+
+_LINK = sample(observe._Link) | {
+    "flags": ["UP"],
+    "linkinfo": {"info_kind": "vxlan", "info_data": sample(observe._Vxlan)},
+}
+_TASK = SimpleNamespace(addresses={"n": ("10.0.0.2",)})
+_RULESET = tables(
+    [{"vmap": NEW_STATES}],
+    [meta("iif", "lo"), ACCEPT],
+    [port("@open"), {"jump": {"target": "more"}}],
+).encode()
+_TABLE = b"""table ip swarmd {
+\tset served {
+\t\ttype inet_service . ipv4_addr
+\t\telements = { 53 . 10.0.0.2,
+\t\t\t     54 . 10.0.0.3 }
+\t}
+\tchain input {
+\t\ttype filter hook input priority -300; policy accept;
+\t\tudp dport 4789 drop
+\t}
+}
+"""
+_DUMP = b"private\tpublic\t51820\toff\npeer\t(none)\t10.0.0.2:51820\tfd00::2/128\t0\t0\t148\toff\n"
+
+
+def _output(
+    name: str,
+    read: Callable[[str], object],
+    inputs: st.SearchStrategy[bytes],
+    *raises: type[Exception],
+) -> Decoder:
+    return Decoder(
+        name=name,
+        read=lambda data: read(data.decode("utf-8", "replace")),
+        inputs=inputs,
+        raises=raises,
+    )
+
+
+def _ip(name: str, read: Callable[[str], object], item: Any) -> Decoder:
+    return _output(f"ip {name}", read, json([msgspec.json.encode([item])]), ValueError)
+
+
+DECODERS = (
+    _ip("links", lambda text: observe.read((), text, "", ""), _LINK),
+    _ip(
+        "neighbours and forwarding",
+        lambda text: observe.read((), "", text, text),
+        sample(observe._Neighbour) | sample(observe._Forward),
+    ),
+    _ip("routes", observe.read_routes, sample(observe.Route)),
+    _ip(
+        "routes and rules of the mesh",
+        lambda text: routes.read_routes(text, text),
+        sample(routes._Route) | sample(routes._Rule),
+    ),
+    _ip("addresses", lambda text: addresses.cards(text.encode()), _LINK),
+    _ip("bridge ports", partial(hairpin.read_ports, SimpleNamespace(vni=1)), sample(hairpin._Link)),
+    _ip(
+        "links of a container",
+        lambda text: list(ends.attach_lines("n", "b", _TASK, text, {})),
+        sample(ends._Inner),
+    ),
+    _output("nft ruleset", partial(read_drops, ports=PORTS, has_iptables=False), json([_RULESET])),
+    _output(
+        "nft table",
+        partial(read_table, "ip swarmd"),
+        damaged([_TABLE, b"table a {\n\tset b {\n\t}\n}"]),
+    ),
+    _output("wg handshakes", tunnels, damaged([_DUMP])),
+    _output(
+        "wg peers",
+        partial(is_configured, own=("", "", ""), peers=(), may_have_moved=False),
+        damaged([_DUMP]),
+    ),
+)
