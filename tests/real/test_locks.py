@@ -1,5 +1,6 @@
 """Locked managers, with the unmodified docker CLI: a restart, the key, and its rotation."""
 
+import json
 import signal
 import subprocess
 
@@ -80,6 +81,11 @@ def test_a_locked_manager_waits_for_the_newest_key_that_it_knew(swarm: RealSwarm
     assert swarm.containers("kept") == started
 
 
+def _sealed_keys(swarm: RealSwarm, number: int) -> object:
+    file = swarm.lab.host_folder(swarm.host(number)) / "swarmd" / "node.json"
+    return json.loads(file.read_text())["sealed"]
+
+
 def _asks_for(swarm: RealSwarm, number: int, key: str, former: str) -> bool:
     """After a restart; one that has not heard of the key yet gets the former, and hears of it then."""
     _kill(swarm, number)
@@ -103,14 +109,7 @@ def test_after_a_power_cut_the_swarm_is_back_when_a_majority_is_unlocked(swarm: 
     assert not swarm.containers("kept", [3])
 
     swarm.docker(1, "swarm", "update", "--autolock=false")
-
-    def is_open() -> bool:
-        """One that is killed before it has heard of it needs its key once more."""
-        _kill(swarm, 2)
-        if _state(swarm, 2) != "locked":
-            return True
-        assert _unlock(swarm, 2, key) == ""
-        return False
-
-    swarm.eventually("no key is needed any more", is_open)
+    swarm.eventually("its keys are not encrypted", lambda: not _sealed_keys(swarm, 2))
+    _kill(swarm, 2)
+    assert _state(swarm, 2) != "locked"
     swarm.eventually("both lead on", lambda: len(_managers(swarm, 2)) == 2)

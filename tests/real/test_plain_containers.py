@@ -224,7 +224,9 @@ def test_containers_in_two_subnets_of_a_network_reach_one_another(net: RealSwarm
     net.docker(1, "network", "rm", NET)
     subnets = ("--subnet", "10.93.0.0/24", "--subnet", "10.93.1.0/24")
     net.docker(1, "network", "create", "-d", "overlay", "--attachable", *subnets, NET)
-    assert run(net, 1, "first", image=PAGE).startswith("10.93.0.")
-    assert run(net, 2, "second", "--ip", "10.93.1.7", image=PAGE) == "10.93.1.7"
+    # The docker CLI sends the subnets in any order.
+    subnet = run(net, 1, "first", image=PAGE).rpartition(".")[0]
+    other = {"10.93.0": "10.93.1.7", "10.93.1": "10.93.0.7"}[subnet]
+    assert run(net, 2, "second", "--ip", other, image=PAGE) == other
     reaches(net, 1, "first", "second")
     reaches(net, 2, "second", "first")
