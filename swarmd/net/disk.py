@@ -95,10 +95,9 @@ class FileDisk:
         """Open a file for reading and writing; a missing one is created empty, durably."""
         path = self._path(name)
         _make_folder(path.parent)
-        is_new = not path.exists()
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        if is_new:
-            _sync_folder(path.parent)
+        # Also for an existing file: a killed process may have renamed it and not synced.
+        _sync_folder(path.parent)
         return OpenFile(descriptor)
 
     async def run(self, call: Callable[[], T]) -> T:

@@ -30,6 +30,16 @@ def test_names_are_listed_by_prefix_and_sorted(disk: FileDisk) -> None:
     assert disk.list("raft/") == ["raft/10", "raft/2"]
 
 
+def test_the_name_of_an_opened_file_is_durable_even_if_a_killed_process_made_it(
+    disk: FileDisk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "state/node/segment").touch()
+    synced = []
+    monkeypatch.setattr("swarmd.net.disk._sync_folder", synced.append)
+    disk.open("segment").close()
+    assert synced == [tmp_path / "state/node"]
+
+
 def test_nobody_else_may_read_any_of_it(disk: FileDisk, tmp_path: Path) -> None:
     """Keys lie there."""
     disk.write("keys/node.key", b"secret")
