@@ -1,5 +1,6 @@
-"""The output of `ip`, `bridge`, `nft` and `wg`."""
+"""The output of `ip`, `bridge`, `nft`, `wg` and firewalls; netlink; the engine's streams."""
 
+import struct
 from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace
@@ -9,10 +10,16 @@ import msgspec
 from hypothesis import strategies as st
 
 from swarmd.daemon import addresses
+from swarmd.doctor import firewall
 from swarmd.doctor.look import tunnels
 from swarmd.doctor.nftables import read_drops
+from swarmd.engine.streams import LogSplitter
+from swarmd.errors import EngineError
 from swarmd.ingress import hairpin, routes
+from swarmd.ingress.firewall import changes
 from swarmd.lib.ruleset import read_table
+from swarmd.model.dataplane import DataPlane
+from swarmd.net import netlink
 from swarmd.overlay import ends, observe
 from swarmd.overlay.tunnel import is_configured
 from tests.fuzz.damage import damaged, json
@@ -42,6 +49,19 @@ _TABLE = b"""table ip swarmd {
 \t}
 }
 """
+_IPTABLES = b"""-P INPUT DROP
+-N DOCKER-USER
+-A INPUT -j DOCKER-USER
+-A DOCKER-USER ! -i lo -p tcp -m multiport --dports 22,2000:3000 -m comment --comment "a b" -j ACCEPT
+-A DOCKER-USER -j RETURN
+"""
+_ZONE = b"public (active)\n  target: default\n  services: ssh\n  ports: 2000-3000/tcp 7946/udp\n"
+_LOG = b"\1\0\0\0\0\0\0\x1e2026-01-02T03:04:05.6Z a=b hi\n"
+#: a deleted link, and a deleted rule
+_NETLINK = [
+    struct.pack("IHH8x16xHH4s", 40, 17, 0, 8, 3, b"swb"),
+    struct.pack("IHH8xB3xHH4sHH4s", 36, 0xA08, 0, 2, 8, 1, b"nat", 8, 2, b"out"),
+]
 _DUMP = b"private\tpublic\t51820\toff\npeer\t(none)\t10.0.0.2:51820\tfd00::2/128\t0\t0\t148\toff\n"
 
 
@@ -88,6 +108,33 @@ DECODERS = (
         "nft table",
         partial(read_table, "ip swarmd"),
         damaged([_TABLE, b"table a {\n\tset b {\n\t}\n}"]),
+    ),
+    _output(
+        "iptables ports",
+        partial(firewall.closed, wanted=["2377/tcp"]),
+        damaged([_IPTABLES]),
+        ValueError,
+    ),
+    _output("iptables rules", partial(changes, DataPlane()), damaged([_IPTABLES])),
+    _output(
+        "firewalld zone",
+        partial(firewall.closed_by_firewalld, wanted=["2377/tcp"]),
+        damaged([_ZONE]),
+    ),
+    Decoder(
+        name="netlink events",
+        read=lambda data: [*netlink.deleted(data), *netlink.touched(data, set())],
+        inputs=damaged(_NETLINK),
+        raises=(),
+    ),
+    Decoder(
+        name="container logs",
+        read=lambda data: [
+            list(LogSplitter(is_tty=is_tty, has_details=True).feed(data))
+            for is_tty in (True, False)
+        ],
+        inputs=damaged([_LOG, _LOG[8:]]),
+        raises=(EngineError,),
     ),
     _output("wg handshakes", tunnels, damaged([_DUMP])),
     _output(
