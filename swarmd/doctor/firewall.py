@@ -129,12 +129,12 @@ def closed_by_firewalld(listing: str, wanted: Sequence[str]) -> list[str]:
                 opened.append(f"{named[1]}/{named[2]}")
             elif "service name=" not in value:
                 return []
-    ranges = [port.replace("-", ":").partition("/") for port in opened]
+    ranges = [port.replace("-", ":").split("/") for port in opened]
     asked = [port.split("/") for port in wanted]
     return [
         f"{number}/{protocol}"
         for number, protocol in asked
-        if not any(_has_port(ports, int(number)) for ports, _, kind in ranges if kind == protocol)
+        if not any(_has_port(ports, int(number)) for ports, kind in ranges if kind == protocol)
     ]
 
 
@@ -147,11 +147,10 @@ def _parsed(listing: str) -> tuple[dict[str, bool], dict[str, list[_Rule]]]:
         words: list[str] = []
         with contextlib.suppress(ValueError):  # a comment with an odd quote
             words = shlex.split(line)
-        match words:
-            case ["-P", chain, policy, *_]:
-                policies[chain] = policy == "ACCEPT"
-            case ["-A", chain, *_]:
-                chains.setdefault(chain, []).append(_rule(words))
+        if words[:1] == ["-P"]:
+            policies[words[1]] = words[2] == "ACCEPT"
+        elif words[:1] == ["-A"]:
+            chains.setdefault(words[1], []).append(_rule(words))
     return policies, chains
 
 
@@ -183,5 +182,8 @@ def _flags(words: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 def _has_port(text: str, port: int) -> bool:
     """`2377`, `80,2377`, `2000:3000`."""
-    ranges = (re.fullmatch(r"(\d{1,5})(?::(\d{1,5}))?", part) for part in text.split(","))
-    return any(one and int(one[1]) <= port <= int(one[2] or one[1]) for one in ranges)
+    for part in text.split(","):
+        first, colon, last = part.partition(":")
+        if first.isdecimal() and int(first) <= port <= int(last if colon else first):
+            return True
+    return False

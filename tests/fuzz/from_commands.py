@@ -55,6 +55,8 @@ _IPTABLES = b"""-P INPUT DROP
 -A DOCKER-USER ! -i lo -p tcp -m multiport --dports 22,2000:3000 -m comment --comment "a b" -j ACCEPT
 -A DOCKER-USER -j RETURN
 """
+#: The doctor turns these into a warning.
+_UNREADABLE = (ValueError, IndexError)
 _ZONE = b"public (active)\n  target: default\n  services: ssh\n  ports: 2000-3000/tcp 7946/udp\n"
 _LOG = b"\1\0\0\0\0\0\0\x1e2026-01-02T03:04:05.6Z a=b hi\n"
 #: a deleted link, and a deleted rule
@@ -113,13 +115,14 @@ DECODERS = (
         "iptables ports",
         partial(firewall.closed, wanted=["2377/tcp"]),
         damaged([_IPTABLES]),
-        ValueError,
+        *_UNREADABLE,
     ),
     _output("iptables rules", partial(changes, DataPlane()), damaged([_IPTABLES])),
     _output(
         "firewalld zone",
         partial(firewall.closed_by_firewalld, wanted=["2377/tcp"]),
         damaged([_ZONE]),
+        *_UNREADABLE,
     ),
     Decoder(
         name="netlink events",
