@@ -5,6 +5,8 @@ ENGINE_HOST = "unix:///var/run/docker.sock"
 
 #: Names the user on whose behalf a client acts.
 USER_HEADER = "x-swarmd-user"
+#: Requests with the same value form one revision of their stack.
+DEPLOYMENT_HEADER = "x-swarmd-deployment"
 
 #: TCP port for calls between nodes.
 NODE_PORT = 2377

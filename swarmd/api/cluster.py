@@ -10,6 +10,7 @@ from typing import Protocol, TypeAlias
 import msgspec
 
 from swarmd.api.message import Request, Response
+from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.dispatcher.stacks.recording import Author, recorded
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.dataplane import PlaneNetwork
@@ -21,9 +22,6 @@ from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.wire.node import ManagerStatus
 from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
-
-#: Requests with the same value form one revision of their stack.
-DEPLOYMENT_HEADER = "x-swarmd-deployment"
 
 #: Computes a request's changes from a view and the cluster time; raises SwarmError to refuse.
 Decide: TypeAlias = Callable[[View, Timestamp], Sequence[Change]]

@@ -27,7 +27,7 @@ from swarmd.store.find import find_newest
 from swarmd.store.view import View
 
 
-class Rollback:
+class RollbackDecision:
     """The decision of one rollback.
 
     Attributes:
@@ -178,7 +178,7 @@ class Rollback:
     def _restore_services(self, specs: Sequence[tuple[StackObject, ServiceSpec]]) -> None:
         view, pending = self._view, []
         for one, spec in specs:
-            service = view.service(view.id_by_name(Kind.SERVICE, one.name) or "")
+            service = view.service_named(one.name)
             if service is None or view.spec(service) != spec:
                 pending.append((one, spec, service))
         # Hidden from the fork until their turn, so that services can exchange ports.

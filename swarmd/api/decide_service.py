@@ -240,11 +240,10 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
 
 
 def _check_placement_level(view: View, spec: ServiceSpec) -> None:
-    placement = spec.task_template.placement
-    for expression in placement.constraints if placement else ():
+    for expression in spec.constraints:
         if parse(expression).is_extended:
             check_level(view, PLACEMENT_LEVEL, f"the constraint '{expression}'")
-    service = view.service(view.id_by_name("service", spec.name) or "")
+    service = view.service_named(spec.name)
     stored = view.spec(service).labels if service else {}  # these may predate their meaning
     changed = dict(spec.labels.items() - stored.items())
     if parse_preferences(changed) or changed.get(STRATEGY):

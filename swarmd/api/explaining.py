@@ -8,7 +8,7 @@ from swarmd.api.history import newest
 from swarmd.api.message import Response
 from swarmd.dispatcher.explain import explain
 from swarmd.dispatcher.explain_task import explain_task
-from swarmd.dispatcher.history import Query
+from swarmd.dispatcher.history import EventQuery
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_named_task, find_service
 from swarmd.store.recording import subject_of
@@ -27,7 +27,7 @@ async def task(call: Call) -> Response:
     view = call.view
     found = find_named_task(view, call.request.params["id"])
     name = subject_of(view, Kind.TASK, found).name.lower()
-    events = await newest(view, Query(object=name, kinds=frozenset({Kind.TASK})), _EVENTS)
+    events = await newest(view, EventQuery(object=name, kinds=frozenset({Kind.TASK})), _EVENTS)
     own = [event for event in events if event.subject.service_id == found.service_id]
     return respond.json(explain_task(view, found, own))
 

@@ -13,7 +13,7 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.levels import check_level
 from swarmd.api.message import Request, Response
 from swarmd.dispatcher.event_text import shown
-from swarmd.dispatcher.history import Objects, Query, rewind, search
+from swarmd.dispatcher.history import EventQuery, Objects, rewind, search
 from swarmd.errors import BadRequestError
 from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.history import (
@@ -26,7 +26,7 @@ from swarmd.model.history import (
     Summary,
     TaskSummary,
 )
-from swarmd.model.task import TaskState
+from swarmd.model.task import UNPLACED_STATES, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Kind
 from swarmd.store.recording import SUMMARIES
@@ -40,8 +40,6 @@ _EVENTS_PER_TURN = 25
 _OBJECTS_PER_TURN = 2_000
 _UNIX_TIME = re.compile(r"(-?\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)
 _LATEST = (1 << 63) - 1
-#: A task in these states had no node yet, even if the event that was undone names one.
-_UNPLACED = (TaskState.NEW, TaskState.PENDING)
 
 
 async def events(call: Call) -> Response:
@@ -59,7 +57,7 @@ async def events(call: Call) -> Response:
     return respond.json({"Events": described, "HasMore": len(found) > limit, **_reach(view)})
 
 
-async def newest(view: View, query: Query, limit: int) -> list[Event]:
+async def newest(view: View, query: EventQuery, limit: int) -> list[Event]:
     """The newest `limit` selected events, oldest first.  Other work runs during the search."""
     found: list[Event] = []
     for batch in search(view, query, limit):
@@ -83,7 +81,8 @@ async def state(call: Call) -> Response:
     running = _running(objects) if has_tasks else None
     rows: dict[str, list[object]] = {kind: [] for kind in SUMMARIES if kind is not Kind.CLUSTER}
     for count, (subject, summary) in enumerate(objects.values(), 1):
-        is_unplaced = isinstance(summary, TaskSummary) and summary.state in _UNPLACED
+        # Such a task had no node yet, even if the event that was undone names one.
+        is_unplaced = isinstance(summary, TaskSummary) and summary.state in UNPLACED_STATES
         placed = (
             msgspec.structs.replace(subject, node_id="", hostname="") if is_unplaced else subject
         )
@@ -152,11 +151,11 @@ def _reach(view: View) -> dict[str, str]:
     }
 
 
-def _query(request: Request) -> Query:
+def _query(request: Request) -> EventQuery:
     kinds = frozenset(filter(None, request.query.get("kind", "").split(",")))
     if unknown := kinds.difference(SUMMARIES):
         raise BadRequestError(f"unknown kind {min(unknown)}: use one of {', '.join(SUMMARIES)}")
-    return Query(
+    return EventQuery(
         object=request.query.get("object", "").lower(),
         node=request.query.get("node", "").lower(),
         kinds=kinds,

@@ -17,8 +17,9 @@ from typing import Protocol
 
 import msgspec
 
-from swarmd.api.cluster import DEPLOYMENT_HEADER, Answered, Call, CallHandler, Cluster
+from swarmd.api.cluster import Answered, Call, CallHandler, Cluster
 from swarmd.api.message import Handler, Request, Response
+from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import (
     NoLeaderError,

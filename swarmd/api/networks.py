@@ -6,13 +6,14 @@ from typing import Any
 import msgspec
 
 from swarmd.api import decide_network, respond
-from swarmd.api.cluster import DEPLOYMENT_HEADER, Call, CallHandler
+from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.leader import Forwarder
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
 from swarmd.api.network_members import members
 from swarmd.api.network_views import SERVICE_NETWORKS
 from swarmd.api.read import read_json
+from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.errors import NotManagerError
 from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec

@@ -85,7 +85,7 @@ async def update(call: Call) -> Response:
     if auth_from not in ("spec", "previous-spec"):
         raise UnclassifiedError("unsupported registryAuthFrom value")
     view = call.view
-    service = view.service(view.id_by_name("service", spec.name) or "")
+    service = view.service_named(spec.name)
     _check(spec, view.spec(service) if service else None)
     warnings = None if is_rollback else _ignored_replicas(view, service, spec)
     reference = request.params["id"]

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
-from swarmd.api.decide_rollback import Rollback
+from swarmd.api.decide_rollback import RollbackDecision
 from swarmd.api.levels import check_level
 from swarmd.api.message import Response
 from swarmd.api.planning import forecast_of
@@ -115,12 +115,12 @@ async def rollback(call: Call) -> Response:
     return written(call)
 
 
-def _rollback(call: Call, view: View, now: Timestamp) -> tuple[StackRevision, Rollback]:
+def _rollback(call: Call, view: View, now: Timestamp) -> tuple[StackRevision, RollbackDecision]:
     stack, given = call.request.params["id"], call.request.query.get("to", "")
     view = _current(view, stack)
     target = _named(view, stack, given) if given else _previous(view, stack)
     keeps_secrets = call.request.flag("keep-secrets")
-    return target, Rollback(view, now, target, call.request_id, keeps_secrets=keeps_secrets)
+    return target, RollbackDecision(view, now, target, call.request_id, keeps_secrets=keeps_secrets)
 
 
 def _previous(view: View, stack: str) -> StackRevision:

@@ -28,7 +28,7 @@ class Collecting(Protocol):
         ...
 
 
-class Usage:
+class UsageHandlers:
     """The handlers.  Both callables raise NotManagerError on other nodes."""
 
     def __init__(self, view: Callable[[], View], collecting: Callable[[], Collecting]) -> None:

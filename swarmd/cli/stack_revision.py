@@ -10,6 +10,7 @@ from swarmd.cli.client import ApiError, Client, Response, path
 from swarmd.cli.command import SeveralError
 from swarmd.cli.output import Json
 from swarmd.cli.wait import wait_on_service
+from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.errors import SwarmError
 from swarmd.lib.printable import one_line
 
@@ -31,7 +32,7 @@ class DeploymentClient(Client):
         body: object = None,
     ) -> Response:
         """As `Client.call`, with the id of the deployment."""
-        headers = {**(headers or {}), "X-Swarmd-Deployment": self._id}
+        headers = {**(headers or {}), DEPLOYMENT_HEADER: self._id}
         response = super().call(method, path, query, headers, body)
         self._has_written |= method != "GET"
         return response

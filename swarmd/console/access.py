@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 _TOKEN_BYTES = 32
 
 
-class Access:
+class Authenticator:
     """The sessions of one console.  With an `owner` it accepts links, otherwise passwords."""
 
     def __init__(self, client: Client, owner: str | None, clock: Callable[[], float]) -> None:

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping
 
 from swarmd.console.client import Client, Json
-from swarmd.console.summary import Task, task_row
+from swarmd.console.summary import ListedTask, task_row
 from swarmd.model.user import User, UserRole
 
 _EVENTS_PER_PAGE = 30
@@ -13,9 +13,9 @@ _EVENTS_PER_PAGE = 30
 async def tasks(client: Client, service: str) -> list[Json]:
     """A service's tasks, including those that have ended."""
 
-    async def listed(filters: Json) -> list[Task]:
+    async def listed(filters: Json) -> list[ListedTask]:
         query = {"filters": json.dumps({"service": [service], **filters})}
-        found: list[Task] = await client.get("/tasks", query, list[Task])
+        found: list[ListedTask] = await client.get("/tasks", query, list[ListedTask])
         return found
 
     everything = await listed({})

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable
 
 from aiohttp import web
 
-from swarmd.console.access import Access
+from swarmd.console.access import Authenticator
 from swarmd.console.client import Client
 from swarmd.console.feed import Feed
 from swarmd.console.server import Console
@@ -55,10 +55,10 @@ async def serving(
     owner: str | None,
     tls: ssl.SSLContext | None = None,
     clock: Callable[[], float] = _uptime,
-) -> AsyncIterator[Access]:
+) -> AsyncIterator[Authenticator]:
     """Serve the daemon at `host` to its `owner`, or else to the cluster's users."""
     async with contextlib.aclosing(Client(host)) as client, asyncio.TaskGroup() as group:
-        access, feed = Access(client, owner, clock), Feed(client)
+        access, feed = Authenticator(client, owner, clock), Feed(client)
         application = Console(client, access, feed).application()
         runner = web.AppRunner(
             application,

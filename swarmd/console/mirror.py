@@ -3,13 +3,13 @@
 import msgspec
 
 from swarmd.console.client import Client, Json
-from swarmd.console.summary import Task
+from swarmd.console.summary import ListedTask
 
 
 class _Changes(msgspec.Struct, frozen=True, rename="pascal"):
     index: int
     nodes: list[Json]
-    tasks: list[Task]
+    tasks: list[ListedTask]
     node_ids: list[str] = msgspec.field(name="NodeIDs")
     task_ids: list[str] = msgspec.field(name="TaskIDs")
 
@@ -21,7 +21,7 @@ class Mirror:
         self._client = client
         self._index = 0
         self.nodes: dict[str, Json] = {}
-        self.tasks: dict[str, Task] = {}
+        self.tasks: dict[str, ListedTask] = {}
 
     async def update(self) -> None:
         """Catch up.  Starts over if the log is another one, as after a restore."""

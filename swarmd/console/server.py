@@ -11,7 +11,7 @@ from aiohttp import WSMsgType, web
 from aiohttp.typedefs import Handler
 
 from swarmd.console import actions, assets, details, logs, stacks, terminal
-from swarmd.console.access import Access
+from swarmd.console.access import Authenticator
 from swarmd.console.client import ID, Client, HttpError
 from swarmd.console.feed import Feed
 from swarmd.lib.decoding import UNREADABLE
@@ -51,7 +51,7 @@ class _Login(msgspec.Struct, frozen=True):
 class Console:
     """Builds the web application."""
 
-    def __init__(self, client: Client, access: Access, feed: Feed) -> None:
+    def __init__(self, client: Client, access: Authenticator, feed: Feed) -> None:
         self._client, self._access, self._feed = client, access, feed
         self._headers = assets.security_headers()
 
@@ -68,14 +68,19 @@ class Console:
             ("POST", "/actions/plan", operate, self._change(actions.plan, actions.Action)),
             ("POST", "/actions/apply", operate, self._change(actions.apply, actions.Action)),
             ("POST", "/stacks/plan", administer, self._change(stacks.plan, stacks.Upload)),
-            ("POST", "/stacks/apply", administer, self._change(stacks.deploy, stacks.Planned)),
+            ("POST", "/stacks/apply", administer, self._change(stacks.deploy, stacks.StackChange)),
             (
                 "POST",
                 "/revert/plan",
                 administer,
-                self._change(stacks.plan_rollback, stacks.Rollback),
+                self._change(stacks.plan_rollback, stacks.StackRollback),
             ),
-            ("POST", "/revert/apply", administer, self._change(stacks.roll_back, stacks.Rollback)),
+            (
+                "POST",
+                "/revert/apply",
+                administer,
+                self._change(stacks.roll_back, stacks.StackRollback),
+            ),
         ]
         streams: list[tuple[str, UserRole, _Stream]] = [
             ("/state", read, self._state),

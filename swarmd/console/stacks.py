@@ -33,7 +33,7 @@ _SUCCESS = (0, 2)
 _SAVED = re.compile(r"^To apply this plan.* --plan (\w+) \S+\Z", re.MULTILINE)
 
 
-class Planned(msgspec.Struct, frozen=True, kw_only=True):
+class StackChange(msgspec.Struct, frozen=True, kw_only=True):
     """A change of a stack."""
 
     stack: str
@@ -45,7 +45,7 @@ class Planned(msgspec.Struct, frozen=True, kw_only=True):
             raise ValueError("a stack's name has only letters, digits, - and _")
 
 
-class Upload(Planned, frozen=True, kw_only=True):
+class Upload(StackChange, frozen=True, kw_only=True):
     """A Compose file, with the files that it names."""
 
     #: the name of the Compose file among `files`
@@ -54,7 +54,7 @@ class Upload(Planned, frozen=True, kw_only=True):
     prune: bool = False
 
 
-class Rollback(Planned, frozen=True, kw_only=True):
+class StackRollback(StackChange, frozen=True, kw_only=True):
     """A return to an earlier revision."""
 
     to: int
@@ -78,14 +78,14 @@ async def plan(client: Client, _user: User, upload: Upload) -> Json:
     }
 
 
-async def deploy(client: Client, user: User, planned: Planned) -> None:
+async def deploy(client: Client, user: User, planned: StackChange) -> None:
     """Apply a saved plan.  The daemon refuses one that is out of date."""
     path = f"/swarmd/stacks/{planned.stack}/apply"
     await client.post(path, query={"plan": planned.version}, user=user.name)
     log.info("%s deployed the stack %s", user.name, planned.stack)
 
 
-async def plan_rollback(client: Client, _user: User, asked: Rollback) -> Json:
+async def plan_rollback(client: Client, _user: User, asked: StackRollback) -> Json:
     """What the rollback would change.  Raises HttpError if one of its images is gone."""
     found = await client.get(f"/swarmd/stacks/{asked.stack}/rollback", {"to": str(asked.to)})
     images = [note for one in found["Images"] if (note := await _check_image(client, asked, one))]
@@ -99,7 +99,7 @@ async def plan_rollback(client: Client, _user: User, asked: Rollback) -> Json:
     }
 
 
-async def _check_image(client: Client, asked: Rollback, image: str) -> str:
+async def _check_image(client: Client, asked: StackRollback, image: str) -> str:
     """A warning if only this manager has the image; empty if its registry has it."""
     name = quote(image, safe="/:@")
     try:
@@ -121,7 +121,7 @@ async def _check_image(client: Client, asked: Rollback, image: str) -> str:
     return ""
 
 
-async def roll_back(client: Client, user: User, asked: Rollback) -> None:
+async def roll_back(client: Client, user: User, asked: StackRollback) -> None:
     """Roll back, if the plan is still the one that the user has seen."""
     if (await plan_rollback(client, user, asked))["version"] != asked.version:
         raise HttpError(409, "The stack has changed since this plan. Cancel and start again.")

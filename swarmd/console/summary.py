@@ -51,7 +51,7 @@ class _Version(_Part, frozen=True):
     index: int
 
 
-class Task(_Part, frozen=True, kw_only=True):
+class ListedTask(_Part, frozen=True, kw_only=True):
     """A task in the API's JSON."""
 
     id: str = msgspec.field(name="ID")
@@ -76,14 +76,14 @@ class Task(_Part, frozen=True, kw_only=True):
         return bool(self.status.err) and self.status.state is TaskState.PENDING and self.is_wanted
 
 
-def unplaced(services: Sequence[Json], tasks: Sequence[Task]) -> dict[str, object]:
+def unplaced(services: Sequence[Json], tasks: Sequence[ListedTask]) -> dict[str, object]:
     """For each service whose tasks find no node, a value that changes with the cause."""
     errors = {task.service_id: task.status.err for task in tasks if task.is_waiting}
     return {s["ID"]: (s["Version"], errors[s["ID"]]) for s in services if s["ID"] in errors}
 
 
 def summarize(
-    lists: Mapping[str, Sequence[Json]], tasks: Sequence[Task], shortages: Mapping[str, str]
+    lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask], shortages: Mapping[str, str]
 ) -> Tables:
     """The tables for the API's lists of nodes, services, networks, secrets and configs."""
     by_service, by_node = defaultdict(list), defaultdict(list)
@@ -123,7 +123,7 @@ def delta(before: Tables, after: Tables) -> dict[str, dict[str, Json | None]]:
     return changes
 
 
-def task_row(task: Task) -> Json:
+def task_row(task: ListedTask) -> Json:
     """What every page knows of a task."""
     is_stopping = not (task.is_wanted or task.status.state.is_terminal)
     return {
@@ -134,7 +134,7 @@ def task_row(task: Task) -> Json:
     }
 
 
-def _node(node: Json, tasks: Sequence[Task]) -> Json:
+def _node(node: Json, tasks: Sequence[ListedTask]) -> Json:
     description, manager = node.get("Description", {}), node.get("ManagerStatus", {})
     resources = description.get("Resources", {})
     reserved = [task.spec.resources.reservations for task in tasks]
@@ -154,7 +154,7 @@ def _node(node: Json, tasks: Sequence[Task]) -> Json:
     }
 
 
-def _service(service: Json, tasks: Sequence[Task]) -> Json:
+def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
     spec, counts = service["Spec"], service["ServiceStatus"]
     template, mode = spec["TaskTemplate"], next(iter(spec["Mode"]))
     container, endpoint = template["ContainerSpec"], service.get("Endpoint", {})
@@ -206,7 +206,7 @@ def _payload(payload: Json) -> Json:
 def _problems(
     nodes: Mapping[str, Json],
     services: Mapping[str, Json],
-    tasks: Mapping[str, Sequence[Task]],
+    tasks: Mapping[str, Sequence[ListedTask]],
     shortages: Mapping[str, str],
 ) -> Iterator[tuple[str, Json]]:
     """At most one line for each node and service."""
@@ -220,10 +220,10 @@ def _problems(
             yield key, {"page": "services", "text": text}
 
 
-def _problem(service: Json, tasks: Sequence[Task], shortage: str) -> str:
+def _problem(service: Json, tasks: Sequence[ListedTask], shortage: str) -> str:
     """Tasks that are merely starting are no problem."""
 
-    def name(task: Task) -> str:
+    def name(task: ListedTask) -> str:
         return f"{service['name']}.{task.slot}" if task.slot else str(service["name"])
 
     waiting = [task for task in tasks if task.is_waiting]
@@ -245,7 +245,7 @@ def _problem(service: Json, tasks: Sequence[Task], shortage: str) -> str:
     return ""
 
 
-def _last_ended(tasks: Sequence[Task], *states: TaskState) -> Task | None:
+def _last_ended(tasks: Sequence[ListedTask], *states: TaskState) -> ListedTask | None:
     """The newest task in one of the states whose slot has run nothing since."""
     latest = {
         task.slot or task.node_id: task

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.nouns import Nouns
-from swarmd.api.usage import Usage
+from swarmd.api.usage import UsageHandlers
 from swarmd.daemon import (
     founding,
     handing_over,
@@ -71,7 +71,7 @@ class Daemon:
         self._ports = ports
         self._default_advertise = default_advertise_address
         self.nouns = Nouns(self, self, ports.crypto)
-        self.usage = Usage(self.view, self._collector)
+        self.usage = UsageHandlers(self.view, self._collector)
         api = ApiHooks(
             on_store=self.nouns.events.follow,
             forward=lambda _peer, payload: self.nouns.forwarder.serve(payload),

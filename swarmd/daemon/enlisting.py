@@ -18,7 +18,7 @@ class EnlistCall(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def enlisted_member(known: Member | None, call: EnlistCall) -> Member:
-    """What the record is to say: a disk that is known keeps its vote, another has yet to earn it."""
+    """The member to record: a known Raft id keeps its vote, and a new one starts as a learner."""
     if known is not None and known.raft_id == call.raft_id:
         return msgspec.structs.replace(
             known, address=call.address, feature_level=call.feature_level

@@ -8,13 +8,11 @@ from collections.abc import Callable
 from swarmd.agent.actions import Pull, Pulled
 from swarmd.agent.local import is_mutable
 from swarmd.daemon import methods
-from swarmd.daemon.addresses import port_of
 from swarmd.daemon.identity import Identity
 from swarmd.daemon.image_pruning import Pruner
 from swarmd.daemon.links import Links
 from swarmd.errors import EngineError, NotPermittedError, SwarmError, UnavailableError
 from swarmd.model.node import Node
-from swarmd.net.addresses import join_address
 from swarmd.net.caller import RpcConnection
 from swarmd.ports import Engine, Peer, Seconds
 from swarmd.wire.packed import pack, unpack
@@ -88,10 +86,7 @@ class Images:
         own = self._identity()
         if node.id == own.node_id:
             return await self._pre_pull(pull)
-        address = join_address(node.status.addr, port_of(node, own.advertise_address))
-        link = await self._peers.to(node.member.address if node.member else address)
-        if link.peer.node_id != node.id:  # it must not get the credentials
-            raise UnavailableError(f"another node answers at {address}")
+        link = await self._peers.to_node(node, own.advertise_address)
         return unpack(await link.call(methods.PRE_PULL, pack(pull), timeout_s=None), str)
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:

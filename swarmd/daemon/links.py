@@ -7,8 +7,11 @@ otherwise a worker at a manager's old address could pose as that manager.
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 
+from swarmd.daemon.addresses import port_of
 from swarmd.daemon.methods import RPC
 from swarmd.errors import NotPermittedError, UnavailableError
+from swarmd.model.node import Node
+from swarmd.net.addresses import join_address
 from swarmd.net.caller import RpcConnection
 from swarmd.ports import Address, Connection, Credentials, Network, Peer, Seconds
 
@@ -115,6 +118,17 @@ class Links:
                 self._open[address] = link
                 self._new.put_nowait((address, link))
             return link
+
+    async def to_node(self, node: Node, own_address: str) -> RpcConnection:
+        """The connection to this very node.  Raises UnavailableError.
+
+        Nodes behind one router share its address, and one must not get another's credentials.
+        """
+        address = join_address(node.status.addr, port_of(node, own_address))
+        link = await self.to(node.member.address if node.member else address)
+        if link.peer.node_id != node.id:
+            raise UnavailableError(f"another node answers at {address}")
+        return link
 
     async def answers(self, address: str, node_id: str) -> bool:
         """Whether this very node accepts a new connection at the address."""

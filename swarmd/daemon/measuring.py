@@ -9,14 +9,12 @@ import msgspec
 
 from swarmd.agent.presence import LocalContainer
 from swarmd.daemon import methods
-from swarmd.daemon.addresses import port_of
 from swarmd.daemon.identity import Identity
 from swarmd.daemon.links import Links
 from swarmd.daemon.ports import Ports
 from swarmd.errors import EngineError, SwarmError, UnavailableError
 from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.node import Node, NodeState
-from swarmd.net.addresses import join_address
 from swarmd.ports import DiskSpace, Peer, Seconds
 from swarmd.store.view import View
 from swarmd.usage.recorder import Recorder, Sample, TaskReading
@@ -160,8 +158,5 @@ class Collector:
         own = self._identity()
         if node.id == own.node_id:
             return self._own.report(question)
-        address = join_address(node.status.addr, port_of(node, own.advertise_address))
-        link = await self._peers.to(node.member.address if node.member else address)
-        if link.peer.node_id != node.id:  # nodes behind one router share its address
-            raise UnavailableError(f"another node answers at {address}")
+        link = await self._peers.to_node(node, own.advertise_address)
         return await link.call(methods.USAGE, question, timeout_s=None)

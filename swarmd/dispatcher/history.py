@@ -25,7 +25,7 @@ _BATCH = 1_000
 Objects: TypeAlias = dict[tuple[str, str], tuple[Subject, Summary]]
 
 
-class Query(msgspec.Struct, frozen=True, kw_only=True):
+class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
     """Selects events.  An empty field selects all; names are in lower case."""
 
     object: str = ""
@@ -81,7 +81,7 @@ def _has_id(identity: str, reference: str) -> bool:
     )
 
 
-def search(view: View, query: Query, limit: int) -> Iterator[list[Event]]:
+def search(view: View, query: EventQuery, limit: int) -> Iterator[list[Event]]:
     """Yield selected events in batches, in no order; the newest `limit` are among them."""
     if query.kinds != {Kind.TASK}:
         yield from _search(view.object_history, query, limit)
@@ -89,7 +89,7 @@ def search(view: View, query: Query, limit: int) -> Iterator[list[Event]]:
         yield from _search(view.task_history, query, limit)
 
 
-def _search(log: History, query: Query, limit: int) -> Iterator[list[Event]]:
+def _search(log: History, query: EventQuery, limit: int) -> Iterator[list[Event]]:
     terms = [term.encode() for term in (query.object, query.node) if term and term.isascii()]
     for chunk in reversed(log.chunks()):
         if limit <= 0 or chunk.last_time < query.since:

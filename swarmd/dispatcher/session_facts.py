@@ -17,10 +17,10 @@ BEGINNING: Timestamp = 600 * SECOND
 
 
 def announced_role(node: Node, peer: Peer, cluster: Cluster) -> Role:
-    """The node's role; a worker's to one that was demoted and promoted and has heard of neither.
+    """The role to tell a node: its recorded one, unless it missed a demotion and a promotion.
 
-    The certificate that it shows is its newest, and a worker's by now: told so, it renews it.  One
-    that heard of neither promotion shows a worker's certificate, and is told that it is a manager.
+    Its manager's certificate then counts as a worker's.  Told that it is a worker, it renews that.
+    A node that missed both promotions shows a worker's certificate, and gets its recorded role.
     """
     is_newest = node.certificate_serial in ("", peer.serial)
     says_manager = peer.role == Role.MANAGER
@@ -46,6 +46,6 @@ def managers_of(view: View) -> tuple[ManagerAddress, ...]:
 
 
 def heartbeat_period_s(view: View) -> float:
-    """Between two heartbeats; no less than deadlines are looked at, whatever the operator asks for."""
+    """The configured heartbeat period, but at least the interval at which deadlines are checked."""
     period_s = view.cluster.spec.dispatcher.heartbeat_period / 1e9 if view.cluster else 5.0
     return max(period_s, TICK_S)

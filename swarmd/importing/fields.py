@@ -15,7 +15,7 @@ class Outcome(StrEnum):
     LEFT_OUT = "left out"
 
 
-class Line(NamedTuple):
+class ReportLine(NamedTuple):
     """One line of the report."""
 
     outcome: Outcome
@@ -34,7 +34,7 @@ class Field:
     def __init__(self, value: Any, origin: str, path: str = "") -> None:
         self.value, self.origin, self.path = value, origin, path
         self._children: dict[object, Field] = {}
-        self._line: Line | None = None
+        self._line: ReportLine | None = None
 
     def __bool__(self) -> bool:
         return self.value is not None
@@ -122,7 +122,7 @@ class Field:
         return self._mark(Outcome.LEFT_OUT, why)
 
     def _mark(self, outcome: Outcome, text: str) -> "Field":
-        self._line = Line(outcome, self.path, text)
+        self._line = ReportLine(outcome, self.path, text)
         return self
 
     @property
@@ -131,7 +131,7 @@ class Field:
         children = self._children.values()
         return bool(self) and (self._line is not None or any(one.is_marked for one in children))
 
-    def lines(self, reasons: Mapping[str, str]) -> Iterator[Line]:
+    def lines(self, reasons: Mapping[str, str]) -> Iterator[ReportLine]:
         """Lines that cover all fields.  `reasons` says by key why an unmarked one is left out."""
         if self._line is not None:
             yield self._line
@@ -143,9 +143,11 @@ class Field:
                     yield from child.lines(reasons)
         else:
             key = self.path.rpartition(".")[2].partition("[")[0]
-            yield Line(Outcome.LEFT_OUT, self.path, reasons.get(key, "a stack has no equivalent"))
+            yield ReportLine(
+                Outcome.LEFT_OUT, self.path, reasons.get(key, "a stack has no equivalent")
+            )
 
-    def _unread(self, reasons: Mapping[str, str]) -> Iterator[Line]:
+    def _unread(self, reasons: Mapping[str, str]) -> Iterator[ReportLine]:
         """Lines for the fields in a translated one that its translator never looked at."""
         for child in self._children.values():
             yield from Field._unread(child, reasons)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 
 from swarmd.importing.fields import Field
-from swarmd.importing.stack import Entry, Stack, size
+from swarmd.importing.stack import Section, Stack, size
 
 _UNITS = {
     **{unit: Fraction(1000) ** power for power, unit in enumerate([*"num", "", *"kMGTPE"], -3)},
@@ -26,8 +26,8 @@ class Pod:
     owner: Field
     template: Field
     #: the service of the first container, which owns the network
-    main: Entry
-    sidecars: list[Entry] = field(default_factory=list)
+    main: Section
+    sidecars: list[Section] = field(default_factory=list)
 
     @property
     def spec(self) -> Field:

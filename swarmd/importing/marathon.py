@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from swarmd.importing import marathon_tasks as tasks
 from swarmd.importing.fields import Field, Table, reasons_by_key
-from swarmd.importing.stack import Entry, Stack, cores, image, size
+from swarmd.importing.stack import Section, Stack, cores, image, size
 from swarmd.model import settings
 
 _REASONS = reasons_by_key(
@@ -58,7 +58,7 @@ class _Imported(NamedTuple):
     """An app or pod, with the absolute paths that it and its groups depend on."""
 
     path: str
-    service: Entry
+    service: Section
     dependencies: list[tuple[Field, str]]
 
 
@@ -103,7 +103,7 @@ def _walk(stack: Stack, one: Field, base: str, above: list[tuple[Field, str]]) -
     return [_Imported(path, service, needs)]
 
 
-def _app(stack: Stack, app: Field, service: Entry) -> None:
+def _app(stack: Stack, app: Field, service: Section) -> None:
     service.copy(app, _APP)
     app["container.type"].to("a Docker container")
     _shell(app["cmd"], service)
@@ -121,7 +121,7 @@ def _app(stack: Stack, app: Field, service: Entry) -> None:
             tasks.app_check(stack, check, service, ports)
 
 
-def _pod(stack: Stack, pod: Field, main: Entry) -> None:
+def _pod(stack: Stack, pod: Field, main: Section) -> None:
     main.copy(pod, _POD)
     pod["scaling.kind"].to("deploy.replicas")
     _upgrade(pod["scheduling.upgrade"], main)
@@ -148,12 +148,12 @@ def _pod(stack: Stack, pod: Field, main: Entry) -> None:
         tasks.pod_check(stack, container["healthCheck"], service, ports)
 
 
-def _shell(command: Field, service: Entry) -> None:
+def _shell(command: Field, service: Section) -> None:
     if command.to("entrypoint and command").text():
         service.body.update(entrypoint=["/bin/sh", "-c"], command=[command.text()])
 
 
-def _resources(source: Field, service: Entry) -> None:
+def _resources(source: Field, service: Section) -> None:
     """Mesos reserves both CPU and memory, and limits only memory."""
     if cpus := source["cpus"].to("deploy.resources.reservations.cpus").number():
         service.put("deploy.resources.reservations.cpus", cores(cpus))
@@ -164,7 +164,7 @@ def _resources(source: Field, service: Entry) -> None:
         service.put("gpus", [{"count": gpus}])
 
 
-def _upgrade(strategy: Field, service: Entry) -> None:
+def _upgrade(strategy: Field, service: Section) -> None:
     replicas = service.at("deploy").get("replicas", 1)
     healthy = strategy["minimumHealthCapacity"]
     if healthy.number() > 1:
@@ -179,7 +179,7 @@ def _upgrade(strategy: Field, service: Entry) -> None:
     )
 
 
-def _constrain(stack: Stack, service: Entry, source: Field, words: list[str]) -> None:
+def _constrain(stack: Stack, service: Section, source: Field, words: list[str]) -> None:
     if len(words) not in (2, 3):
         raise source.error("must have a field, an operator and at most one value")
     label = words[0].removeprefix("@")

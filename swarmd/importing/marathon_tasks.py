@@ -4,7 +4,7 @@ import posixpath
 from collections.abc import Mapping, Sequence
 
 from swarmd.importing.fields import Field
-from swarmd.importing.stack import Entry, Stack, literal, slug
+from swarmd.importing.stack import Section, Stack, literal, slug
 from swarmd.model.settings import STICKY
 
 #: Where Mesos mounts the task's directory; relative paths start there.
@@ -36,7 +36,7 @@ def networks(definition: Field) -> None:
         mode.to("the stack's overlay network; only published ports are open on the nodes")
 
 
-def app_ports(app: Field, service: Entry) -> list[int]:
+def app_ports(app: Field, service: Section) -> list[int]:
     """Publish the app's ports and set `$PORT0` and the like; returns the container's ports."""
     networks(app)
     mappings = app["container.portMappings"] or app["container.docker.portMappings"]
@@ -65,12 +65,12 @@ def app_ports(app: Field, service: Entry) -> list[int]:
     return found
 
 
-def _host_port(service: Entry, target: int, published: int, protocol: str) -> None:
+def _host_port(service: Section, target: int, published: int, protocol: str) -> None:
     service.publish(target, published, protocol, "host")
     service.put("deploy.update_config.order", "stop-first")
 
 
-def endpoints(container: Field, service: Entry, main: Entry) -> dict[str, int]:
+def endpoints(container: Field, service: Section, main: Section) -> dict[str, int]:
     """Publish the endpoints of a pod's container; returns its ports by name."""
     found = {}
     for one in container["endpoints"].each():
@@ -84,7 +84,7 @@ def endpoints(container: Field, service: Entry, main: Entry) -> dict[str, int]:
     return found
 
 
-def environment(stack: Stack, variables: Field, service: Entry) -> None:
+def environment(stack: Stack, variables: Field, service: Section) -> None:
     """Copy variables.  A mapping in place of a value refers to a secret."""
     for name, value in variables.entries().items():
         if isinstance(value.value, dict):
@@ -93,7 +93,7 @@ def environment(stack: Stack, variables: Field, service: Entry) -> None:
             service.at("environment")[name] = literal(value.kept("environment").text())
 
 
-def parameters(flags: Field, service: Entry) -> None:
+def parameters(flags: Field, service: Section) -> None:
     """Translate flags of `docker run`."""
     for one in flags.each():
         key, value = one["key"].text(), one["value"].text()
@@ -110,7 +110,7 @@ def parameters(flags: Field, service: Entry) -> None:
         one.to(path)
 
 
-def app_volumes(stack: Stack, app: Field, service: Entry) -> None:
+def app_volumes(stack: Stack, app: Field, service: Section) -> None:
     """Mount an app's volumes.  A relative `hostPath` refers to a persistent volume."""
     volumes = app["container.volumes"].each()
     persistent = {one["containerPath"].text() for one in volumes if one["persistent"]}
@@ -138,7 +138,9 @@ def app_volumes(stack: Stack, app: Field, service: Entry) -> None:
             one.left_out("it refers to the Mesos sandbox: put the files into the image")
 
 
-def pod_volumes(stack: Stack, pod: Field, container: Field, service: Entry, main: Entry) -> None:
+def pod_volumes(
+    stack: Stack, pod: Field, container: Field, service: Section, main: Section
+) -> None:
     """Mount the volumes of a pod's container."""
     volumes = {one["name"].text(): one for one in pod["volumes"].each()}
     for mount in container["volumeMounts"].each():
@@ -166,17 +168,17 @@ def pod_volumes(stack: Stack, pod: Field, container: Field, service: Entry, main
             service.mount("volume", source, target, read_only=is_read_only)
 
 
-def _bind(service: Entry, source: str, target: str, *, is_read_only: bool) -> None:
+def _bind(service: Section, source: str, target: str, *, is_read_only: bool) -> None:
     service.mount("bind", source, target, read_only=is_read_only, bind={"create_host_path": True})
 
 
-def _secret(stack: Stack, service: Entry, source: Field, target: str) -> None:
+def _secret(stack: Stack, service: Section, source: Field, target: str) -> None:
     name = slug(f"{service.name}-{source.to('an external secret').text()}")
     stack.external("secrets", name)
     service.add("secrets", {"source": name, "target": target})
 
 
-def app_check(stack: Stack, check: Field, service: Entry, ports: Sequence[int]) -> None:
+def app_check(stack: Stack, check: Field, service: Section, ports: Sequence[int]) -> None:
     """Translate one of an app's health checks."""
     protocol, command, port, index, path = (
         check[key].to("healthcheck.test")
@@ -190,7 +192,7 @@ def app_check(stack: Stack, check: Field, service: Entry, ports: Sequence[int]) 
         _check(check, service, stack.network_check(check, scheme, number, path.text()))
 
 
-def pod_check(stack: Stack, check: Field, service: Entry, ports: Mapping[str, int]) -> None:
+def pod_check(stack: Stack, check: Field, service: Section, ports: Mapping[str, int]) -> None:
     """Translate the health check of a pod's container."""
     if command := check["exec.command"].to("healthcheck.test"):
         shell = command["shell"].text()
@@ -201,7 +203,7 @@ def pod_check(stack: Stack, check: Field, service: Entry, ports: Mapping[str, in
         _check(check, service, stack.network_check(check, scheme, port, action["path"].text()))
 
 
-def _check(check: Field, service: Entry, test: list[str] | None) -> None:
+def _check(check: Field, service: Section, test: list[str] | None) -> None:
     retries = check["maxConsecutiveFailures"].kept("healthcheck.retries").count(3)
     if not retries:
         check.left_out("it must never end the task, and a failed health check does")

@@ -2,8 +2,8 @@
 
 from swarmd.importing.fields import Field, Table
 from swarmd.importing.manifests import Pod, memory, quantity
-from swarmd.importing.stack import Entry, cores, image
-from swarmd.importing.storage import Variables, mounts_only_files, translate_mounts
+from swarmd.importing.stack import Section, cores, image
+from swarmd.importing.storage import ContainerVariables, mounts_only_files, translate_mounts
 
 #: Kubernetes never restarts a pod that is slow to get ready.  This is its default progress deadline.
 _READINESS_START_S = 600
@@ -75,14 +75,14 @@ def _network(pod: Pod) -> None:
         main.at("sysctls")[one["name"].required()] = one["value"].text()
 
 
-def _extra_service(pod: Pod, container: Field) -> Entry:
+def _extra_service(pod: Pod, container: Field) -> Section:
     name = container["name"]
     service = pod.stack.service(name, f"{pod.main.name}-{name.required()}")
     _container(pod, container, service)
     return service
 
 
-def _init_job(pod: Pod, container: Field) -> Entry | None:
+def _init_job(pod: Pod, container: Field) -> Section | None:
     is_local = container["securityContext.privileged"].flag() or pod.mode != "replicated"
     if is_local or not mounts_only_files(pod, container):
         container.left_out("it has to run before each task: move its work into the entrypoint")
@@ -96,7 +96,7 @@ def _init_job(pod: Pod, container: Field) -> Entry | None:
     return job
 
 
-def _container(pod: Pod, container: Field, service: Entry) -> None:
+def _container(pod: Pod, container: Field, service: Section) -> None:
     service.put("image", image(container["image"].kept("image")))
     service.copy(pod.template, _EVERY_CONTAINER).copy(container, _CONTAINER)
     grace = pod.spec["terminationGracePeriodSeconds"].to("stop_grace_period")
@@ -107,7 +107,7 @@ def _container(pod: Pod, container: Field, service: Entry) -> None:
     if gpus := container["resources.limits"].entries().get("nvidia.com/gpu"):
         service.put("gpus", [{"count": int(quantity(gpus.to("gpus, which tasks share")))}])
     pod.stack.ask_grants(service)
-    variables = Variables(pod, container, service)
+    variables = ContainerVariables(pod, container, service)
     for key, target in (("command", "entrypoint"), ("args", "command")):
         if words := container[key].kept(target).texts():
             service.put(target, [variables.expand(word, container[key]) for word in words])
@@ -127,7 +127,7 @@ def _container(pod: Pod, container: Field, service: Entry) -> None:
     _health_check(pod, container, service)
 
 
-def _health_check(pod: Pod, container: Field, service: Entry) -> None:
+def _health_check(pod: Pod, container: Field, service: Section) -> None:
     """A failed health check restarts the task, so the liveness probe is the closer match."""
     for key in ("livenessProbe", "readinessProbe"):
         probe = container[key]

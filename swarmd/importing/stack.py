@@ -16,7 +16,7 @@ from swarmd.model.names import NAMESPACE_LABEL, is_image
 _STACK_NAME = f'{{{{index .Service.Labels "{NAMESPACE_LABEL}"}}}}'
 
 
-class Entry:
+class Section:
     """A mapping of the stack file, such as a service.  Paths are dotted."""
 
     def __init__(self, name: str = "") -> None:
@@ -41,7 +41,7 @@ class Entry:
         if value not in (values := self.at(parent).setdefault(key, [])):
             values.append(value)
 
-    def copy(self, source: Field, table: Table) -> "Entry":
+    def copy(self, source: Field, table: Table) -> "Section":
         """Translate the fields that the table lists."""
         for key, (path, read) in table.items():
             if (found := source[key]) and (value := read(found)) not in ([], {}):
@@ -82,7 +82,7 @@ class Entry:
             if name != self.name:
                 self.add("networks.default.aliases", name)
 
-    def follow(self, main: "Entry") -> None:
+    def follow(self, main: "Section") -> None:
         """Make this service a sidecar: one task beside each task of `main`, in its network."""
         self.put("network_mode", f"service:{main.name}")
         deploy = main.at("deploy")
@@ -105,16 +105,16 @@ class Stack:
     folder: str
     #: whether HTTP and TCP checks become commands, which need tools in the image
     has_network_checks: bool = False
-    services: dict[str, Entry] = field(default_factory=dict)
+    services: dict[str, Section] = field(default_factory=dict)
     #: networks, volumes, secrets and configs
-    top: Entry = field(default_factory=Entry)
+    top: Section = field(default_factory=Section)
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     #: each imported object, with its system's reasons for unmarked fields
     objects: list[tuple[Field, Mapping[str, str]]] = field(default_factory=list)
     #: what the user has to do before deploying
     steps: list[str] = field(default_factory=list)
 
-    def service(self, source: Field, name: str) -> Entry:
+    def service(self, source: Field, name: str) -> Section:
         """Add a service.  Raises InvalidArgumentError if the name is taken."""
         name = slug(name)
         if name in self.services:
@@ -122,7 +122,7 @@ class Stack:
                 f"gives a second service named {name}: rename it, or import it into another stack"
             )
         source.to(f"the service {name}")
-        return self.services.setdefault(name, Entry(name))
+        return self.services.setdefault(name, Section(name))
 
     def file(self, name: str, data: bytes) -> str:
         """Add a file, and return its path from the stack file."""
@@ -146,13 +146,13 @@ class Stack:
         self.top.at(section)[name] = {"external": True}
         self.steps.append(f"swarmd {section[:-1]} create {shlex.quote(name)} FILE")
 
-    def ask_variable(self, service: Entry, name: str, source: Field) -> None:
+    def ask_variable(self, service: Section, name: str, source: Field) -> None:
         """Take a variable whose value is not in the input from the deploying shell."""
         service.at("environment")[name] = None
         source.to("environment; the value comes from the shell that deploys")
         self.steps.append(f"export {shlex.quote(name)}=VALUE")
 
-    def ask_grants(self, service: Entry) -> None:
+    def ask_grants(self, service: Section) -> None:
         """Add a step for each kind of host access that the service needs."""
         for grant in ("privileged", "gpus"):
             if service.body.get(grant):
@@ -169,7 +169,7 @@ class Stack:
         self.top.at("volumes")[key]["name"] = f"{_STACK_NAME}_{key}-{{{{.Task.Slot}}}}"
         return key
 
-    def use_host_network(self, service: Entry) -> None:
+    def use_host_network(self, service: Section) -> None:
         """Put a service into the network of its node."""
         service.put("networks", {"host": None})
         self.top.put("networks.host", {"external": True})

@@ -7,7 +7,7 @@ import re
 
 from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Pod, data_of, namespace, quantity
-from swarmd.importing.stack import Entry, literal, slug
+from swarmd.importing.stack import Section, literal, slug
 from swarmd.model import settings
 
 #: The prefix of a reference's key → the kind that it refers to, and the section of the stack.
@@ -16,10 +16,10 @@ _PAYLOADS = {"configMap": ("ConfigMap", "configs"), "secret": ("Secret", "secret
 _NAME_LENGTH = 44
 
 
-class Variables:
+class ContainerVariables:
     """Translates a container's environment when it is constructed."""
 
-    def __init__(self, pod: Pod, container: Field, service: Entry) -> None:
+    def __init__(self, pod: Pod, container: Field, service: Section) -> None:
         self._pod, self._service = pod, service
         #: the values that are known now and are not secret
         self._known: dict[str, str] = {}
@@ -132,7 +132,7 @@ def mounts_only_files(pod: Pod, container: Field) -> bool:
     return all(_has_files(_volume(pod, mount)) for mount in container["volumeMounts"].each())
 
 
-def translate_mounts(pod: Pod, container: Field, service: Entry) -> None:
+def translate_mounts(pod: Pod, container: Field, service: Section) -> None:
     """Add the container's volumes, configs and secrets to its service."""
     for mount in container["volumeMounts"].each():
         volume = _volume(pod, mount)
@@ -148,7 +148,7 @@ def translate_mounts(pod: Pod, container: Field, service: Entry) -> None:
                     _files(pod, service, mount, source[prefix], prefix, target)
 
 
-def _directory(pod: Pod, service: Entry, mount: Field, volume: Field, target: str) -> None:
+def _directory(pod: Pod, service: Section, mount: Field, volume: Field, target: str) -> None:
     stack, part = pod.stack, mount["subPath"].text()
     name = f"{pod.main.name}-{mount['name'].text()}-{part}"
     kind, source, options = "volume", "", dict[str, object]()
@@ -203,7 +203,9 @@ def _keep_with_claim(pod: Pod, claim: Field) -> None:
         found["spec"].left_out("a local volume has no size, class or access mode")
 
 
-def _files(pod: Pod, service: Entry, mount: Field, source: Field, prefix: str, target: str) -> None:
+def _files(
+    pod: Pod, service: Section, mount: Field, source: Field, prefix: str, target: str
+) -> None:
     """Mount each key of a ConfigMap or Secret as a config or secret of its own."""
     kind, section = _PAYLOADS[prefix]
     owner = (source["secretName"] or source["name"]).to(section).required()

@@ -9,7 +9,7 @@ from typing import Any
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Field, Table, reasons_by_key
 from swarmd.importing.listed import check_lists
-from swarmd.importing.stack import Entry, Stack, cores, size, slug
+from swarmd.importing.stack import Section, Stack, cores, size, slug
 from swarmd.lib.golang import duration_text
 from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
 
@@ -207,7 +207,7 @@ class _Swarm:
                 if not found.value:
                     found.to("deploy.mode")
         for port in spec["EndpointSpec.Ports"].each():
-            service.add("ports", Entry().copy(port, _PORT).body | _assigned(port.value, record))
+            service.add("ports", Section().copy(port, _PORT).body | _assigned(port.value, record))
         for one in (task["Networks"] or spec["Networks"]).each():
             self._attach(service, one)
         self._placement(service, task)
@@ -215,7 +215,7 @@ class _Swarm:
         for mount in container["Mounts"].each():
             self._mount(service, mount, record["ID"])
 
-    def _placement(self, service: Entry, task: Field) -> None:
+    def _placement(self, service: Section, task: Field) -> None:
         for one in task["Placement.Constraints"].each():
             match = re.fullmatch(r"\s*node\.id\s*([=!]=)\s*(\w+)\s*", one.text())
             if match and match[2] in self._hostnames:  # nodes get new ids
@@ -227,18 +227,18 @@ class _Swarm:
             service.add("deploy.placement.preferences", {"spread": spread})
         for one in task["Resources.Reservations.GenericResources"].each():
             if unit := one["DiscreteResourceSpec"]:
-                body = Entry().copy(unit, _unchanged(Kind="kind", Value="value")).body
+                body = Section().copy(unit, _unchanged(Kind="kind", Value="value")).body
                 path = "deploy.resources.reservations.generic_resources"
                 service.add(path, {"discrete_resource_spec": body})
 
-    def _attach(self, service: Entry, attachment: Field) -> None:
+    def _attach(self, service: Section, attachment: Field) -> None:
         target = attachment["Target"].to("networks").text()
         known = (one for one in self._lists["networks"] if target in (one["Id"], one["Name"]))
         network = next(known, None)
         if network is None:
             raise attachment["Target"].error("names a network that the swarm does not have")
         name, declared = network["Name"], self._stack.top.at("networks")
-        options = Entry().copy(attachment, _unchanged(DriverOpts="driver_opts"))
+        options = Section().copy(attachment, _unchanged(DriverOpts="driver_opts"))
         for alias in attachment["Aliases"].kept("aliases").texts():
             if alias != service.name:
                 options.add("aliases", alias)
@@ -250,25 +250,27 @@ class _Swarm:
             return
         source = self._report("network", network)
         if self._is_own(network) and source["Driver"].text() == "overlay":
-            declared[name] = Entry().copy(source, _NETWORK).body
+            declared[name] = Section().copy(source, _NETWORK).body
             source["IPAM"].left_out("the new swarm chooses a free subnet: add `ipam` to fix one")
         else:
             source.left_out("the stack does not own it: create it with the same options")
             self._stack.steps.append(f"swarmd network create -d {source['Driver'].text()} {name}")
 
-    def _files(self, service: Entry, container: Field) -> None:
+    def _files(self, service: Section, container: Field) -> None:
         for noun, section in (("Secret", "secrets"), ("Config", "configs")):
             for one in container[f"{noun}s"].each():
                 if one["File"]:
                     one[f"{noun}ID"].to("a reference by name")
                     name = one[f"{noun}Name"].kept(section).text()
-                    service.add(section, {"source": name, **Entry().copy(one["File"], _FILE).body})
+                    service.add(
+                        section, {"source": name, **Section().copy(one["File"], _FILE).body}
+                    )
                     self._stack.top.at(section)[name] = {"external": True}
 
-    def _mount(self, service: Entry, mount: Field, service_id: str) -> None:
-        body = {"type": "bind"} | Entry().copy(mount, _MOUNT).body
+    def _mount(self, service: Section, mount: Field, service_id: str) -> None:
+        body = {"type": "bind"} | Section().copy(mount, _MOUNT).body
         if body["type"] == "volume" and body.get("source"):
-            volume, declared = Entry().copy(mount, _VOLUME).body, self._stack.top.at("volumes")
+            volume, declared = Section().copy(mount, _VOLUME).body, self._stack.top.at("volumes")
             key = slug(mount["Source"].text())
             while declared.setdefault(key, volume) != volume:
                 key += "_"
@@ -278,7 +280,7 @@ class _Swarm:
                 self._pin(service, mount["Source"], service_id)
         service.add("volumes", body)
 
-    def _pin(self, service: Entry, source: Field, service_id: str) -> None:
+    def _pin(self, service: Section, source: Field, service_id: str) -> None:
         """Keep a service on the host that has its data: the new scheduler does not know it."""
         hosts = {
             self._hostnames[task["NodeID"]]
@@ -325,7 +327,7 @@ class _Swarm:
         except ValueError:
             raise spec["Data"].error("must be base64") from None
         if self._is_own(spec.value):
-            self._stack.payload(section, name, data).update(Entry().copy(spec, _CONFIG).body)
+            self._stack.payload(section, name, data).update(Section().copy(spec, _CONFIG).body)
         else:
             spec["Name"].to("an external config; the stack does not own it")
             path = self._stack.file(f"config-{name}", data)

@@ -13,7 +13,7 @@ import msgspec
 from swarmd.errors import InvalidArgumentError, UnknownCodeError
 from swarmd.model.patterns import parse_pattern
 from swarmd.model.settings import PREFER
-from swarmd.model.spec import Placement, ServiceSpec
+from swarmd.model.spec import ServiceSpec
 
 _KEY = re.compile(r"^[a-z_][a-z0-9\-_.]+$", re.IGNORECASE)
 _VALUE = re.compile(r"^[a-z0-9:\-_\s\.\*\(\)\?\+\[\]\\\^\$\|\/]+$", re.IGNORECASE)
@@ -103,7 +103,7 @@ def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
 
 def check_placement(spec: ServiceSpec) -> None:
     """Raise for an invalid constraint; bad syntax is UnknownCodeError, as in Docker."""
-    expressions = (spec.task_template.placement or Placement()).constraints
+    expressions = spec.constraints
     try:
         terms = [term for one in expressions for term in parse(one).terms if term.is_topology]
     except InvalidArgumentError as error:

@@ -39,25 +39,25 @@ AUXILIARY_LEVEL = 4
 SCHEDULES_LEVEL = 5
 #: Adds to a task's record why its node was chosen.
 CHOICES_LEVEL = 5
-#: From which level on adjacent subnets of an overlay share its bridge.
+#: Adds adjacent subnets that share an overlay's bridge.
 SUPERNET_LEVEL = 6
-#: From which level on containers can have devices and privileges, and tasks can have partners.
+#: Adds devices and privileges of containers, and partners of tasks.
 CONTAINER_OPTIONS_LEVEL = 6
-#: From which level on constraints have more operators than Swarm's, and services can rank nodes.
+#: Adds constraint operators beyond Swarm's, the ranking of nodes, and priorities.
 PLACEMENT_LEVEL = 6
-#: From which level on changes carry reasons, and managers record the history.
+#: Adds the reasons of changes, and the history.
 HISTORY_LEVEL = 6
-#: From which level on stacks have revisions, and plans can be saved.
+#: Adds revisions of stacks, and saved plans.
 STACKS_LEVEL = 6
-#: Sticky and ordered services, and the template function `ordinal`.
+#: Adds sticky and ordered services, and the template function `ordinal`.
 STATEFUL_LEVEL = 6
 
 _ORDINAL = re.compile(r"\{\{[^{}]*(?<![\w.$\"-])ordinal\b")
-#: From which level on services can be autoscaled and rebalanced.
+#: Adds autoscaling and rebalancing.
 SCALING_LEVEL = 6
-#: From which level on runs of a job can overlap, and have their own arguments.
+#: Adds runs of a job that overlap, or have their own arguments.
 RUNS_LEVEL = 6
-#: From which level on the cluster's record holds the console's users.
+#: Adds the console's users to the cluster's record.
 USERS_LEVEL = 6
 #: Adds pre-pulls, copies of images from managers, and pruning.
 IMAGES_LEVEL = 6

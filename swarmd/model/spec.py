@@ -412,6 +412,12 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
         return container.image if container else ""
 
     @property
+    def constraints(self) -> tuple[str, ...]:
+        """The placement constraints, as written."""
+        placement = self.task_template.placement
+        return placement.constraints if placement else ()
+
+    @property
     def ports(self) -> tuple[PortConfig, ...]:
         """All published ports, of both modes."""
         return self.endpoint_spec.ports if self.endpoint_spec else ()

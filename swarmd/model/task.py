@@ -54,6 +54,8 @@ _RANK = dict(
 _RUNNING = _RANK[TaskState.RUNNING]
 
 TERMINAL_STATES = frozenset(state for state in TaskState if _RANK[state] > _RUNNING)
+#: Observed states of a task that the scheduler has not assigned yet.
+UNPLACED_STATES = frozenset((TaskState.NEW, TaskState.PENDING))
 #: Desired states of a task that is to run, now or later.
 _WANTED = frozenset(state for state in TaskState if _RANK[state] <= _RANK[TaskState.COMPLETE])
 

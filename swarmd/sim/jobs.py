@@ -92,7 +92,7 @@ def unfinished(view: View, wishes: Wishes) -> str:
     for name, wish in wishes.jobs.items():
         if wish is None:
             continue
-        service = view.service(view.id_by_name("service", name) or "")
+        service = view.service_named(name)
         if (service is None) != wish.is_removed:
             return f"{name} was {'removed but exists' if wish.is_removed else 'created but is missing'}"
         if service is not None and (problem := _lacks(view, service, wish)):

@@ -113,7 +113,7 @@ def unreleased(view: View, wishes: Wishes) -> str:
     """Why the last version that works is not the one that runs; empty if it is."""
     if wishes.release is None:
         return ""
-    service = view.service(view.id_by_name("service", RELEASED) or "")
+    service = view.service_named(RELEASED)
     if service is None:
         return f"{RELEASED} was acknowledged, and is not there"
     container = view.spec(service).task_template.container_spec
@@ -144,7 +144,7 @@ class ReleaseChecks:
         world.on_newer.append(self._newer)
 
     def _newer(self, before: View | None, view: View, _touched: object) -> None:
-        service = view.service(view.id_by_name("service", RELEASED) or "")
+        service = view.service_named(RELEASED)
         if service is None or service.update_status is None:
             return
         state = service.update_status.state

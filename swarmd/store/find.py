@@ -105,7 +105,7 @@ def find_container(view: View, reference: str) -> Task | None:
     if task is not None and above:
         name, _, place = above.rpartition(".")
         return task if (name, place) == (_service_of(view, task), task.place_name) else None
-    service = view.service(view.id_by_name(Kind.SERVICE, above) or "")
+    service = view.service_named(above)
     if service is not None and service.name == above:
         there = [t for t in view.tasks_of(service.id).values() if t.place_name == last]
         having = [task for task in there if task.status.container is not None]

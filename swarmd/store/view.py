@@ -119,6 +119,10 @@ class View:
         """The id of the object of this kind and name, ignoring case; or None."""
         return self._names.get((kind, name.lower()))
 
+    def service_named(self, name: str) -> Service | None:
+        """The service with exactly this name, ignoring case."""
+        return self.service(self.id_by_name("service", name) or "")
+
     # ---- secrets and configs
 
     def secret(self, secret_id: str) -> Secret | None:

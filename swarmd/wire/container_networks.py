@@ -26,14 +26,14 @@ ALL_NETWORKS_AT_CREATE = (1, 44)
 #: API version from which an endpoint has a priority for the default route.
 GATEWAY_PRIORITY = (1, 48)
 
-#: Those of which a container can be in one alone.
+#: A container in one of these networks can join no other.
 _ALONE = ("host", "none")
 
 #: Clients outside are reached by a node-local network before an overlay, as in Docker; answers to
 #: those of published ports leave by the ingress network.
 _LOCAL_PRIORITY = 500
 
-#: Says what is so without it; no option at all would stand for those of the host.
+#: The resolver's default.  With no option at all, the engine would use the host's.
 _HARMLESS = ("attempts:2",)
 
 #: Never a container's name, which must start with a letter or a digit.

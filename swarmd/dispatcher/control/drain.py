@@ -26,13 +26,10 @@ from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import min_running
 from swarmd.model.spec import ServiceSpec, UpdateOrder
-from swarmd.model.task import Task, TaskState
+from swarmd.model.task import UNPLACED_STATES, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask
 from swarmd.store.view import View
-
-#: Observed states of a task that has no node.
-_UNPLACED = frozenset((TaskState.NEW, TaskState.PENDING))
 
 
 class _Least(msgspec.Struct, frozen=True):
@@ -123,4 +120,4 @@ def _stop(slot: Slot, excluding: Task | None = None) -> list[Change]:
 
 def _is_homeless(task: Task) -> bool:
     """No node takes it, and it says why."""
-    return task.status.state in _UNPLACED and bool(task.status.err)
+    return task.status.state in UNPLACED_STATES and bool(task.status.err)

@@ -18,8 +18,7 @@ from swarmd.dispatcher.control.step import NOTHING, Step, earliest, restart_poli
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.spread import label
-from swarmd.dispatcher.scheduler.topology import domain, neighbour_names, topology_terms
-from swarmd.model.constraints import Term
+from swarmd.dispatcher.scheduler.topology import domain, groupings, neighbour_names
 from swarmd.model.container_options import options_of
 from swarmd.model.features import SCALING_LEVEL
 from swarmd.model.ids import NodeID
@@ -93,7 +92,7 @@ def _never_moved(spec: ServiceSpec) -> str:
         "it uses bin-packing": spec.labels.get(STRATEGY) == BINPACK,
         "it is placed by load": spec.labels.get(STRATEGY) == LEAST_LOAD,
         "it has weighted preferences for nodes": spec.labels.get(PREFER),
-        "it has several GROUP_BY constraints": len(_groupings(spec)) > 1,
+        "it has several GROUP_BY constraints": len(groupings(spec)) > 1,
         "its restart condition is none": restart_policy(spec).condition is RestartCondition.NONE,
     }
     return next((text for text, applies in reasons.items() if applies), "")
@@ -106,10 +105,6 @@ def followed_by(view: View) -> dict[str, str]:
         for other in view.services().values()
         for name in neighbour_names(view.spec(other))
     }
-
-
-def _groupings(spec: ServiceSpec) -> list[Term]:
-    return [term for term in topology_terms(spec) if term.operator == "GROUP_BY"]
 
 
 def obstacle(view: View, service: Service, now: Timestamp) -> str:
@@ -188,7 +183,7 @@ class _Spread:
     def __init__(self, view: View, service: Service) -> None:
         placement = view.spec(service).task_template.placement or Placement()
         keys = [one.spread.spread_descriptor for one in placement.preferences if one.spread]
-        terms = _groupings(view.spec(service))
+        terms = groupings(view.spec(service))
         self._paths: dict[NodeID, _Path] = {
             i: (*(domain(term, node) for term in terms), *(label(key, node) for key in keys), i)
             for i, node in view.nodes().items()

@@ -13,7 +13,7 @@ from operator import itemgetter
 from swarmd.dispatcher.control.restart import is_given_up, may_run
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, new_task, removal, roster
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Portion, Step
-from swarmd.dispatcher.scheduler.topology import domain, topology_terms
+from swarmd.dispatcher.scheduler.topology import domain, groupings
 from swarmd.model.ids import NO_NODE
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
@@ -95,7 +95,7 @@ def victims(
 
 def _grouping(view: View, service: Service) -> Callable[[Task], str]:
     """What a scale-down keeps balanced: partners, the domains of GROUP_BY, or else nodes."""
-    terms = [term for term in topology_terms(view.spec(service)) if term.operator == "GROUP_BY"]
+    terms = groupings(view.spec(service))
 
     def group(task: Task) -> str:
         if task.partners:

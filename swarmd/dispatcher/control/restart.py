@@ -38,16 +38,13 @@ from swarmd.model.node import NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.spec import ModeKind, RestartCondition, RestartPolicy, ServiceSpec
-from swarmd.model.task import Task, TaskState, TaskStatus, goal
+from swarmd.model.task import UNPLACED_STATES, Task, TaskState, TaskStatus, goal
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutTask
 from swarmd.store.view import View
 
 #: Restart times kept in a task where the policy sets no limit: enough to see that it is a restart.
 KEPT_WITHOUT_LIMIT = 1
-
-#: Observed states of a task that no agent knows of.
-_NO_NODES = frozenset((TaskState.NEW, TaskState.PENDING))
 
 
 def restart(view: View, service: Service, now: Timestamp) -> Step:
@@ -270,7 +267,7 @@ def _blockers(
 def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
     """End tasks that were asked to stop before assignment: no agent will report on them."""
     portion = Portion()
-    for task in [t for t in roster(view, service).history if t.status.state in _NO_NODES]:
+    for task in [t for t in roster(view, service).history if t.status.state in UNPLACED_STATES]:
         status = TaskStatus(
             state=TaskState.SHUTDOWN, timestamp=now, message="shutdown", err=task.status.err
         )

@@ -314,7 +314,7 @@ def _needed_plugins(spec: ServiceSpec) -> set[tuple[str, str]]:
 
 
 def _constraint(spec: ServiceSpec) -> Filter | None:
-    expressions = (spec.task_template.placement or Placement()).constraints
+    expressions = spec.constraints
     if not expressions:
         return None
     return Filter(

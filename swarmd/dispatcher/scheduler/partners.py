@@ -11,10 +11,9 @@ import msgspec
 
 from swarmd.dispatcher.control.slots import Slot, SlotKey, key_of, roster, slots_of
 from swarmd.dispatcher.scheduler.constraints import matches
-from swarmd.dispatcher.scheduler.readiness import is_up, service_named
+from swarmd.dispatcher.scheduler.readiness import is_up
 from swarmd.model.container_options import options_of
 from swarmd.model.ids import NodeID
-from swarmd.model.spec import Placement
 from swarmd.model.task import Partner, Task, TaskState, task_name
 from swarmd.store.view import View
 
@@ -25,7 +24,7 @@ class Pairing:
     def __init__(self, view: View, like: Task) -> None:
         spec = view.spec_of(like)
         self._view, self._options = view, options_of(spec)
-        self._constraints = (spec.task_template.placement or Placement()).constraints
+        self._constraints = spec.constraints
         #: service name → slot → its task that can be a partner now
         self._offers = {name: self._offers_of(name) for name in self._options.shared}
         self._by_node = {
@@ -79,7 +78,7 @@ class Pairing:
         return node is not None and not matches(self._constraints, node)
 
     def _offers_of(self, name: str) -> dict[SlotKey, Task | None]:
-        service = service_named(self._view, name)
+        service = self._view.service_named(name)
         slots = slots_of(self._view, service) if service else {}
         offers = {key: self._offer(name, slot) for key, slot in slots.items()}
         return {key: offer for key, offer in offers.items() if offer or slots[key].wanted}

@@ -10,7 +10,7 @@ from swarmd.model.dependencies import Condition, awaited_names, dependencies
 from swarmd.model.node import NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import SCHEDULE
-from swarmd.model.spec import Placement, ServiceSpec
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -22,16 +22,11 @@ _GOALS = {
 }
 
 
-def service_named(view: View, name: str) -> Service | None:
-    """The service with exactly this name, ignoring case."""
-    return view.service(view.id_by_name("service", name) or "")
-
-
 def unmet(view: View, service: Service, since: Timestamp) -> str:
     """What a task that has waited `since` then still waits for; empty if it may start."""
     waits = []
     for name, condition in dependencies(view.spec(service)).items():
-        other = service_named(view, name)
+        other = view.service_named(name)
         if other is None:
             waits.append(f"{name} to be created")
         elif not _is_met(view, other, condition, since):
@@ -66,8 +61,7 @@ def _is_met(view: View, other: Service, condition: Condition, since: Timestamp) 
 def _wants_no_task(view: View, spec: ServiceSpec) -> bool:
     if spec.slots is not None:
         return spec.slots == 0
-    constraints = (spec.task_template.placement or Placement()).constraints
-    return not any(matches(constraints, node) for node in view.nodes().values())
+    return not any(matches(spec.constraints, node) for node in view.nodes().values())
 
 
 def _has_completed(view: View, service: Service) -> bool:
@@ -101,7 +95,7 @@ def cycle_problem(view: View, spec: ServiceSpec) -> str:
         path = paths.pop()
         if path[-1] == own:
             return f"dependency cycle: {' → '.join(path)}. Remove one of these dependencies"
-        other = service_named(view, path[-1])
+        other = view.service_named(path[-1])
         if other is not None and other.id not in seen:
             seen.add(other.id)
             paths.extend([*path, name] for name in awaited_names(view.spec(other)))

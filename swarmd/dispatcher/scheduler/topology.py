@@ -11,14 +11,19 @@ from swarmd.dispatcher.scheduler.constraints import matches, value_of
 from swarmd.model.constraints import OF_ANOTHER, Term, parse
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import Node
-from swarmd.model.spec import Placement, ServiceSpec
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task
 from swarmd.store.view import View
 
 
 def topology_terms(spec: ServiceSpec) -> list[Term]:
     """The spec's topology constraints."""
-    return [term for one in _constraints(spec) for term in parse(one).terms if term.is_topology]
+    return [term for one in spec.constraints for term in parse(one).terms if term.is_topology]
+
+
+def groupings(spec: ServiceSpec) -> list[Term]:
+    """The spec's GROUP_BY constraints."""
+    return [term for term in topology_terms(spec) if term.operator == "GROUP_BY"]
 
 
 def neighbour_names(spec: ServiceSpec) -> list[str]:
@@ -36,7 +41,7 @@ class Tally:
 
     def __init__(self, view: View, like: Task, term: Term, open_nodes: Iterable[Node]) -> None:
         self._term = term
-        constraints = _constraints(view.spec_of(like))
+        constraints = view.spec_of(like).constraints
         if term.operator in OF_ANOTHER:
             tasks = view.tasks_of(view.id_by_name("service", term.value) or "").values()
             nodes = _nodes(view, tasks)
@@ -90,10 +95,6 @@ class Tally:
         if self._term.operator != "GROUP_BY" or len(self._open) < int(self._term.value or 1):
             return 0
         return min(self._counts.get(name, 0) for name in self._open)
-
-
-def _constraints(spec: ServiceSpec) -> tuple[str, ...]:
-    return (spec.task_template.placement or Placement()).constraints
 
 
 def _own_tasks(view: View, service_id: ServiceID, term: Term) -> list[Task]:

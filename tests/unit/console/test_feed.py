@@ -6,7 +6,7 @@ import pytest
 from swarmd.console.client import Client
 from swarmd.console.logs import Decoder
 from swarmd.console.mirror import Mirror
-from swarmd.console.summary import Task
+from swarmd.console.summary import ListedTask
 from swarmd.dispatcher.control.control import control
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.store.entry import Delete, Kind, PatchTask, PutNode
@@ -107,7 +107,7 @@ async def test_the_mirror_loads_only_what_changed(daemon: Daemon) -> None:
         )
         await mirror.update()
         assert mirror.tasks[kept.id] is kept
-        assert list(mirror.tasks.values()) == await client.get("/tasks", kind=list[Task])
+        assert list(mirror.tasks.values()) == await client.get("/tasks", kind=list[ListedTask])
         assert list(mirror.nodes.values()) == await client.get("/nodes")
         del mirror.tasks[kept.id]  # as if another log had brought an old task
         await mirror.update()

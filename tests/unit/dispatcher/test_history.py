@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from swarmd.dispatcher.event_text import REASONS, shown
-from swarmd.dispatcher.history import Objects, Query, rewind, search
+from swarmd.dispatcher.history import EventQuery, Objects, rewind, search
 from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.history import Event
 from swarmd.model.node import Availability
@@ -31,7 +31,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
 
 
 def events(view: View, since: int = 0) -> list[Event]:
-    found = [event for batch in search(view, Query(since=since), 10_000) for event in batch]
+    found = [event for batch in search(view, EventQuery(since=since), 10_000) for event in batch]
     return sorted(found, key=lambda event: event.number)
 
 
