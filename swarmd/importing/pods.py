@@ -4,6 +4,7 @@ from swarmd.importing.fields import Field, Table
 from swarmd.importing.manifests import Pod, memory, quantity
 from swarmd.importing.stack import Section, cores, image
 from swarmd.importing.storage import ContainerVariables, mounts_only_files, translate_mounts
+from swarmd.model.settings import TOLERATE
 
 #: Kubernetes never restarts a pod that is slow to get ready.  This is its default progress deadline.
 _READINESS_START_S = 600
@@ -78,6 +79,8 @@ def _network(pod: Pod) -> None:
 def _extra_service(pod: Pod, container: Field) -> Section:
     name = container["name"]
     service = pod.stack.service(name, f"{pod.main.name}-{name.required()}")
+    if taints := pod.main.at("deploy").get("labels", {}).get(TOLERATE):
+        service.at("deploy.labels")[TOLERATE] = taints
     _container(pod, container, service)
     return service
 

@@ -190,3 +190,11 @@ def test_a_spread_keeps_its_least_number_of_domains() -> None:
     rule = {"topologyKey": "rack", "minDomains": 3, "labelSelector": {"matchLabels": {"app": "a"}}}
     placement = pod({}, topologySpreadConstraints=[rule])["deploy"]["placement"]
     assert placement["constraints"] == ["node.labels.rack GROUP_BY 3"]
+
+
+def test_sidecars_and_init_jobs_tolerate_the_taints_of_their_pod() -> None:
+    a, b, c = ({"name": name, "image": "busybox"} for name in "abc")
+    spec = {"containers": [a, b], "initContainers": [c], "tolerations": [{"key": "gpu"}]}
+    services, _ = imported(json.dumps({"kind": "Pod", "metadata": {"name": "a"}, "spec": spec}))
+    for name in ("a", "a-b", "a-c"):
+        assert services[name]["deploy"]["labels"] == {"swarmd.tolerate": "gpu"}
