@@ -17,7 +17,7 @@ from swarmd.dispatcher.hasten import hastened
 from swarmd.errors import BadRequestError
 from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, NodeStatus
-from swarmd.model.settings import autoscaled_hint, is_autoscaled
+from swarmd.model.settings import autoscaled_hint, home_service, is_autoscaled
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.find import find_node, find_service
@@ -105,13 +105,17 @@ def _added(view: View, text: str, now: Timestamp) -> Sequence[Change]:
     like = find_node(view, found[1])
     if like.description is None:
         raise BadRequestError(f"node {found[1]} has not reported its resources: name another one")
+    # A new node has no data, so it is no slot's home.
+    labels = {key: value for key, value in like.spec.labels.items() if not home_service(key)}
     taken = {node.hostname for node in view.nodes().values()}
     names = (name for n in itertools.count(1) if (name := f"new-{n}") not in taken)
     return [
         PutNode(
             record=Node(
                 id=NodeID(id_from("added", name)),
-                spec=msgspec.structs.replace(like.spec, name="", availability=Availability.ACTIVE),
+                spec=msgspec.structs.replace(
+                    like.spec, name="", labels=labels, availability=Availability.ACTIVE
+                ),
                 description=msgspec.structs.replace(like.description, hostname=name),
                 status=NodeStatus(state=NodeState.READY, addr=like.status.addr, since=now),
                 role=like.role,

@@ -77,6 +77,8 @@ ENCRYPT_DATA = "swarmd.encrypt-data"
 STANDBY = "swarmd.manager"
 #: The node gets new tasks only of services that tolerate all of these: `gpu,billing`.
 TAINTS = "swarmd.taints"
+#: The prefix of a `home_label`.
+_HOME = "swarmd.home."
 
 
 def untolerated(node_labels: Mapping[str, str], service_labels: Mapping[str, str]) -> list[str]:
@@ -105,7 +107,12 @@ def is_stateful(labels: Mapping[str, str]) -> bool:
 
 def home_label(service: str, slot: int) -> str:
     """The node label that binds a slot of a sticky service to that node."""
-    return f"swarmd.home.{service}.{slot}"
+    return f"{_HOME}{service}.{slot}"
+
+
+def home_service(label: str) -> str:
+    """The service that a `home_label` names; empty for any other label."""
+    return label.removeprefix(_HOME).rpartition(".")[0] if label.startswith(_HOME) else ""
 
 
 def move_after(labels: Mapping[str, str]) -> int | None:

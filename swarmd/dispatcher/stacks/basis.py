@@ -11,7 +11,7 @@ import msgspec
 from swarmd.dispatcher import fields
 from swarmd.dispatcher.stacks.content import Key, live, members
 from swarmd.model.payload import payload_references
-from swarmd.model.settings import home_label
+from swarmd.model.settings import home_service
 from swarmd.model.spec import ServiceSpec
 from swarmd.store.view import View
 
@@ -94,9 +94,8 @@ def _node(view: View, identity: str, keys: Collection[Key]) -> _State:
         state |= {f"engine.labels.{k}": v for k, v in node.description.engine.labels.items()}
     for name, text in _flat(fields.of_node(node)).items():
         # The leader adds a label for each sticky slot; those of other stacks do not matter.
-        service = name.rpartition(".")[0].rpartition(".")[2]
-        is_home = name.startswith(f"labels.{home_label(service, 0).removesuffix('0')}")
-        if not is_home or ("service", service) in keys:
+        service = home_service(name.removeprefix("labels."))
+        if not service or ("service", service) in keys:
             state[name] = text
     return state
 

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.cli.whatif import told
+from swarmd.model.settings import STICKY
 from swarmd.store.apply import snapshot
 from swarmd.wire import backup
 from swarmd.wire.packed import pack
@@ -32,6 +33,10 @@ def _backup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backup, "_key", lambda passphrase, _: passphrase.encode().ljust(32)[:32])
     cluster = Cluster(nodes=2)
     cluster.deploy(spec(2, resources=reserved(memory=5 * GIB)))
+    back_up(cluster)
+
+
+def back_up(cluster: Cluster) -> None:
     cluster.settle()
     view = cluster.tables.view()
     state = backup.State(
@@ -54,6 +59,15 @@ def test_an_added_node_takes_over_and_no_daemon_is_asked(cli: Cli) -> None:
         "Tasks that would move: 1. Tasks that would stay pending: 0.",
     ]
     assert cli.canned.asked == []
+
+
+@pytest.mark.usefixtures("_backup")
+def test_an_added_node_lacks_the_data_of_sticky_slots(cli: Cli) -> None:
+    cluster = Cluster(nodes=2)
+    cluster.deploy(spec(2, labels={STICKY: "yes"}))
+    back_up(cluster)
+    out = cli(*OFFLINE, "--down", "host-n2", "--add", "host-n2").out
+    assert "Tasks that would move: 0. Tasks that would stay pending: 1." in out
 
 
 @pytest.mark.usefixtures("_backup")
