@@ -44,7 +44,7 @@ def a_journal_read_but_for_its_end(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(JournalFile, "open", shorter)
 
 
-@breaks("a wiped disk gets a new Raft id (D13)", Seed(2))
+@breaks("a wiped disk gets a new Raft id (D13)", Seed(0))
 def an_emptied_disk_under_its_old_id(patch: pytest.MonkeyPatch) -> None:
     new_id = identity.new_id
     ids: dict[int, RaftID] = {}

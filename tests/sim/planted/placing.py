@@ -42,7 +42,7 @@ def its_own_silence_taken_for_that_of_nodes(patch: pytest.MonkeyPatch) -> None:
 
 @breaks(
     "a node that drains or is paused takes no task",
-    Seed(0, CALM),
+    Seed(1, CALM),
     "was placed on h., (drain|pause), where",
 )
 def a_task_on_a_node_that_takes_none(patch: pytest.MonkeyPatch) -> None:
@@ -65,7 +65,7 @@ def reservations_not_counted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(filters, "_resource", lambda _spec: None)
 
 
-@breaks("a port of a host is bound once", Seed(0, CALM), "bind one port twice")
+@breaks("a port of a host is bound once", Seed(1, CALM), "bind one port twice")
 def host_ports_not_counted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(filters, "_host_port", lambda _spec: None)
 

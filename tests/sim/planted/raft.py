@@ -21,7 +21,7 @@ from tests.unit.raft import transcripts as t
 # ---- what is on disk ------------------------------------------------------------------------------
 
 
-@breaks("votes and acknowledgements are sent after the sync (D1)", Schedule(3, 13, "crash reads"))
+@breaks("votes and acknowledgements are sent after the sync (D1)", Schedule(3, 1, "crash reads"))
 def promises_before_the_sync(patch: pytest.MonkeyPatch) -> None:
     """And the disk is slow, so that there is something to lose."""
     early, sync = Guard.take_early, World.sync
@@ -107,7 +107,7 @@ def a_joiner_that_campaigns(patch: pytest.MonkeyPatch) -> None:
 # ---- the log --------------------------------------------------------------------------------------
 
 
-@breaks("only a conflict deletes entries (D3)", Schedule(3, 4, "crash compact reads loose"))
+@breaks("only a conflict deletes entries (D3)", Schedule(3, 0, "crash compact reads loose"))
 def a_late_append_cuts_the_log(patch: pytest.MonkeyPatch) -> None:
     def append(guard: Guard, peer: RaftID, message: m.Append) -> None:
         if guard._hear_leader(peer, message.term, message.number):
@@ -282,7 +282,7 @@ def a_read_that_asks_nobody(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Reads, "take", take)
 
 
-@breaks("reads wait for the leader's first entry", Schedule(3, 2, "crash reads"))
+@breaks("reads wait for the leader's first entry", Schedule(3, 1, "crash reads"))
 def a_read_before_the_first_entry(patch: pytest.MonkeyPatch) -> None:
     start = Guard.start_read
 
