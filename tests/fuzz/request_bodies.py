@@ -109,5 +109,5 @@ DECODERS = (
     _console("login", server._Login),
     _console("action", actions.Action, sample(actions.Scale), sample(actions.Update)),
     _console("upload", uploads.Upload),
-    _console("rollback", uploads.Rollback),
+    _console("rollback", uploads.StackRollback),
 )
