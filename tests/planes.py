@@ -2,6 +2,8 @@
 
 from collections.abc import Collection
 
+from msgspec.structs import replace
+
 from swarmd.model.dataplane import (
     Backend,
     DataPlane,
@@ -91,6 +93,21 @@ def plane(node: int = 1) -> DataPlane:
             ),
         ),
     )
+
+
+def with_replicas(plane: DataPlane, numbers: Collection[int]) -> DataPlane:
+    """With these backends of web instead: `replicaN` on node 2, whose addresses end in N."""
+
+    def part(old: ServiceNetwork) -> ServiceNetwork:
+        start = "10.0.0" if old.network_id == INGRESS else "10.0.1"
+        backends = tuple(
+            Backend(addresses=(f"{start}.{n}",), node_id=NODES[1], task_id=TaskID(f"replica{n}"))
+            for n in numbers
+        )
+        return replace(old, backends=backends)
+
+    (web,) = plane.services
+    return replace(plane, services=(replace(web, networks=tuple(map(part, web.networks))),))
 
 
 def without_tasks(plane: DataPlane, withdrawn: Collection[TaskID]) -> DataPlane:

@@ -246,13 +246,9 @@ class DataPlanes:
         await self._settled()
         # Sockets that go on sending leave them by themselves meanwhile.
         await asyncio.sleep(SILENT_S)
-        addresses: dict[str, NetworkID] = {
-            address: network.id
-            for network in self.networks
-            for endpoint in network.endpoints
-            if endpoint.node_id == node_id and endpoint.task_id in task_ids
-            for address in endpoint.addresses
-        }
+        addresses: dict[str, NetworkID] = {}
+        for task_id in task_ids:
+            addresses |= self._serving.addresses(node_id, task_id)
         await self._mesh.lead_silent(ipv4(addresses))
         await self._vips.lead_silent(addresses, frozenset(addresses.values()))
         await self._mesh.forget_closed(addresses)

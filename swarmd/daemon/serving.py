@@ -8,8 +8,7 @@ Backends on nodes that are unreachable over the overlay are skipped if others ex
 never loses all backends that way, because a probe may be wrong.
 """
 
-from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 
 import msgspec
 
@@ -45,8 +44,8 @@ class Serving:
         self._here: frozenset[TaskID] | None = None
         #: (node, task of it that serves no more), by the node's own word
         self._withdrawn: set[tuple[NodeID, TaskID]] = set()
-        #: (node, task) → how many endpoints it has
-        self._endpoints: Counter[tuple[NodeID, TaskID]] = Counter()
+        #: the tasks' endpoints in each network
+        self._endpoints: dict[NetworkID, dict[TaskID, Endpoint]] = {}
         #: as of the last `plane`, without the services that news has come of since
         self._left: dict[ServiceID, _Left] = {}
 
@@ -54,15 +53,27 @@ class Serving:
         """Store the newest data plane from the leader."""
         before, self.told = self.told or DataPlane(), plane
         self._encrypted = {network.id for network in plane.networks if network.is_encrypted}
-        for endpoint, step in _moved(before, plane):
-            key = endpoint.node_id, endpoint.task_id
-            self._endpoints[key] += step
-            if not self._endpoints[key]:
-                del self._endpoints[key]
+        old, known, self._endpoints = {n.id: n for n in before.networks}, self._endpoints, {}
+        for network in plane.networks:
+            then = old[network.id].endpoints if network.id in old else ()
+            gone, come = differing_endpoints(then, network.endpoints)
+            endpoints = self._endpoints[network.id] = known.get(network.id, {})
+            for endpoint in gone:
+                endpoints.pop(endpoint.task_id, None)
+            endpoints.update((one.task_id, one) for one in come if one.task_id)
         # Once it has no endpoint any more, no plane will name it again.
-        ended = {key for key in self._withdrawn if key not in self._endpoints}
+        ended = {key for key in self._withdrawn if not self.addresses(*key)}
         self._withdrawn -= ended
         self._forget({task_id for _, task_id in ended})
+
+    def addresses(self, node_id: NodeID, task_id: TaskID) -> dict[str, NetworkID]:
+        """The addresses of a task and their networks; none unless it is this node's."""
+        return {
+            address: network_id
+            for network_id, endpoints in self._endpoints.items()
+            if (endpoint := endpoints.get(task_id)) and endpoint.node_id == node_id
+            for address in endpoint.addresses
+        }
 
     def serve(self, task_ids: Collection[TaskID]) -> tuple[TaskID, ...]:
         """Set which local tasks serve, and return those that stopped serving."""
@@ -75,9 +86,9 @@ class Serving:
 
     def withdraw(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
         """Record that these tasks no longer serve.  A node can withdraw only its own tasks."""
-        known = self._endpoints
-        own = {task_id for task_id in task_ids if (node_id, task_id) in known}
-        room = _MOST_UNKNOWN - sum(k[0] == node_id and k not in known for k in self._withdrawn)
+        own = {task_id for task_id in task_ids if self.addresses(node_id, task_id)}
+        unknown = (key[0] == node_id and not self.addresses(*key) for key in self._withdrawn)
+        room = _MOST_UNKNOWN - sum(unknown)
         own.update([i for i in task_ids if i not in own and len(i) <= ID_LENGTH][:room])
         self._withdrawn.update((node_id, task_id) for task_id in own)
         self._forget(own)
@@ -106,6 +117,8 @@ class Serving:
         return msgspec.structs.replace(self.told, services=tuple(left.service for left in found))
 
     def _forget(self, task_ids: Collection[TaskID]) -> None:
+        if not task_ids:
+            return
         known = self._left.items()
         self._left = {i: left for i, left in known if left.task_ids.isdisjoint(task_ids)}
 
@@ -127,12 +140,3 @@ class Serving:
             return self._here is not None and backend.task_id not in self._here
         is_withdrawn = (backend.node_id, backend.task_id) in self._withdrawn
         return is_withdrawn or backend.node_id in self._dead
-
-
-def _moved(before: DataPlane, plane: DataPlane) -> Iterator[tuple[Endpoint, int]]:
-    """Endpoints that came, with 1, and that went, with -1."""
-    old, new = ({n.id: n.endpoints for n in one.networks} for one in (before, plane))
-    for network_id in old | new:
-        gone, come = differing_endpoints(old.get(network_id, ()), new.get(network_id, ()))
-        yield from ((endpoint, 1) for endpoint in come)
-        yield from ((endpoint, -1) for endpoint in gone)

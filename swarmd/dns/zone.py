@@ -23,7 +23,7 @@ import msgspec
 from swarmd.dns.packets import NOERROR, NOTHING, REFUSED, Answer
 from swarmd.model.dataplane import DataPlane, PlaneNetwork, PlaneService, ServiceNetwork
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
-from swarmd.model.planechanges import differing, is_same_nearby
+from swarmd.model.planechanges import differing, is_same_nearby, with_other_backends
 
 #: Where names of IPv4 addresses are asked for (RFC 1035, §3.5).
 _REVERSE = ".in-addr.arpa"
@@ -109,6 +109,8 @@ class _Merged(msgspec.Struct, frozen=True):
     parts: Sequence[_Names] = ()
     names: dict[str, tuple[str, ...]] = {}
     pointers: dict[str, str] = {}
+    #: names and addresses that several of the services have, or once had
+    common: set[str] = set()
 
     def of(self, parts: Sequence[_Names]) -> "_Merged":
         """The same for other services, most of which are these.  It may take over these dicts."""
@@ -118,14 +120,20 @@ class _Merged(msgspec.Struct, frozen=True):
         keys = sorted(set(_changed_keys(gone, come)))
         if len(keys) > _FEW:
             return _merged(parts)
-        patch = _merged([part.only(keys) for part in parts if part.has_any(keys)])
         names, pointers = self.names, self.pointers
+        known = (key for key in keys if key in names or key in pointers)
+        is_theirs = self.common.isdisjoint(keys) and all(
+            any(part.has_any((key,)) for part in gone) for key in known
+        )
+        having = come if is_theirs else parts
+        patch = _merged([part.only(keys) for part in having if part.has_any(keys)])
         for key in keys:
             names.pop(key, None)
             pointers.pop(key, None)
         names.update(patch.names)
         pointers.update(patch.pointers)
-        return _Merged(parts, names, pointers)
+        self.common.update(patch.common)
+        return _Merged(parts, names, pointers, self.common)
 
 
 def _changed_keys(gone: Iterable[_Names], come: Iterable[_Names]) -> Iterator[str]:
@@ -142,11 +150,15 @@ def _merged(parts: Sequence[_Names]) -> _Merged:
     own: dict[str, tuple[str, ...]] = {}
     tasks: dict[str, tuple[str, ...]] = {}
     pointers: dict[str, str] = {}
+    common: set[str] = set()
     for part in parts:
+        for known in (own, tasks):
+            common |= known.keys() & part.own.keys() | known.keys() & part.tasks.keys()
+        common |= pointers.keys() & part.pointers.keys()
         _add(own, part.own)
         _add(tasks, part.tasks)
         pointers.update(part.pointers)
-    return _Merged(parts, tasks | own, pointers)
+    return _Merged(parts, tasks | own, pointers, common)
 
 
 class Zones:
@@ -166,12 +178,14 @@ class Zones:
         """The zone of a node."""
         networks = {network.id: network for network in plane.networks if not network.is_ingress}
         titles = {network.id: network.name for network in networks.values()}
-        self._known = {
+        changed = with_other_backends(self._plane, plane)
+        names = {
             (service.id, part.network_id): self._names(service, part, networks[part.network_id])
-            for service in plane.services
+            for service in (plane.services if changed is None else changed)
             for part in service.networks
             if part.network_id in titles
         }
+        self._known = names if changed is None else {**self._known, **names}
         if not is_same_nearby(self._plane, plane):
             self._askers = _askers(plane)
         self._plane = plane

@@ -7,12 +7,14 @@ rules      the host's routing mesh as nftables tables (pure)
 routes     the route changes that the mesh needs (pure)
 hairpin    lets a task reach itself through a published port (pure)
 lingering  moves UDP flows off a removed backend
+entrances  tracks for which services clients connected through this node (pure)
 firewall   what the host's iptables must accept (pure)
 six        rules that redirect IPv6 clients to the relay (pure)
 relaying   maintains these rules and keeps the relay running
 relay      the relay process
 relayed    the relay's connections
 vip        a container's VIPs as nftables tables (pure)
+written    what a container has of these tables, and what a change needs (pure)
 ipv6_nat   detects a kernel without IPv6 NAT
 counting   counts an autoscaled service's traffic in the containers
 host       writes the mesh to the host's kernel

@@ -11,6 +11,7 @@ from collections.abc import Collection
 import msgspec
 
 from swarmd.ingress import firewall
+from swarmd.ingress.entrances import Entrances
 from swarmd.ingress.hairpin import BridgePorts, read_ports
 from swarmd.ingress.lingering import (
     Ways,
@@ -23,6 +24,7 @@ from swarmd.ingress.lingering import (
     no_leading,
     published_ways,
 )
+from swarmd.ingress.marks import TABLE
 from swarmd.ingress.reserve import Reservations
 from swarmd.ingress.routes import (
     ROUTES,
@@ -80,6 +82,7 @@ class HostMesh:
         #: the plane whose routes are there; None = not known
         self._routed: DataPlane | None = None
         self._tables = HostRules()
+        self._entrances = Entrances()
         self._rules = _Rules()
         self._writer = TableWriter(kernel)
         #: VXLAN ids of the last plane's networks; None = there was none yet
@@ -145,6 +148,21 @@ class HostMesh:
         """Move idle UDP flows off these removed backends.  Raises OSError."""
         if self._rules.ways:
             await lead_silent(self._kernel, backends, self._rules.zone)
+
+    async def forget_closed(self, backends: Collection[str], now: Seconds) -> None:
+        """Delete the closed connections to these removed backends, if there may be any.
+
+        Raises OSError.
+        """
+        by_counter: dict[str, list[str]] = {}
+        for address in backends:
+            by_counter.setdefault(self._tables.counters.pop(address, ""), []).append(address)
+        used = by_counter.pop("", [])
+        for name, addresses in by_counter.items():
+            if self._entrances.is_used(name, await self._kernel.counter(TABLE, name), now):
+                used += addresses
+        if used:
+            await self._kernel.forget_closed(used)
 
     async def remove(self) -> None:
         """Remove the mesh's routes and rules, except guards of remaining bridges.  Raises OSError."""

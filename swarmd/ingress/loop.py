@@ -15,6 +15,7 @@ from swarmd.ingress.listed import listed_tables
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
 from swarmd.ingress.relaying import RelayLoop
 from swarmd.lib.bell import Bell
+from swarmd.lib.remembered import Remembered
 from swarmd.lib.settled import Settled
 from swarmd.lib.upkeep import Pace, Upkeep
 from swarmd.model.dataplane import DataPlane, published
@@ -117,7 +118,7 @@ class MeshLoop:
         ingress = self._plane and self._plane.ingress
         if found := ipv4(a for a, network in backends.items() if ingress and network == ingress.id):
             try:
-                await self._kernel.forget_closed(found)
+                await self._host.forget_closed(found, asyncio.get_running_loop().time())
             except OSError as error:
                 log.warning(
                     "could not delete the closed connections of stopped tasks",
@@ -196,6 +197,7 @@ class MeshLoop:
         return await listed_tables(self._kernel, ("ip", "bridge"))
 
 
+@Remembered
 def _concern(plane: DataPlane) -> tuple[object, ...]:
     """What of a plane the mesh is made of: services that publish nothing change none of it."""
     ports = tuple(published(plane)), [service.id for service in plane.services if service.ports]

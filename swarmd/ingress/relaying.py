@@ -12,6 +12,7 @@ from swarmd.ingress.marks import RELAY_PORT
 from swarmd.ingress.reserve import Reservations, Taken
 from swarmd.lib.bell import Bell
 from swarmd.model.dataplane import DataPlane, published
+from swarmd.model.planechanges import still_served
 from swarmd.net.table_writer import TableWriter
 from swarmd.ports import Kernel
 
@@ -55,7 +56,10 @@ class RelayLoop:
 
     def follow(self, plane: DataPlane, taken: Taken, *, is_look: bool) -> None:
         """Set the state that the mesh has just written for IPv4; `is_look` requests a full check."""
-        self._wanted = plane, taken
+        before, self._wanted = self._wanted, (plane, taken)
+        is_same = before and before[1] == taken and still_served(before[0], plane) is not None
+        if is_same and not is_look and not (self._problem or self._reservations.lacks_ports):
+            return
         self._is_look_due = self._is_look_due or is_look
         self._bell.ring()
 

@@ -20,12 +20,13 @@ scales to zero, first packets are counted and dropped instead, so that the clien
 
 import ipaddress
 from bisect import bisect_left
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import lru_cache
 
+import msgspec
 from msgspec.structs import replace
 
-from swarmd.ingress.balance import ipv4, to_ports
+from swarmd.ingress.balance import IPV4, NO_SLOTS, Slots, ipv4, to_ports
 from swarmd.ingress.marks import (
     COUNTER_PREFIX,
     MARK,
@@ -45,10 +46,20 @@ from swarmd.model.devices import (
     mac_of,
     vxlan_name,
 )
-from swarmd.model.planechanges import is_same_nearby
+from swarmd.model.planechanges import is_same_nearby, still_served
 
 #: No program has a port that is published.
 NONE_TAKEN = Taken()
+
+
+class _Way(msgspec.Struct, frozen=True):
+    """Where a published port leads."""
+
+    #: its source, which stays the same object until it changes
+    backends: tuple[Backend, ...]
+    slots: Slots
+    #: its chain first; none if the host refuses its connections
+    parts: tuple[Chain | Set, ...]
 
 
 class HostRules:
@@ -58,8 +69,12 @@ class HostRules:
         self._plane, self._taken = DataPlane(), NONE_TAKEN
         self._left: frozenset[int] = frozenset()
         self._frame = _frame(self._plane, self._taken, self._left)
-        #: by port and counter: the backends and their chain; None = they have no address
-        self._chains: dict[tuple[PlanePort, str], tuple[tuple[Backend, ...], Chain | None]] = {}
+        #: by port and counter
+        self._ways: dict[tuple[PlanePort, str], _Way] = {}
+        #: the last IPv4 table
+        self._routed = self._frame[0]
+        #: address → the counter of the service whose backend it is, or was last
+        self.counters: dict[str, str] = {}
 
     def of(
         self, plane: DataPlane, taken: Taken = NONE_TAKEN, left: frozenset[int] = frozenset()
@@ -68,15 +83,44 @@ class HostRules:
 
         `left` has the VXLAN ids of networks that the plane lacks, but whose bridges still exist.
         """
+        changed = None
         if (taken, left) != (self._taken, self._left) or not is_same_nearby(self._plane, plane):
             self._frame = _frame(plane, taken, left)
+        else:
+            changed = still_served(self._plane, plane)
         self._plane, self._taken, self._left = plane, taken, left
         routed, bridged = self._frame
         if bridged.is_empty:  # the node is not in the ingress network
             return routed, bridged
-        counters = {port: COUNTER_PREFIX + one.id for one in plane.services for port in one.ports}
-        routed = routed.having([*self._ports(plane, counters, taken.everywhere), *unserved(plane)])
-        return replace(routed, counters=frozenset(counters.values())), bridged
+        if changed is None or not self._update(replace(plane, services=tuple(changed))):
+            counters = _counters(plane)
+            parts = [*self._ports(plane, counters, taken.everywhere), *unserved(plane)]
+            self._routed = replace(routed.having(parts), counters=frozenset(counters.values()))
+        return self._routed, bridged
+
+    def _update(self, changed: DataPlane) -> bool:
+        """Give the ports of these services their new backends; False if more must change."""
+        counters = _counters(changed)
+        for port, backends in published(changed):
+            before = self._ways[port, counters[port]]
+            way = self._way(port, counters[port], backends, before)
+            if (port.protocol, port.published_port) not in self._taken.everywhere:
+                if not (before.parts and way.parts):
+                    return False
+                self._routed = self._routed.having(way.parts, instead_of=before.parts)
+        return True
+
+    def _way(
+        self, port: PlanePort, counter: str, backends: tuple[Backend, ...], way: _Way | None
+    ) -> _Way:
+        if way is None or way.backends is not backends:
+            texts = [address for backend in backends for address in backend.addresses]
+            addresses = IPV4.among(texts, self.counters)
+            self.counters.update(dict.fromkeys(addresses, counter))
+            slots = (way.slots if way else NO_SLOTS).following(addresses)
+            way = _Way(backends, slots, _leading(port, counter, addresses, slots))
+        self._ways[port, counter] = way
+        return way
 
     def _ports(
         self,
@@ -85,28 +129,29 @@ class HostRules:
         taken: Collection[tuple[str, int]],
     ) -> Iterator[Chain | Set]:
         """A chain for each published port that has backends or wakes, and the map to them."""
-        known, self._chains = self._chains, {}
+        known, self._ways = self._ways, {}
         found: list[str] = []
         for port, backends in published(plane):
-            counter = counters[port]
-            source, chain = known.get((port, counter), (None, None))
-            if source is not backends:
-                chain = _chain_of(port, counter, backends)
-            self._chains[port, counter] = backends, chain
-            if chain and (port.protocol, port.published_port) not in taken:
-                found.append(f"{port.protocol} . {port.published_port} : goto {chain.name}")
-                yield chain
+            way = self._way(port, counters[port], backends, known.get((port, counters[port])))
+            if way.parts and (port.protocol, port.published_port) not in taken:
+                found.append(f"{port.protocol} . {port.published_port} : goto {way.parts[0].name}")
+                yield from way.parts
         yield Set("ports", "type inet_proto . inet_service : verdict", frozenset(found))
 
 
-def _chain_of(port: PlanePort, counter: str, backends: Collection[Backend]) -> Chain | None:
-    addresses = ipv4(address for backend in backends for address in backend.addresses)
-    name = f"{port.protocol}_{port.published_port}"
-    if not addresses:
-        return Chain(name, (f'counter name "{counter}"', "drop")) if port.wakes else None
-    balancing = to_ports(name, port.protocol, addresses, port.target_port)
+def _counters(plane: DataPlane) -> dict[PlanePort, str]:
+    return {port: COUNTER_PREFIX + one.id for one in plane.services for port in one.ports}
+
+
+def _leading(
+    port: PlanePort, counter: str, addresses: Sequence[str], slots: Slots
+) -> tuple[Chain | Set, ...]:
     # Only the first packet of a connection passes a NAT chain.
-    return Chain(name, (f'counter name "{counter}"', *balancing.rules))
+    name, count = f"{port.protocol}_{port.published_port}", f'counter name "{counter}"'
+    if not addresses:
+        return (Chain(name, (count, "drop")),) if port.wakes else ()
+    rules = to_ports(name, port.protocol, addresses, port.target_port, slots).rules
+    return Chain(name, (count, *rules)), *slots.maps(name)
 
 
 def _frame(plane: DataPlane, taken: Taken, left: Collection[int]) -> tuple[Table, Table]:

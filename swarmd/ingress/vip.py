@@ -4,7 +4,7 @@ Replies always pass through that namespace.  So no source NAT is needed, a task 
 VIP needs no hairpin, and a VIP exists only as a key of this map.  The engine's own rules there, for
 127.0.0.11, stay.
 
-Each address has its own chain.  If only its backends change, only that chain is refilled.  A
+Each address has its own chain.  If only its backends change, nothing else does (`balance`).  A
 container has a second table, for IPv6, only while it needs IPv6 rules.
 
 The same table closes a published task's ingress interface to everything but its published ports.
@@ -16,13 +16,21 @@ from itertools import islice
 
 import msgspec
 
-from swarmd.ingress.balance import IPV4, IPV6, Family, family_of, to_addresses
+from swarmd.ingress.balance import (
+    IPV4,
+    IPV6,
+    NO_SLOTS,
+    Family,
+    Slots,
+    family_of,
+    to_addresses,
+)
 from swarmd.ingress.counting import counting_received, counting_sent
-from swarmd.ingress.lingering import PortMap
+from swarmd.ingress.lingering import PortMap, has_lost
 from swarmd.ingress.marks import REFUSED, TABLE, UDP_COUNTER
 from swarmd.lib.ruleset import Chain, Set, Table, hook
 from swarmd.model.dataplane import DataPlane, LocalTask, PlaneService, ServiceNetwork
-from swarmd.model.ids import NetworkID
+from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.network import with_ipv6
 from swarmd.model.planechanges import with_other_backends
 
@@ -51,21 +59,44 @@ def _counting_udp(family: Family) -> str:
     return f'meta l4proto udp {family.keyword} daddr @virtual counter name "{UDP_COUNTER}"'
 
 
-class ContainerTable(msgspec.Struct, frozen=True):
-    """The wanted rules of one container."""
+class Shared(msgspec.Struct, frozen=True):
+    """What tables of containers in the same networks have in common."""
 
     rules: Table
     #: VIP that leads somewhere → the addresses that it leads to
     ways: Mapping[str, frozenset[str]]
+    port_map: PortMap
+
+
+class ContainerTable(msgspec.Struct, frozen=True):
+    """The wanted rules of one container."""
+
+    shared: Shared
     #: what is not about VIPs
-    closed: tuple[Chain | Set, ...]
+    own: Table
     #: DNS queries are redirected to swarmd, so the kernel must route the container's loopback
     is_led: bool = False
     #: None = the container needs no IPv6 rules
     ipv6: "ContainerTable | None" = None
-    port_map: PortMap = {}
     #: it may have had IPv6 rules before, even if it needs none now
     is_dual_stack: bool = False
+
+    @property
+    def rules(self) -> Table:
+        """The whole table."""
+        shared, own = self.shared.rules, self.own
+        chains, sets = {**shared.chains, **own.chains}, {**shared.sets, **own.sets}
+        return Table(shared.name, chains, sets, counters=shared.counters | own.counters)
+
+    @property
+    def ways(self) -> Mapping[str, frozenset[str]]:
+        """As `Shared.ways`."""
+        return self.shared.ways
+
+    @property
+    def port_map(self) -> PortMap:
+        """As `Shared.port_map`."""
+        return self.shared.port_map
 
     @property
     def families(self) -> Mapping[Family, "ContainerTable"]:
@@ -78,12 +109,9 @@ class ContainerTable(msgspec.Struct, frozen=True):
             return False
         if self.ipv6 and before.ipv6 and not self.ipv6.only_adds_to(before.ipv6):
             return False
-        if (before.ways.keys(), before.closed) != (self.ways.keys(), self.closed):
+        if (before.ways.keys(), before.own) != (self.ways.keys(), self.own):
             return False
-        return before.port_map == self.port_map and all(
-            before.ways[vip] is backends or before.ways[vip] <= backends
-            for vip, backends in self.ways.items()
-        )
+        return before.port_map == self.port_map and not has_lost(before.ways, self.ways)
 
 
 class _Way(msgspec.Struct, frozen=True):
@@ -92,7 +120,9 @@ class _Way(msgspec.Struct, frozen=True):
     #: its source, which stays the same object until it changes
     part: ServiceNetwork
     backends: frozenset[str]
-    chain: Chain
+    slots: Slots
+    #: its chain, and the map of its slots
+    parts: tuple[Chain | Set, ...]
 
 
 class ContainerRules:
@@ -106,53 +136,64 @@ class ContainerRules:
         self._known = before.ways if before else {}
         #: by network and VIP
         self.ways: dict[tuple[NetworkID, str], _Way] = {}
-        self.shared: dict[tuple[frozenset[NetworkID], Family], _Shared] = {}
+        self.shared: dict[tuple[frozenset[NetworkID], Family], Shared] = {}
+        #: by task: what its rules were made of, and those of each family that are its own
+        self.own: dict[TaskID, tuple[LocalTask, Table, Table | None]] = {}
         #: if only backends changed: the tables of `before`, and the services to replace in them
-        self._earlier: Mapping[tuple[frozenset[NetworkID], Family], _Shared] = {}
+        self._earlier: Mapping[tuple[frozenset[NetworkID], Family], Shared] = {}
+        self._earlier_own: Mapping[TaskID, tuple[LocalTask, Table, Table | None]] = {}
         self._changed: Sequence[PlaneService] = ()
         if before and (changed := with_other_backends(before.plane, plane)) is not None:
             self._earlier, self._changed, self.ways = before.shared, changed, dict(before.ways)
+            self._earlier_own = before.own
         self._networks = {network.id: network for network in plane.networks}
         self._dual_stack = frozenset(network.id for network in plane.networks if network.has_ipv6)
 
     def of(self, task: LocalTask) -> ContainerTable:
         """The wanted table of this task's container."""
-        shared = self._shared_by(frozenset(task.addresses), IPV4)
-        closed = (*_closed_ingress(self.plane, task, IPV4), *_asking(self.plane, task))
-        is_led = bool(task.resolver)
-        rules = counting_received(shared.rules.having(closed), self.plane, task)
+        known = self._earlier_own.get(task.task_id)
+        # The rules of a container with `resolver` have the names of backends.
+        if known is None or known[0] != task or task.resolver:
+            known = task, _own_rules(self.plane, task), self._own_ipv6(task)
+        self.own[task.task_id] = _, own, own6 = known
+        dual_stack = self._dual_stack.intersection(task.addresses)
         return ContainerTable(
-            rules,
-            shared.ways,
-            closed,
-            is_led=is_led,
-            ipv6=self._ipv6(task),
-            is_dual_stack=not self._dual_stack.isdisjoint(task.addresses),
-            port_map=shared.port_map,
+            self._shared_by(frozenset(task.addresses), IPV4),
+            own,
+            is_led=bool(task.resolver),
+            ipv6=ContainerTable(self._shared_by(dual_stack, IPV6), own6) if own6 else None,
+            is_dual_stack=bool(dual_stack),
         )
 
-    def _ipv6(self, task: LocalTask) -> ContainerTable | None:
+    def _own_ipv6(self, task: LocalTask) -> Table | None:
         if not (networks := self._dual_stack.intersection(task.addresses)):
             return None
-        shared = self._shared_by(networks, IPV6)
         guard = tuple(_closed_ingress(self.plane, task, IPV6))
-        if not (guard or shared.rules.sets["vips"].elements):
+        if not (guard or self._shared_by(networks, IPV6).rules.sets["vips"].elements):
             return None
-        closed = (*guard, _translating(_counting_udp(IPV6), _TO_VIPS6))
-        return ContainerTable(
-            shared.rules.having(closed), shared.ways, closed, port_map=shared.port_map
-        )
+        return no_table(IPV6).having((*guard, _translating(_counting_udp(IPV6), _TO_VIPS6)))
 
-    def _shared_by(self, ids: frozenset[NetworkID], family: Family) -> "_Shared":
+    def _shared_by(self, ids: frozenset[NetworkID], family: Family) -> Shared:
         key = ids, family
-        if key not in self.shared:
+        if (shared := self.shared.get(key)) is None:
             earlier = self._earlier.get(key)
-            self.shared[key] = (
-                earlier.with_ways(self._ways_of(self._changed, ids, family))
-                if earlier
-                else self._share(ids, family)
-            )
-        return self.shared[key]
+            shared = self._updated(earlier, ids, family) if earlier else self._share(ids, family)
+            self.shared[key] = shared
+        return shared
+
+    def _updated(self, earlier: Shared, ids: Collection[NetworkID], family: Family) -> Shared:
+        """The same, with the new backends of the services that changed."""
+        ways = self._ways_of(self._changed, ids, family)
+        if not ways:
+            return earlier
+        backends = dict(earlier.ways)
+        for vip, way in ways.items():
+            backends[vip] = way.backends
+            if not way.backends:
+                del backends[vip]
+        before = (self._known[way.part.network_id, vip] for vip, way in ways.items())
+        rules = earlier.rules.having(_parts(ways.values()), instead_of=_parts(before))
+        return Shared(rules, backends, earlier.port_map)
 
     def _ways_of(
         self, services: Iterable[PlaneService], ids: Collection[NetworkID], family: Family
@@ -167,13 +208,12 @@ class ContainerRules:
             )
         }
 
-    def _share(self, ids: Collection[NetworkID], family: Family) -> "_Shared":
+    def _share(self, ids: Collection[NetworkID], family: Family) -> Shared:
         networks = {i: self._networks[i] for i in ids if i in self._networks}
         found = self._ways_of(self.plane.services, ids, family)
-        chains = {vip: way.chain for vip, way in found.items()}
         table = Table(no_table(family).name, counters=frozenset({UDP_COUNTER}))
-        table = table.having(_virtual_ips(chains, family))
-        return _Shared(
+        table = table.having(_virtual_ips(found, family))
+        return Shared(
             rules=counting_sent(table, self.plane, networks, family),
             ways={vip: way.backends for vip, way in found.items() if way.backends},
             port_map={
@@ -188,31 +228,18 @@ class ContainerRules:
         key = part.network_id, vip
         way = self.ways.get(key) or self._known.get(key)
         if way is None or way.part is not part:
-            addresses = family_of(vip).among(
-                a for backend in part.backends for a in backend.addresses
-            )
-            way = _Way(part, frozenset(addresses), _chain_of(vip, addresses, part))
+            texts = [address for backend in part.backends for address in backend.addresses]
+            addresses = family_of(vip).among(texts, way.backends if way else ())
+            slots = (way.slots if way else NO_SLOTS).following(addresses)
+            chain = _chain_of(vip, addresses, part, slots)
+            way = _Way(part, frozenset(addresses), slots, (chain, *slots.maps(chain.name)))
         self.ways[key] = way
         return way
 
 
-class _Shared(msgspec.Struct, frozen=True):
-    """What tables of containers in the same networks have in common."""
-
-    rules: Table
-    ways: Mapping[str, frozenset[str]]
-    port_map: PortMap
-
-    def with_ways(self, ways: Mapping[str, _Way]) -> "_Shared":
-        """The same, with other backends for these VIPs."""
-        if not ways:
-            return self
-        backends = {**self.ways, **{vip: way.backends for vip, way in ways.items()}}
-        for vip in ways:
-            if not backends[vip]:
-                del backends[vip]
-        rules = self.rules.having(way.chain for way in ways.values())
-        return _Shared(rules, backends, self.port_map)
+def _parts(ways: Iterable[_Way]) -> Iterator[Chain | Set]:
+    for way in ways:
+        yield from way.parts
 
 
 def _chain_name(vip: str) -> str:
@@ -227,19 +254,24 @@ def _vip_sets(vips: tuple[str, ...], family: Family) -> tuple[Set, Set]:
     return Set("vips", f"{kind} : verdict", frozenset(jumps)), Set("virtual", kind, frozenset(vips))
 
 
-def _chain_of(vip: str, addresses: Sequence[str], part: ServiceNetwork) -> Chain:
+def _chain_of(vip: str, addresses: Sequence[str], part: ServiceNetwork, slots: Slots) -> Chain:
     name = _chain_name(vip)
     if addresses:
-        return to_addresses(name, addresses, part.port_map)
+        return to_addresses(name, addresses, part.port_map, slots)
     return Chain(name, ("drop" if part.wakes else f"meta mark set {REFUSED:#x}",))
 
 
-def _virtual_ips(chains: Mapping[str, Chain], family: Family) -> Iterator[Chain | Set]:
-    yield from chains.values()
-    yield from _vip_sets(tuple(chains), family)
+def _virtual_ips(ways: Mapping[str, _Way], family: Family) -> Iterator[Chain | Set]:
+    yield from _parts(ways.values())
+    yield from _vip_sets(tuple(ways), family)
     marked = f"meta mark {REFUSED:#x}"
     refusals = f"{marked} meta l4proto tcp reject with tcp reset", f"{marked} reject"
     yield Chain("refuse", refusals, hook("filter", "output", 0))
+
+
+def _own_rules(plane: DataPlane, task: LocalTask) -> Table:
+    parts = (*_closed_ingress(plane, task, IPV4), *_asking(plane, task))
+    return counting_received(no_table(IPV4).having(parts), plane, task)
 
 
 def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterator[Chain | Set]:

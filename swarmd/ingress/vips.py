@@ -5,7 +5,8 @@ The resolver delays its first answer to a task until the table is written (`writ
 that resolves has a working VIP.
 
 Each new task changes the tables of all others, so additional backends are written in batches.  A
-new container, a VIP's first backend and a removed backend are written at once.
+new container, a VIP's first backend and a removed backend are written at once.  Containers in the
+same networks need the same transaction, so it is computed once.
 
 Moving UDP flows off a backend (`lingering`) needs a second table and a process for each stopped
 task.  Only containers that have sent UDP to a VIP get that.
@@ -21,18 +22,17 @@ import msgspec
 from swarmd.ingress.balance import IPV4, IPV6, Family
 from swarmd.ingress.ipv6_nat import IPv6Nat
 from swarmd.ingress.lingering import (
-    has_lost,
     lead_silent,
     leading_rules,
     listed_backends,
     move_remapped,
-    moved_rules,
     next_zone,
     no_leading,
 )
 from swarmd.ingress.listed import listed_tables
 from swarmd.ingress.marks import TABLE, UDP_COUNTER
 from swarmd.ingress.vip import ContainerRules, ContainerTable, no_table
+from swarmd.ingress.written import Written
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.ruleset import removal
 from swarmd.lib.settled import Settled
@@ -55,41 +55,8 @@ _WHO = "virtual addresses"
 GATHER_S = 1.0
 
 
-class _Written(msgspec.Struct, frozen=True):
-    """What is in a namespace."""
-
-    container_id: str
-    pid: int
-    table: ContainerTable
-    #: conntrack zone for UDP flows whose backend was removed; 0 = there was no such flow yet
-    zone: int = 0
-    #: the kernel may differ: another program wrote there, or a write failed
-    is_stale: bool = False
-
-    def leading(self, before: "_Written | None", family: Family) -> str:
-        """The change of the table of `lingering`, where `before` is there."""
-        ways = self.table.families[family].ways
-        if not (self.zone and ways):
-            return ""
-        known = before.table.families.get(family) if before and before.zone else None
-        if known is None or not known.ways:
-            return leading_rules(None, ways, self.zone, family, are_ports=False)
-        return moved_rules(known.ways, ways, self.zone, family, are_ports=False)
-
-    def is_where(self, other: "_Written") -> bool:
-        """Whether both are of one namespace."""
-        return (self.container_id, self.pid) == (other.container_id, other.pid)
-
-    def strands_flows_of(self, before: "_Written") -> bool:
-        """Whether UDP flows that `before` has led may now go to the wrong place."""
-        return self.is_where(before) and (
-            has_lost(before.table.ways, self.table.ways)
-            or before.table.port_map != self.table.port_map
-        )
-
-    def can_wait_for(self, wanted: "_Written") -> bool:
-        """Whether the new table can wait, because the current one still works."""
-        return not self.is_stale and self.is_where(wanted) and wanted.table.only_adds_to(self.table)
+#: The wanted tables of one container, or of several with the same kind of change.
+_Alike = dict[TaskID, Written]
 
 
 class VipLoop:
@@ -110,7 +77,7 @@ class VipLoop:
         self._look_at: Seconds = 0.0
         self._plane: DataPlane | None = None
         self._tasks: dict[TaskID, LocalTask] = {}
-        self._written: dict[TaskID, _Written] = {}
+        self._written: dict[TaskID, Written] = {}
         #: of the last plane
         self._rules: ContainerRules | None = None
         #: the last that was given
@@ -166,7 +133,7 @@ class VipLoop:
                     group.create_task(self._lead_silent(task_id, written, backends))
 
     async def _lead_silent(
-        self, task_id: TaskID, written: _Written, backends: Collection[str]
+        self, task_id: TaskID, written: Written, backends: Collection[str]
     ) -> None:
         own = [address for family in written.table.families for address in family.among(backends)]
         try:
@@ -247,42 +214,17 @@ class VipLoop:
         self._zone = next_zone(self._zone, now)
         self._rules = ContainerRules(plane, self._rules)
         missing = self._due(self._rules, now)
-        before = dict(self._written)
         async with asyncio.TaskGroup() as group:
-            writes = [group.create_task(self._write(i, wanted)) for i, wanted in missing]
+            writes = [group.create_task(self._write_alike(alike)) for alike in missing]
         if writes:
             self._news.notify()
-        results = [write.result() for write in writes]
-        results += await self._lead_first_flows(before)
+        results = [result for write in writes for result in write.result()]
+        has_ipv6 = (wanted.table.ipv6 for alike in missing for wanted in alike.values())
         if False not in results:
             self._settled.end(number)
-        elif any(wanted.table.ipv6 for _, wanted in missing) and await self._ipv6_nat.check():
+        elif any(has_ipv6) and await self._ipv6_nat.check():
             self._bell.ring()
         return all(results)
-
-    async def _lead_first_flows(self, before: Mapping[TaskID, _Written]) -> list[bool | None]:
-        """Add the table of `lingering` where this round has stranded a container's first UDP flows.
-
-        The counters are read after the change, so a flow that they miss has a current backend.
-        """
-        changed = {
-            i: written
-            for i, written in self._written.items()
-            if not written.zone
-            and before.get(i, written) is not written
-            and written.strands_flows_of(before[i])
-        }
-        pids = [written.pid for written in changed.values()]
-        try:
-            counters = await self._kernel.container_counters(TABLE, pids) if pids else {}
-        except OSError as error:
-            log.warning("could not read the containers' counters", extra={"reason": str(error)})
-            counters = {pid: {} for pid in pids}
-        return [
-            await self._write(i, msgspec.structs.replace(written, zone=self._zone), before[i])
-            for i, written in changed.items()
-            if written.pid in counters and _may_have_sent(counters[written.pid])
-        ]
 
     async def clear(self, containers: Sequence[LocalTask]) -> None:
         """Remove the tables from containers that keep running outside the cluster's networks."""
@@ -296,16 +238,23 @@ class VipLoop:
                 extra = {"container": container.container_id, "reason": str(error)}
                 log.debug("could not remove a container's nftables table", extra=extra)
 
-    def _due(self, rules: ContainerRules, now: Seconds) -> list[tuple[TaskID, _Written]]:
+    def _due(self, rules: ContainerRules, now: Seconds) -> list[_Alike]:
         """Tables that are to be written now."""
-        urgent: list[tuple[TaskID, _Written]] = []
-        patient: list[tuple[TaskID, _Written]] = []
+        kinds: dict[tuple[int, ...] | TaskID, _Alike] = {}
         for task in self._tasks.values():
             before = self._written.get(task.task_id)
             wanted = self._wanted(task, rules.of(task), before)
-            if before != wanted:
-                can_wait = before is not None and before.can_wait_for(wanted)
-                (patient if can_wait else urgent).append((task.task_id, wanted))
+            kind = before and before.kind_of_change(wanted)
+            kinds.setdefault(kind or task.task_id, {})[task.task_id] = wanted
+        urgent: list[_Alike] = []
+        patient: list[_Alike] = []
+        for alike in kinds.values():
+            first, wanted = next(iter(alike.items()))
+            before = self._written.get(first)
+            if before == wanted:
+                self._written.update(alike)  # so that the next change finds the same objects
+            else:
+                (patient if before and before.can_wait_for(wanted) else urgent).append(alike)
         if self._gathered_at is not None and now >= self._gathered_at:
             self._gathered_at = None
             return urgent + patient
@@ -313,17 +262,67 @@ class VipLoop:
             self._gathered_at = now + GATHER_S
         return urgent
 
-    def _wanted(self, task: LocalTask, table: ContainerTable, before: _Written | None) -> _Written:
+    def _wanted(self, task: LocalTask, table: ContainerTable, before: Written | None) -> Written:
         if self._ipv6_nat.problem:
             table = msgspec.structs.replace(table, ipv6=None)
-        wanted = _Written(task.container_id, task.pid, table)
+        wanted = Written(task.container_id, task.pid, table)
         if before is None or not (before.zone and before.is_where(wanted)):
             return wanted
         zone = self._zone if wanted.strands_flows_of(before) else before.zone
         return msgspec.structs.replace(wanted, zone=zone)
 
+    async def _write_alike(self, alike: _Alike) -> list[bool | None]:
+        """As `_write`, for each; then as `_lead_first_flows`."""
+        first, wanted = next(iter(alike.items()))
+        before = {i: self._written[i] for i in alike if i in self._written}
+        known = before.get(first)
+        is_stranding = bool(known and not wanted.zone and wanted.strands_flows_of(known))
+        counters: Mapping[int, Mapping[str, int]] = {}
+        if known and known.kind_of_change(wanted) and (text := known.shared_change(wanted)):
+            counters = await self._write_shared(alike, text, TABLE if is_stranding else "")
+        rest = [(i, one) for i, one in alike.items() if one.pid not in counters]
+        async with asyncio.TaskGroup() as group:
+            writes = {i: group.create_task(self._write(i, one)) for i, one in rest}
+        results = {i: writes[i].result() if i in writes else True for i in alike}
+        stranded = {i: before[i] for i, is_done in results.items() if is_done and is_stranding}
+        return [*results.values(), *await self._lead_first_flows(stranded, counters)]
+
+    async def _write_shared(
+        self, alike: _Alike, text: str, table: str
+    ) -> Mapping[int, Mapping[str, int]]:
+        """As `Kernel.nft_each`."""
+        try:
+            done = await self._kernel.nft_each(text, [one.pid for one in alike.values()], table)
+        except OSError as error:
+            log.warning("could not write the containers' rules", extra={"reason": str(error)})
+            for task_id in alike:
+                self._mark_stale(task_id)
+            return {}
+        self._written.update((i, one) for i, one in alike.items() if one.pid in done)
+        return done
+
+    async def _lead_first_flows(
+        self, before: _Alike, counters: Mapping[int, Mapping[str, int]]
+    ) -> list[bool | None]:
+        """Add the table of `lingering` where a change has stranded a container's first UDP flows.
+
+        The counters are read after the change, so a flow that they miss has a current backend.
+        """
+        changed = {i: self._written[i] for i in before if not self._written[i].zone}
+        if pids := [written.pid for written in changed.values() if written.pid not in counters]:
+            try:
+                counters = {**counters, **await self._kernel.container_counters(TABLE, pids)}
+            except OSError as error:
+                log.warning("could not read the containers' counters", extra={"reason": str(error)})
+                counters = {**counters, **{pid: {} for pid in pids}}
+        return [
+            await self._write(i, msgspec.structs.replace(written, zone=self._zone), before[i])
+            for i, written in changed.items()
+            if written.pid in counters and _may_have_sent(counters[written.pid])
+        ]
+
     async def _write(
-        self, task_id: TaskID, wanted: _Written, led_by: _Written | None = None
+        self, task_id: TaskID, wanted: Written, led_by: Written | None = None
     ) -> bool | None:
         """None if the container is gone: nobody asks from there, so nothing waits for its table.
 
@@ -346,7 +345,7 @@ class VipLoop:
         await self._move_remapped(task_id, wanted, led_by or before)
         return True
 
-    async def _move_remapped(self, task_id: TaskID, now: _Written, before: _Written | None) -> None:
+    async def _move_remapped(self, task_id: TaskID, now: Written, before: Written | None) -> None:
         known = before.table.families if before else {}
         try:
             for family, table in now.table.families.items():
@@ -359,7 +358,7 @@ class VipLoop:
                 extra={"task": task_id, "reason": str(error)},
             )
 
-    async def _transact(self, wanted: _Written, before: _Written | None) -> _Written:
+    async def _transact(self, wanted: Written, before: Written | None) -> Written:
         """Returns what was written: a table in an unknown state may need a zone as well."""
         known = before if before and before.is_where(wanted) else None
         written = [table.rules for table in known.table.families.values()] if known else []
@@ -384,7 +383,7 @@ class VipLoop:
         await writer.write([one.rules for one in tables.values()], removed + flows, repair_flows)
         return wanted
 
-    async def _may_have_flows(self, wanted: _Written) -> bool:
+    async def _may_have_flows(self, wanted: Written) -> bool:
         """Whether a container whose table is in an unknown state may have UDP flows to VIPs."""
         counters = await self._kernel.container_counters(TABLE, [wanted.pid])
         if _may_have_sent(counters.get(wanted.pid, {})):
@@ -395,7 +394,7 @@ class VipLoop:
                 return True
         return False
 
-    async def _leftover_removal(self, wanted: _Written) -> str:
+    async def _leftover_removal(self, wanted: Written) -> str:
         """The lines that delete IPv6 tables whose last VIP was removed while swarmd was down."""
         if wanted.table.ipv6 or not wanted.table.is_dual_stack:
             return ""

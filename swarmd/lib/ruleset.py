@@ -8,6 +8,8 @@ of a chain are replaced: a packet sees all old ones or all new ones.
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import filterfalse
+from typing import TypeVar
 
 import msgspec
 
@@ -57,15 +59,30 @@ class Table(msgspec.Struct, frozen=True):
         """Whether it has no chains, sets or counters."""
         return not (self.chains or self.sets or self.counters)
 
-    def having(self, parts: Iterable[Chain | Set]) -> "Table":
-        """This table with more chains and sets."""
-        chains, sets = dict(self.chains), dict(self.sets)
-        for part in parts:
-            if isinstance(part, Chain):
-                chains[part.name] = part
-            else:
-                sets[part.name] = part
+    def having(
+        self, parts: Iterable[Chain | Set], *, instead_of: Iterable[Chain | Set] = ()
+    ) -> "Table":
+        """This table with more chains and sets, or with others."""
+        new, old = list(parts), list(instead_of)
+        chains = _replaced(self.chains, Chain, old, new)
+        sets = _replaced(self.sets, Set, old, new)
         return Table(self.name, chains, sets, self.is_dormant, self.counters)
+
+
+P = TypeVar("P", Chain, Set)
+
+
+def _replaced(
+    known: Mapping[str, P], kind: type[P], old: Iterable[Chain | Set], new: Iterable[Chain | Set]
+) -> Mapping[str, P]:
+    """The same object if nothing changes, which spares `changes` the comparison."""
+    gone, come = ({p.name: p for p in parts if isinstance(p, kind)} for parts in (old, new))
+    if gone == come:
+        return known
+    found = {**known, **come}
+    for name in gone.keys() - come.keys():
+        del found[name]
+    return found
 
 
 def hook(kind: str, place: str, priority: int) -> str:
@@ -104,26 +121,28 @@ def removal(name: str) -> str:
 def _lines(before: Table, wanted: Table) -> Iterator[str]:
     """An object is added before something refers to it, and deleted when nothing does."""
     table = wanted.name
-    filled = [
-        chain
-        for name, chain in wanted.chains.items()
-        if (old := before.chains.get(name)) is not chain and old != chain
-    ]
-    unwanted = [name for name in before.chains if name not in wanted.chains]
+    filled, unwanted = _difference(before.chains, wanted.chains)
+    changed_sets, unwanted_sets = _difference(before.sets, wanted.sets)
     yield from _counter_lines("add", table, wanted.counters - before.counters)
     for chain in filled:
         yield from _empty_chain(table, before.chains.get(chain.name), chain)
     yield from (f"flush chain {table} {name}" for name in unwanted)
-    for name, one in wanted.sets.items():
-        if before.sets.get(name) is not one:
-            yield from _set_lines(table, before.sets.get(name), one)
+    for one in changed_sets:
+        yield from _set_lines(table, before.sets.get(one.name), one)
     for chain in filled:
         yield from (f"add rule {table} {chain.name} {rule}" for rule in chain.rules)
-    for name, one in before.sets.items():
-        if name not in wanted.sets:
-            yield f"delete {one.keyword} {table} {name}"
+    yield from (f"delete {before.sets[name].keyword} {table} {name}" for name in unwanted_sets)
     yield from (f"delete chain {table} {name}" for name in unwanted)
     yield from _counter_lines("delete", table, before.counters - wanted.counters)
+
+
+def _difference(before: Mapping[str, P], wanted: Mapping[str, P]) -> tuple[list[P], list[str]]:
+    """The new or changed objects, and the names of those that are no longer wanted."""
+    if before is wanted:
+        return [], []
+    pairs = zip(map(before.get, wanted), wanted.values(), strict=True)
+    changed = [new for old, new in pairs if old is not new and old != new]
+    return changed, list(filterfalse(wanted.__contains__, before))
 
 
 def _counter_lines(verb: str, table: str, names: Iterable[str]) -> list[str]:

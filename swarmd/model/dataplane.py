@@ -166,7 +166,10 @@ class PlaneService(Record, frozen=True, kw_only=True):
 
     def in_network(self, network_id: NetworkID) -> ServiceNetwork | None:
         """Its part in a network, if it has one."""
-        return next((part for part in self.networks if part.network_id == network_id), None)
+        for part in self.networks:
+            if part.network_id == network_id:
+                return part
+        return None
 
 
 class DataPlane(Record, frozen=True, kw_only=True, weakref=True):

@@ -3,8 +3,10 @@
 A plane shares what did not change with the plane before it, so records are compared by identity.
 """
 
+import operator
 from collections import deque
 from collections.abc import Iterable, Sequence
+from itertools import compress, count
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -102,8 +104,28 @@ def with_other_backends(old: DataPlane, new: DataPlane) -> Sequence[PlaneService
 
     Endpoints do not count.
     """
-    gone, come = differing(old.services, new.services)
-    return come if _outline(old.networks, gone) == _outline(new.networks, come) else None
+    replaced = _replaced_services(old, new)
+    return replaced[1] if replaced else None
+
+
+def still_served(old: DataPlane, new: DataPlane) -> Sequence[PlaneService] | None:
+    """Like `with_other_backends`; also None if a service got its first backend or lost its last."""
+    replaced = _replaced_services(old, new)
+    if replaced is None:
+        return None
+    then, now = ([bool(n.backends) for s in one for n in s.networks] for one in replaced)
+    return replaced[1] if then == now else None
+
+
+def _replaced_services(
+    old: DataPlane, new: DataPlane
+) -> tuple[Sequence[PlaneService], Sequence[PlaneService]] | None:
+    """The services before and after, if they differ only in their backends."""
+    if len(old.services) != len(new.services):
+        return None
+    places = list(compress(count(), map(operator.is_not, old.services, new.services)))
+    gone, come = ([one.services[place] for place in places] for one in (old, new))
+    return (gone, come) if _outline(old.networks, gone) == _outline(new.networks, come) else None
 
 
 def _outline(networks: Iterable[PlaneNetwork], services: Iterable[PlaneService]) -> list[object]:

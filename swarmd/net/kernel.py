@@ -7,13 +7,12 @@ with the call that waits for it.
 
 import asyncio
 import contextlib
-import os
 import signal
 import socket
 import subprocess
 import threading
 import weakref
-from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from functools import partial
@@ -21,8 +20,15 @@ from pathlib import Path
 from typing import TypeVar
 
 from swarmd.net.conntrack import forget_closed
-from swarmd.net.netlink import ChainName, hairpin_modes, links_gone, nft_counters, rules_touched
-from swarmd.net.nft_sockets import NftSockets, inode_of
+from swarmd.net.netlink import (
+    ChainName,
+    hairpin_modes,
+    links_gone,
+    nft_counter,
+    nft_counters,
+    rules_touched,
+)
+from swarmd.net.nft_sockets import NftSockets, check_elsewhere, namespace_of
 from swarmd.net.nftables import CrowdedError, Nftables
 from swarmd.net.rtnetlink import parse_lines, send_requests
 from swarmd.net.thread import CallThread
@@ -34,7 +40,6 @@ T = TypeVar("T")
 _COMMAND_S = 30.0
 #: Commands at once: more only make each other slower, and the daemon with them.
 _PROCESSES = 4
-_OWN_NAMESPACE = Path("/proc/self/ns/net")
 
 
 class LinuxKernel:
@@ -70,6 +75,15 @@ class LinuxKernel:
         except CrowdedError:
             await self._nft_process(text, pid)
 
+    async def nft_each(
+        self, text: str, pids: Sequence[int], table: str = ""
+    ) -> Mapping[int, Mapping[str, int]]:
+        """As `Kernel.nft_each`, for the transactions that need no library (`nft_batch`)."""
+        if self._nftables is None:
+            return {}
+        async with asyncio.timeout(self._command_s):
+            return await self._nft_thread.run(partial(self._nftables.run_each, text, pids, table))
+
     async def touched(self, pids: Collection[int]) -> Collection[int]:
         """The pids in whose namespaces another program changed rules; none without libnftables."""
         if self._nftables is None or not pids:
@@ -79,6 +93,10 @@ class LinuxKernel:
     async def counters(self, table: str) -> Mapping[str, int]:
         """As `Kernel.counters`, by nfnetlink and without a child process."""
         return (await self.container_counters(table, [0]))[0]
+
+    async def counter(self, table: str, name: str) -> int | None:
+        """As `Kernel.counter`."""
+        return await self._nft_thread.run(partial(_counter, self._sockets, table, name))
 
     async def container_counters(
         self, table: str, pids: Collection[int]
@@ -91,11 +109,11 @@ class LinuxKernel:
         if not pid:
             await self._checked("nft", "-f", "-", text=text)
             return
-        _check_elsewhere(pid)
+        check_elsewhere(pid)
         try:
             await self._checked("nsenter", "-t", str(pid), "-n", "--", "nft", "-f", "-", text=text)
         except OSError:
-            _check_elsewhere(pid)  # it may have ended since: then that is the error
+            check_elsewhere(pid)  # it may have ended since: then that is the error
             raise
 
     async def ip(self, lines: Sequence[str]) -> None:
@@ -281,7 +299,7 @@ def _is_one_command(line: str) -> bool:
 
 
 def _transact(nftables: Nftables, text: str, pid: int) -> None:
-    with _namespace(pid) as namespace:
+    with namespace_of(pid) as namespace:
         nftables.run(text, namespace)
 
 
@@ -289,10 +307,15 @@ def _touched(nftables: Nftables, pids: Collection[int]) -> list[int]:
     """Blocks, for less than a tenth of a millisecond each."""
     found = []
     for pid in pids:
-        with contextlib.suppress(ProcessLookupError), _namespace(pid) as namespace:
+        with contextlib.suppress(ProcessLookupError), namespace_of(pid) as namespace:
             if nftables.is_touched(namespace):
                 found.append(pid)
     return found
+
+
+def _counter(sockets: NftSockets, table: str, name: str) -> int | None:
+    with sockets.of(None) as kernel:
+        return nft_counter(kernel, table, name)
 
 
 def _counters(sockets: NftSockets, table: str, pids: Collection[int]) -> dict[int, dict[str, int]]:
@@ -300,46 +323,11 @@ def _counters(sockets: NftSockets, table: str, pids: Collection[int]) -> dict[in
     for pid in pids:
         with (
             contextlib.suppress(ProcessLookupError),
-            _namespace(pid) as opened,
+            namespace_of(pid) as opened,
             sockets.of(opened) as kernel,
         ):
             found[pid] = nft_counters(kernel, table)
     return found
-
-
-@contextlib.contextmanager
-def _namespace(pid: int) -> Iterator[int | None]:
-    """Open the network namespace of a process; None for pid 0, which stands for the host.
-
-    Raises ProcessLookupError as `_check_elsewhere` does.
-    """
-    if not pid:
-        yield None
-        return
-    try:
-        namespace = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
-    except FileNotFoundError as error:
-        raise ProcessLookupError(f"process {pid} is gone") from error
-    try:
-        if inode_of(namespace) == _OWN_NAMESPACE.stat().st_ino:
-            raise ProcessLookupError(f"process {pid} is not in a container's network")
-        yield namespace
-    finally:
-        os.close(namespace)
-
-
-def _check_elsewhere(pid: int) -> None:
-    """Raises ProcessLookupError if a process is gone, or is in this network namespace.
-
-    The number of a process that has ended is given to another, and a container's table would take
-    the place of the host's.
-    """
-    try:
-        theirs = Path(f"/proc/{pid}/ns/net").stat().st_ino
-    except FileNotFoundError as error:
-        raise ProcessLookupError(f"process {pid} is gone") from error
-    if theirs == _OWN_NAMESPACE.stat().st_ino:
-        raise ProcessLookupError(f"process {pid} is not in a container's network")
 
 
 def _write_setting(path: Path, value: str) -> None:

@@ -94,15 +94,30 @@ def nft_generation(kernel: socket.socket) -> int:
 
 def nft_counters(kernel: socket.socket, table: str) -> dict[str, int]:
     """Packets by named counter in the socket's namespace, over all families.  Raises OSError."""
-    query = bytes(_NFGEN_BYTES)
-    query += packed(_TABLE, table.encode() + b"\0") + packed(_OBJECT_TYPE, _COUNTER.to_bytes(4))
+    query = bytes(_NFGEN_BYTES) + _counters_of(table)
     found: dict[str, int] = {}
     for body in dump(kernel, _GETOBJ, query, _NEWOBJ, "the counters of nftables"):
         attributes = body[_NFGEN_BYTES:]
-        packets = attribute(attribute(attributes, _OBJECT_DATA), _PACKETS)
         name = _text(attributes, _OBJECT_NAME)
-        found[name] = found.get(name, 0) + int.from_bytes(packets)
+        found[name] = found.get(name, 0) + _packets(attributes)
     return found
+
+
+def nft_counter(kernel: socket.socket, table: str, name: str) -> int | None:
+    """Packets of one counter of an IPv4 table; None if it does not exist.  Raises OSError."""
+    head = bytes((socket.AF_INET, 0, 0, 0))
+    query = head + _counters_of(table) + packed(_OBJECT_NAME, name.encode() + b"\0")
+    kernel.send(message(_GETOBJ, 0, query))
+    kind, body = next(_messages(kernel.recv(_BUFFER_BYTES)))
+    return _packets(body[_NFGEN_BYTES:]) if kind == _NEWOBJ else None
+
+
+def _counters_of(table: str) -> bytes:
+    return packed(_TABLE, table.encode() + b"\0") + packed(_OBJECT_TYPE, _COUNTER.to_bytes(4))
+
+
+def _packets(counter: bytes) -> int:
+    return int.from_bytes(attribute(attribute(counter, _OBJECT_DATA), _PACKETS))
 
 
 def hairpin_modes(bridge: str) -> dict[str, bool]:

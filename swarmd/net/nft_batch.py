@@ -44,6 +44,7 @@ _COUNT = re.compile(r'counter name "(\w+)"')
 _DNAT = re.compile(r"(?:meta l4proto (tcp|udp|sctp) )?dnat (.+)")
 _TO_ONE = re.compile(r"to (?:([\d.]+|\[[\da-f:]+\]):(\d+)|([\d.]+|[\da-f:]+))")
 _ROUND_ROBIN = re.compile(r"(ip6? addr \. port )?to numgen inc mod (\d+) map \{ (.+) \}")
+_DRAW = re.compile(r"to numgen inc mod (\d+) map @(\w+)(?::(\d+))?")
 _ZONE = re.compile(r"add @zones \{ (.+) : (\d+) \}")
 
 
@@ -79,13 +80,24 @@ def _messages(number: int, line: str) -> Iterator[bytes]:
         maps, expressions = _rule(family, table, number, rest)
         yield from maps
         yield _message(family, _NEWRULE, CREATE | _APPEND, place + _nested(4, expressions))
-    elif verb in ("add element", "delete element") and name == "served":
-        # A line does not tell the type of its set.  This one has addresses and ports.
-        keys = rest.removeprefix("{ ").removesuffix(" }").split(", ")
-        elements = [_nested(1, _data(1, _value(key))) for key in keys]
+    elif verb in ("add element", "delete element"):
+        texts = rest.removeprefix("{ ").removesuffix(" }").split(", ")
+        elements = [_nested(1, _element(name, text)) for text in texts]
         yield from _elements(family, place, elements, is_added=verb == "add element")
     else:
         raise ValueError(line)
+
+
+def _element(name: str, text: str) -> bytes:
+    """A line does not tell the type of its set, so only sets with these names are supported."""
+    if name == "served":
+        return _data(1, _value(text))
+    if name.startswith("slots_"):
+        slot, _, address = text.partition(" : ")
+        return _data(1, struct.pack("=I", int(slot))) + (
+            _data(2, _value(address)) if address else b""
+        )
+    raise ValueError(name)
 
 
 def _rule(family: _Family, table: str, map_id: int, rule: str) -> tuple[list[bytes], bytes]:
@@ -98,14 +110,23 @@ def _rule(family: _Family, table: str, map_id: int, rule: str) -> tuple[list[byt
     match = _is_protocol(protocol) if protocol else b""
     if found := _TO_ONE.fullmatch(target):
         load = _load(_FIRST, socket.inet_pton(family.number, found[3] or found[1].strip("[]")))
-        if found[2]:
-            return [], match + load + _load(_SECOND, _value(found[2])[:2]) + _dnat(family, _SECOND)
-        return [], match + load + _dnat(family)
+        return [], match + load + _dnat_to_port(family, found[2])
+    if found := _DRAW.fullmatch(target):
+        return [], match + _draw(found[1], {1: found[2]}) + _dnat_to_port(family, found[3])
     ports, count, picks = _groups(_ROUND_ROBIN, target)
-    pick = _expression("numgen", {1: _FIRST, 2: int(count), 3: 0})  # to; modulus; incremental
-    pick += _expression("lookup", {1: _MAP, 2: _FIRST, 3: _FIRST, 4: map_id})  # set; from; to; id
+    pick = _draw(count, {1: _MAP, 4: map_id})
     maps = _map(family, table, map_id, picks.split(", "), has_ports=bool(ports))
     return list(maps), match + pick + _dnat(family, _FIRST_WORD + family.size // 4 if ports else 0)
+
+
+def _draw(count: str, of_map: dict[int, int | str | bytes]) -> bytes:
+    """Load the next value of a map, which is given by its name and, if it is new, its id."""
+    number = _expression("numgen", {1: _FIRST, 2: int(count), 3: 0})  # to; modulus; incremental
+    return number + _expression("lookup", {**of_map, 2: _FIRST, 3: _FIRST})  # from; to
+
+
+def _dnat_to_port(family: _Family, port: str | None) -> bytes:
+    return _load(_SECOND, _value(port)[:2]) + _dnat(family, _SECOND) if port else _dnat(family)
 
 
 def _map(

@@ -1,35 +1,41 @@
 """Sockets to nftables in the network namespaces of the host and of containers.
 
-Closing a socket blocks until the kernel has freed the rules that were last replaced there.  That
-takes an RCU grace period, about 10 ms, during which nobody can write rules in that namespace.  So a
-socket stays open for a moment, serves the calls that follow, and is closed in another thread.  It is
-not kept longer, because it keeps its namespace alive.
+Opening a socket in a container costs more than a small transaction.  Closing one blocks until the
+kernel has freed the rules that were last replaced there, about 10 ms.  So a socket stays open while
+it is used, and is closed in another thread.  It is not kept longer, because it keeps its namespace
+alive.
 """
 
 import contextlib
 import ctypes
+import fcntl
 import os
 import socket
 import threading
 import time
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import TypeVar
 
 from swarmd.net.netlink import nft_socket
 
+T = TypeVar("T")
+
+_OWN_NAMESPACE = Path("/proc/self/ns/net")
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNET = 0x40000000
-#: An unused socket stays open at least this long.
-_LINGER_S = 0.05
-#: Unused sockets at most; libnftables needs descriptors below 1024.
+#: An unused socket stays open once to twice this long.  The periodic comparisons use it sooner.
+_LINGER_S = 6.0
+#: Unused sockets at most.
 _MOST_LINGERING = 256
+#: libnftables waits by select(), which takes no descriptor from this one on (FD_SETSIZE).
+MOST_WATCHED = 1024
 
 
 class NftSockets:
     """Lends a socket for each namespace."""
 
     def __init__(self) -> None:
-        self._thread = ThreadPoolExecutor(1, thread_name_prefix="nftables-close")
         self._lock = threading.Lock()
         #: by `inode_of`: sockets used since the closing thread last woke, and those used before
         self._fresh: dict[int, socket.socket] = {}
@@ -40,11 +46,7 @@ class NftSockets:
     def of(self, namespace: int | None) -> Iterator[socket.socket]:
         """A socket in an open namespace, or in this thread's.  Raises OSError."""
         inode = inode_of(namespace)
-        with self._lock:
-            kernel = self._fresh.pop(inode, None) or self._aging.pop(inode, None)
-        if kernel is None:
-            with inside(namespace):
-                kernel = nft_socket()
+        kernel = self._take(inode) or _open(namespace)
         is_kept = False
         try:
             yield kernel
@@ -53,12 +55,42 @@ class NftSockets:
             if not is_kept:  # After an error it may hold unread answers.
                 kernel.close()
 
+    def each(self, pids: Iterable[int], use: Callable[[int, socket.socket], T]) -> dict[int, T]:
+        """Call `use` with the inode and a socket of each process's namespace, at the least cost.
+
+        Leaves out processes that are gone, and those where it raises OSError.
+        """
+        results = {}
+        for pid in pids:
+            kernel = None
+            try:
+                # No socket is kept under the inode of the host's namespace.
+                inode = os.stat(f"/proc/{pid}/ns/net").st_ino  # noqa: PTH116 - twice as quick
+                if (kernel := self._take(inode)) is None:
+                    with namespace_of(pid) as namespace:
+                        inode, kernel = inode_of(namespace), _open(namespace)
+                results[pid] = use(inode, kernel)
+                if self._keep(inode, kernel):
+                    kernel = None
+            except OSError:
+                continue
+            finally:
+                if kernel is not None:
+                    kernel.close()
+        return results
+
+    def _take(self, inode: int) -> socket.socket | None:
+        with self._lock:
+            return self._fresh.pop(inode, None) or self._aging.pop(inode, None)
+
     def _keep(self, inode: int, kernel: socket.socket) -> bool:
         with self._lock:
             if inode in self._fresh or len(self._fresh) + len(self._aging) >= _MOST_LINGERING:
                 return False
             if not self._is_closing:
-                self._thread.submit(self._close_unused)
+                threading.Thread(
+                    target=self._close_unused, name="nftables-close", daemon=True
+                ).start()
                 self._is_closing = True
             self._fresh[inode] = kernel
             return True
@@ -74,6 +106,53 @@ class NftSockets:
             if not has_more:
                 return
             time.sleep(_LINGER_S)
+
+
+def _open(namespace: int | None) -> socket.socket:
+    """It leaves the low descriptors to libnftables, if the limit of open files allows that."""
+    with inside(namespace):
+        kernel = nft_socket()
+    try:
+        moved = fcntl.fcntl(kernel, fcntl.F_DUPFD_CLOEXEC, MOST_WATCHED)
+    except OSError:
+        return kernel
+    with kernel:
+        return socket.socket(kernel.family, kernel.type, kernel.proto, moved)
+
+
+@contextlib.contextmanager
+def namespace_of(pid: int) -> Iterator[int | None]:
+    """Open the network namespace of a process; None for pid 0, which stands for the host.
+
+    Raises ProcessLookupError as `check_elsewhere` does.
+    """
+    if not pid:
+        yield None
+        return
+    try:
+        namespace = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    except FileNotFoundError as error:
+        raise ProcessLookupError(f"process {pid} is gone") from error
+    try:
+        if inode_of(namespace) == _OWN_NAMESPACE.stat().st_ino:
+            raise ProcessLookupError(f"process {pid} is not in a container's network")
+        yield namespace
+    finally:
+        os.close(namespace)
+
+
+def check_elsewhere(pid: int) -> None:
+    """Raises ProcessLookupError if a process is gone, or is in this network namespace.
+
+    The number of a process that has ended is given to another, and a container's table would take
+    the place of the host's.
+    """
+    try:
+        theirs = Path(f"/proc/{pid}/ns/net").stat().st_ino
+    except FileNotFoundError as error:
+        raise ProcessLookupError(f"process {pid} is gone") from error
+    if theirs == _OWN_NAMESPACE.stat().st_ino:
+        raise ProcessLookupError(f"process {pid} is not in a container's network")
 
 
 def inode_of(namespace: int | None) -> int:

@@ -11,19 +11,19 @@ one, no other program has written there.  That check costs one netlink query.
 import contextlib
 import ctypes
 import os
+import socket
+from collections.abc import Iterable
 
-from swarmd.net.netlink import nft_generation, nft_socket, send_change
+from swarmd.net.netlink import nft_counters, nft_generation, nft_socket, send_change
 from swarmd.net.nft_batch import encode_batch
-from swarmd.net.nft_sockets import NftSockets, inode_of, inside
+from swarmd.net.nft_sockets import MOST_WATCHED, NftSockets, inode_of, inside
 
 _LIBRARY = "libnftables.so.1"
 #: Begins the first transaction in a container.  Its namespace may have the number of an earlier one.
 _FIRST = "create table"
 #: Namespaces that are remembered: those of containers that are gone among them.
 _MOST = 10_000
-#: The library waits by select(), which takes no descriptor from this one on (FD_SETSIZE).
-_MOST_WATCHED = 1024
-#: Free descriptors below it that there have to be: other threads open files meanwhile.
+#: Free descriptors below `MOST_WATCHED` that there have to be: other threads open files meanwhile.
 _SPARE = 8
 
 
@@ -51,18 +51,28 @@ class Nftables:
 
         Raises OSError with nft's message, and CrowdedError.  Blocks; call it in a dedicated thread.
         """
+        if self._send_directly(text, namespace):
+            return
         before = self._generation(namespace)
-        if not self._send_directly(text, namespace):
-            with inside(namespace):
-                self._run(text)
+        with inside(namespace):
+            self._run(text)
         after, inode = self._generation(namespace), inode_of(namespace)
         is_first = namespace is not None and text.startswith(_FIRST)
         is_ours = is_first or before == self._left.get(inode, before)
         # Another number: somebody else has written at the same time.
-        self._left.pop(inode, None)
-        self._left[inode] = after if is_ours and after - before <= 1 else None
-        if len(self._left) > _MOST:
-            del self._left[next(iter(self._left))]
+        self._remember(inode, after if is_ours and after - before <= 1 else None)
+
+    def run_each(self, text: str, pids: Iterable[int], table: str) -> dict[int, dict[str, int]]:
+        """As `Kernel.nft_each`; nowhere if the transaction needs the library.  Blocks."""
+        batch = encode_batch(text)
+        if batch is None:
+            return {}
+
+        def run(inode: int, kernel: socket.socket) -> dict[str, int]:
+            self._send(batch, inode, kernel)
+            return nft_counters(kernel, table) if table else {}
+
+        return self._sockets.each(pids, run)
 
     def is_touched(self, namespace: int | None = None) -> bool:
         """Whether somebody else has written rules there since the last call.  Raises OSError."""
@@ -81,10 +91,21 @@ class Nftables:
             return False
         try:
             with self._sockets.of(namespace) as kernel:
-                send_change(kernel, batch)
+                self._send(batch, inode_of(namespace), kernel)
         except OSError:
             return False  # The library explains the refusal, and can send larger batches.
         return True
+
+    def _send(self, batch: bytes, inode: int, kernel: socket.socket) -> None:
+        before = self._left[inode] if inode in self._left else nft_generation(kernel)
+        send_change(kernel, batch)
+        self._remember(inode, None if before is None else before + 1)
+
+    def _remember(self, inode: int, generation: int | None) -> None:
+        self._left.pop(inode, None)
+        self._left[inode] = generation
+        if len(self._left) > _MOST:
+            del self._left[next(iter(self._left))]
 
     def _run(self, text: str) -> None:
         _demand_room()
@@ -106,5 +127,5 @@ def _demand_room() -> None:
         for _ in range(_SPARE - 1):
             spare = os.dup(probe.fileno())
             held.callback(os.close, spare)
-            if spare >= _MOST_WATCHED:
+            if spare >= MOST_WATCHED:
                 raise CrowdedError

@@ -22,6 +22,15 @@ class Kernel(Protocol):
         """One atomic nftables transaction, here or in the network namespace of process `pid`."""
         ...
 
+    async def nft_each(
+        self, text: str, pids: Sequence[int], table: str = ""
+    ) -> Mapping[int, Mapping[str, int]]:
+        """`nft`, then `container_counters` if `table` is given, at less cost.
+
+        Leaves out the processes where that did not succeed; `nft` may, or tells why not.
+        """
+        ...
+
     async def touched(self, pids: Collection[int]) -> Collection[int]:
         """The pids in whose namespace another program changed nftables since `nft`; 0 = the host.
 
@@ -32,6 +41,10 @@ class Kernel(Protocol):
 
     async def counters(self, table: str) -> Mapping[str, int]:
         """Packets by named counter in one of the host's IPv4 tables; empty without the table."""
+        ...
+
+    async def counter(self, table: str, name: str) -> int | None:
+        """One of `counters`, at less cost; None if it does not exist."""
         ...
 
     async def container_counters(

@@ -236,6 +236,15 @@ class SimKernel:
         if self._is_alive():
             self._state.tables[pid] = applied(self._state.tables[pid], text)
 
+    async def nft_each(
+        self, text: str, pids: Sequence[int], table: str = ""
+    ) -> Mapping[int, Mapping[str, int]]:
+        """As `Kernel.nft_each`."""
+        there = [pid for pid in pids if pid in self._state.tables]
+        for pid in there:
+            await self.nft(text, pid=pid)
+        return await self.container_counters(table, there)
+
     async def touched(self, pids: Collection[int]) -> Collection[int]:
         """As `Kernel.touched`: nobody else writes rules here."""
         assert pids
@@ -244,6 +253,10 @@ class SimKernel:
     async def counters(self, table: str) -> Mapping[str, int]:
         """As `Kernel.counters`: simulated packets are not counted."""
         return self._counters(table, 0)
+
+    async def counter(self, table: str, name: str) -> int | None:
+        """As `Kernel.counter`."""
+        return self._counters(table, 0).get(name)
 
     async def container_counters(
         self, table: str, pids: Collection[int]

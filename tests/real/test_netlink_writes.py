@@ -5,11 +5,12 @@ import os
 import re
 import subprocess
 import threading
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
-from swarmd.ingress.balance import family_of, to_addresses, to_ports
+from swarmd.ingress.balance import NO_SLOTS, family_of, to_addresses, to_ports
 from swarmd.ingress.lingering import leading_rules, moved_rules
 from swarmd.ingress.routes import moved_work
 from swarmd.lib.ruleset import Chain, Table, changes
@@ -63,7 +64,29 @@ def flows(goal, backends=MANY, *, are_ports):
     return first, moved_rules(before, after, 300, family_of(backends[0]), are_ports=are_ports)
 
 
+def slotted(before, after, port=0):
+    """Services with many backends, of which some come or go."""
+    slots, tables = NO_SLOTS, []
+    for addresses in (before, after):
+        slots = slots.following(addresses)
+        chain = (
+            to_ports("c", "tcp", addresses, port, slots)
+            if port
+            else to_addresses("c", addresses, (), slots)
+        )
+        tables.append(
+            Table(f"{family_of(addresses[0]).keyword} t").having([chain, *slots.maps("c")])
+        )
+    return changes(None, tables[0]), changes(*tables)
+
+
+MANY6 = [f"fd00::{number:x}" for number in range(1, 30)]
 CHANGES = {
+    "a slot is emptied": slotted(MANY[:20], MANY[:19]),
+    "slots are added": slotted(MANY[:300], MANY[:500]),
+    "empty slots are closed": slotted(MANY[:20], MANY[8:20], 8080),
+    "IPv6 slots": slotted(MANY6[:20], MANY6[8:22]),
+    "IPv6 slots with a port": slotted(MANY6[:20], MANY6[8:22], 8080),
     "addresses": refill(to_addresses("c", MANY[:3])),
     "several messages": refill(to_addresses("c", MANY[:2500])),
     **{name: refill(to_ports("c", name, MANY[:3], 8080)) for name in ("tcp", "udp", "sctp")},
@@ -116,16 +139,19 @@ def open_sockets():
 def test_one_socket_serves_a_namespace_and_is_closed_later_if_there_is_room(monkeypatch, room):
     monkeypatch.setattr("swarmd.net.nft_sockets._MOST_LINGERING", room)
     first, change = CHANGES["addresses"]
-    sockets, may_close = NftSockets(), threading.Event()
-    nftables = Nftables(sockets)
+    may_close = threading.Event()
+    clock = SimpleNamespace(sleep=lambda _: may_close.wait())
+    monkeypatch.setattr("swarmd.net.nft_sockets.time", clock)
+    before, nftables = set(threading.enumerate()), Nftables()
     with new_namespace(), contextlib.ExitStack() as busy:
-        busy.enter_context(sockets._thread).submit(may_close.wait)
         busy.callback(may_close.set)
         for text in (first, *[change] * 5):
             nftables.run(text)
         assert not nftables.is_touched()
         assert open_sockets() == room
         busy.close()
+        for thread in set(threading.enumerate()) - before:
+            thread.join()
         assert open_sockets() == 0
 
 

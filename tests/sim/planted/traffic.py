@@ -29,7 +29,7 @@ def an_address_given_twice(patch: pytest.MonkeyPatch) -> None:
 def a_port_that_leads_to_one_task(patch: pytest.MonkeyPatch) -> None:
     whole = balance.to_ports
 
-    def part(chain: str, protocol: str, targets: Sequence[str], port: int):
+    def part(chain: str, protocol: str, targets: Sequence[str], port: int, _slots):
         return whole(chain, protocol, targets[:1], port)
 
     patch.setattr(rules, "to_ports", part)

@@ -1,6 +1,7 @@
 """A node that follows its planes change by change ends where a node ends that sees only the last."""
 
 import random
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -9,10 +10,12 @@ from swarmd.daemon.serving import Serving
 from swarmd.dns.zone import Zones
 from swarmd.ingress.routes import moved_work, route_work, wanted_routes
 from swarmd.ingress.rules import HostRules
+from swarmd.ingress.vip import ContainerRules
 from swarmd.lib.ruleset import changes
 from swarmd.model.dataplane import (
     Backend,
     Endpoint,
+    LocalTask,
     PlaneNetwork,
     PlanePort,
     ServiceNetwork,
@@ -47,7 +50,8 @@ def service(number, *, is_there):
         PlanePort(protocol=("tcp", "udp")[number % 2], published_port=80 + number, target_port=1),
     )
     for net in NETWORKS:
-        shown = ServiceNetwork(network_id=net, aliases=(f"s{number}", f"name{number % 3}"))
+        aliases, vips = (f"s{number}", f"name{number % 3}"), (f"10.{net}.2.{number}",)
+        shown = ServiceNetwork(network_id=net, aliases=aliases, virtual_ips=vips[: number % 4])
         names = {"id": f"s{number}", "name": f"shop_s{number}", "stack": "shop"}
         yield ServicePart(**names, network_id=net, ports=ports, part=shown if is_there else None)
 
@@ -61,7 +65,9 @@ def task(number, *, is_there):
             "task_id": f"t{number}",
         }
         yield EndpointPart(**where, endpoint=Endpoint(**facts, stack="shop") if is_there else None)
-        backend = Backend(**facts, names=(f"t{number}", f"name{number % 7}")) if is_there else None
+        # Some have names of their own only, and some share one with a single other task.
+        shared = (f"name{number % 7}", f"pair{number // 6}", f"t{number}.own")[number % 3]
+        backend = Backend(**facts, names=(f"t{number}", shared)) if is_there else None
         yield BackendPart(**where, service_id=f"s{number % SERVICES}", backend=backend)
 
 
@@ -75,7 +81,7 @@ def planes(draw):
     parts = [NetworkPart(id=one.id, network=one) for one in (first, second)]
     parts += (p for make, count in kinds for n in range(count) for p in make(n, is_there=True))
     yield mirror.take(PlaneChange(parts=tuple(parts), is_complete=True, node_id="n0"))
-    for _ in range(60):
+    for _ in range(80):
         parts = []
         for make, count in draw.choices(kinds, (1, 1, 12), k=draw.choice((1, 1, 3, 60))):
             parts += make(draw.randrange(count), is_there=draw.random() < 0.6)
@@ -96,13 +102,43 @@ def test_names_are_the_same(seed):
         assert zones.of(plane) == Zones().of(plane)
 
 
-def test_the_kernel_has_the_same_rules(seed):
-    rules, before, kernel = HostRules(), (None, None), ""
+def meaning(ruleset):
+    """Its lines without what depends on history: slots, sizes, and which backend comes first."""
+    ruleset = re.sub(r"(slots_\w+)_\d+( \d+ :)?|(?<=; size )\d+", r"\1", ruleset)
+    ruleset = re.sub(r"mod \d+ (map @.*\n.* dnat to )[\d.]+", r"\1", ruleset)
+    return sorted(ruleset.splitlines())
+
+
+def in_host():
+    return HostRules().of
+
+
+def in_container():
+    task = LocalTask(
+        task_id="t0",
+        service_id="s0",
+        container_id="c",
+        pid=8,
+        addresses={net: (f"10.{net}.1.0",) for net in NETWORKS},
+    )
+    rules = None
+
+    def of(plane):
+        nonlocal rules
+        rules = ContainerRules(plane, rules)
+        return [rules.of(task).rules]
+
+    return of
+
+
+@pytest.mark.parametrize("place", [in_host, in_container])
+def test_the_kernel_has_the_same_rules(seed, place):
+    follow, before, kernel = place(), (None, None), ""
     for plane in planes(random.Random(seed)):
-        tables = rules.of(plane)
+        tables = follow(plane)
         before, kernel = tables, applied(kernel, "".join(map(changes, before, tables)))
-        anew = applied("", "".join(changes(None, table) for table in HostRules().of(plane)))
-        assert sorted(kernel.splitlines()) == sorted(anew.splitlines())
+        anew = applied("", "".join(changes(None, table) for table in place()(plane)))
+        assert meaning(kernel) == meaning(anew)
 
 
 def test_the_same_routes_are_added_and_deleted(seed):

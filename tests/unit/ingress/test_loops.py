@@ -1,6 +1,7 @@
 """The loops of the mesh and of the VIPs against a kernel that writes down what it is told."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Collection, Sequence
 from typing import cast
 
@@ -59,6 +60,14 @@ class Recorder:
         self.tables[pid] = applied(self.tables.get(pid, ""), text)
         self.written.append((pid, text))
         self._do("nft")
+
+    async def nft_each(self, text, pids, table=""):
+        done = {}
+        for pid in pids:
+            with contextlib.suppress(OSError):
+                await self.nft(text, pid=pid)
+                done |= await self.container_counters(table, [pid]) if table else {pid: {}}
+        return done
 
     async def touched(self, pids: Collection[int]) -> Collection[int]:
         found, self.foreign = self.foreign & set(pids), self.foreign - set(pids)
@@ -183,13 +192,6 @@ async def test_a_service_that_publishes_nothing_leaves_the_mesh_alone() -> None:
         mesh.follow(more)
         await mesh.settled()
     assert recorder.done.count("nft") == 1
-
-
-async def test_only_the_ingress_network_has_closed_connections_and_a_failure_is_logged(caplog):
-    mesh = MeshLoop(kernel(Recorder()))
-    mesh.follow(plane())
-    await mesh.forget_closed({"10.0.0.102": plane().ingress.id, "10.0.1.5": "another"})
-    assert [record.reason for record in caplog.records] == ["refused ['10.0.0.102']"]
 
 
 async def test_a_change_costs_what_it_changes() -> None:

@@ -11,6 +11,7 @@ from swarmd.ingress.loop import MeshLoop
 from swarmd.ingress.vips import GATHER_S, REST_S, VipLoop
 from swarmd.model.dataplane import DataPlane
 from swarmd.ports import Kernel
+from swarmd.sim.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, WEB_1, WEB_2, plane, without_tasks
 from tests.unit.ingress.test_loops import Recorder, task
@@ -82,8 +83,9 @@ async def test_a_container_that_starts_gets_its_hairpin_when_it_becomes_a_backen
 
 
 def rules(text: str) -> list[str]:
-    """Those of our table, in any order of chains."""
-    return sorted(line for line in text.splitlines() if line.startswith("add rule ip swarmd "))
+    """Those of our table and its slots, in any order of chains."""
+    starts = "add rule ip swarmd ", "add element ip swarmd slots_"
+    return sorted(line for line in text.splitlines() if line.startswith(starts))
 
 
 NONE = without_tasks(plane(3), {WEB_1, WEB_2})
@@ -145,4 +147,5 @@ async def test_backends_that_come_one_by_one_are_gathered() -> None:
             await asyncio.sleep(STEP_S)
         await asyncio.sleep(GATHER_S + REST_S)
     assert len(kernel.written) <= 2 + CHANGES * STEP_S / GATHER_S
-    assert rules(kernel.tables[8]) == rules(container_rules(planes[-1], task(CLIENT_3, 8)))
+    anew = applied("", container_rules(planes[-1], task(CLIENT_3, 8)))
+    assert rules(kernel.tables[8]) == rules(anew)

@@ -1,0 +1,33 @@
+"""A core that tracks for which services clients have recently connected through this node.
+
+To find a backend's closed connections, the kernel walks its whole conntrack table.  That costs more
+than the change of the rules, and is needless on a node that had no connection to the service.
+"""
+
+import math
+
+from swarmd.ports import Seconds
+
+#: The kernel keeps a closed connection this long, by default.
+TIME_WAIT_S: Seconds = 120.0
+
+
+class Entrances:
+    """The last reading of each counter of new connections, and when it was seen to change."""
+
+    def __init__(self) -> None:
+        self._readings: dict[str, tuple[int, Seconds]] = {}
+
+    def is_used(self, counter: str, count: int | None, now: Seconds) -> bool:
+        """Take a reading, and return whether the counter may have counted a connection lately.
+
+        `count` is None if the counter is gone.
+        """
+        if count is None:
+            self._readings.pop(counter, None)
+            return True
+        before, changed_at = self._readings.get(counter, (0, -math.inf))
+        if count != before:
+            self._readings[counter] = count, now
+            return True
+        return now - changed_at < TIME_WAIT_S

@@ -1,0 +1,105 @@
+"""A service with many backends: one that comes or goes changes one element, in all containers at once."""
+
+import asyncio
+import random
+
+import pytest
+
+from swarmd.ingress.balance import NO_SLOTS
+from swarmd.ingress.rules import HostRules
+from swarmd.ingress.vips import GATHER_S, VipLoop
+from swarmd.lib.ruleset import changes
+from swarmd.model.dataplane import DataPlane
+from tests.beside import beside
+from tests.planes import plane, with_replicas
+from tests.unit.ingress.test_loops import Recorder, kernel, task
+from tests.virtual import in_virtual_time
+
+BASE, PIDS = plane(3), (7, 8, 9)
+ALL = with_replicas(BASE, range(10, 40))
+LESS = with_replicas(BASE, [n for n in range(10, 40) if n != 15])
+REPLACED = with_replicas(BASE, [n for n in range(10, 41) if n != 15])
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_each_backend_has_one_slot_and_the_first_gets_little_more_than_its_share(seed):
+    draw, slots, addresses = random.Random(seed), NO_SLOTS, set()
+    for _ in range(400):
+        share, step = draw.choice((0.2, 0.5, 0.8)), draw.choice((1, 1, 1, 5, 200))
+        for _ in range(step):
+            number = draw.randrange(draw.choice((15, 250)))
+            (addresses.add if draw.random() < share else addresses.discard)(f"10.0.0.{number}")
+        if draw.random() < 0.05:
+            addresses = set(sorted(addresses)[: draw.randrange(14)])
+        slots = slots.following(sorted(addresses))
+        if len(addresses) < 10:
+            assert slots is NO_SLOTS
+            continue
+        assert sorted(filter(None, slots.addresses)) == sorted(addresses)
+        assert len(slots.addresses) <= slots.capacity <= 8 * len(slots.addresses)
+        missed = (slots.addresses.count("") / len(slots.addresses)) ** 3
+        assert missed <= 0.01001 / len(addresses)
+
+
+def test_an_update_changes_one_element_of_the_host_s_table_at_each_step():
+    rules = HostRules()
+    first, second, third = (rules.of(one)[0] for one in (ALL, LESS, REPLACED))
+    assert changes(first, second) == "delete element ip swarmd slots_tcp_8080_32 { 5 }\n"
+    assert changes(second, third) == "add element ip swarmd slots_tcp_8080_32 { 5 : 10.0.0.40 }\n"
+
+
+class Batching(Recorder):
+    """Notes the calls of `nft_each`; `spoil` is called after each has run."""
+
+    def __init__(self, spoil=lambda done: done):
+        super().__init__()
+        self.batches, self._spoil = [], spoil
+
+    async def nft_each(self, text, pids, table=""):
+        self.batches.append((text, list(pids)))
+        return self._spoil(await super().nft_each(text, pids, table))
+
+
+async def follow(recorder: Recorder, *planes: DataPlane) -> None:
+    vips = VipLoop(kernel(recorder))
+    async with beside(vips.run()):
+        vips.follow_tasks([task(f"client{pid}", pid) for pid in PIDS])
+        for wanted in planes:
+            vips.follow(wanted)
+            await vips.settled()
+            await asyncio.sleep(2 * GATHER_S)
+
+
+@in_virtual_time
+async def test_containers_in_the_same_networks_get_one_transaction():
+    recorder = Batching()
+    await follow(recorder, ALL, LESS, REPLACED)
+    assert recorder.batches == [
+        ("delete element ip swarmd slots_vip_10_0_1_200_32 { 5 }\n", [*PIDS]),
+        ("add element ip swarmd slots_vip_10_0_1_200_32 { 5 : 10.0.1.40 }\n", [*PIDS]),
+    ]
+    assert len(recorder.written) == 3 * len(PIDS)
+
+
+def time_out(_done):
+    raise TimeoutError
+
+
+@pytest.mark.parametrize("spoil", [time_out, lambda done: {7: done[7]}])
+@in_virtual_time
+async def test_containers_that_the_transaction_may_have_missed_are_written_one_by_one(spoil):
+    recorder = Batching(spoil)
+    await follow(recorder, ALL, LESS)
+    assert {pid for pid, _ in recorder.written[6:]} >= {8, 9}
+    assert all("10.0.1.15" not in recorder.tables[pid] for pid in PIDS)
+
+
+@in_virtual_time
+async def test_only_the_container_that_sent_udp_gets_its_flows_moved():
+    class OneSender(Recorder):
+        async def container_counters(self, _table, pids):
+            return {pid: {"udp_flows": int(pid == 8)} for pid in pids}
+
+    recorder = OneSender()
+    await follow(recorder, ALL, LESS)
+    assert [pid for pid in PIDS if "swarmd_flows" in recorder.tables[pid]] == [8]
