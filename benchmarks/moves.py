@@ -1,9 +1,9 @@
 """Requests lost in planned moves, and the longest that a client waited for its next answer.
 
-    python -m benchmarks.moves [--rounds 24] [--gaps 2]
+    python -m benchmarks.moves [--rounds 24] [--gaps 2] [--replicas 3]
 
 Each round is one move: an update, a drain, a restart of all daemons …  Clients ask over TCP and UDP,
-new and kept connections, through every node and the virtual address.  The service has three replicas
+new and kept connections, through every node and the virtual address.  The service has several replicas
 and finishes its open requests on SIGTERM, so nothing may be lost; status 1 if something is.
 
 Then the same with one replica, which has to be stopped before another starts: so many times each,
@@ -51,18 +51,18 @@ def tell(number: int, move: str, ways: Sequence[steady.Way], took_s: float) -> i
 
 def main() -> int:
     """Run and print."""
-    options = arguments(__doc__, rounds=24, gaps=2)
+    options = arguments(__doc__, rounds=24, gaps=2, replicas=REPLICAS)
     with hosts(3) as lab, tempfile.TemporaryDirectory() as folder:
         lab.create(4)
         swarm = RealSwarm(lab, Path(dockerd()).with_name("docker"), Path(folder))
         swarm.form(managers=3)
-        steady.create_service(swarm, "--replicas", str(REPLICAS))
+        steady.create_service(swarm, "--replicas", str(options.replicas))
         steady.create_witness(swarm, 1)
-        swarm.settled(steady.SERVICE, REPLICAS)
+        swarm.settled(steady.SERVICE, options.replicas)
         swarm.settled(steady.WITNESS, 1)
         lost = 0
         for number, move in zip(range(options.rounds), itertools.cycle(MOVES), strict=False):
-            lost += tell(number + 1, move, *moved(swarm, move, REPLICAS))
+            lost += tell(number + 1, move, *moved(swarm, move, options.replicas))
         print(f"{lost} requests lost in {options.rounds} moves")
         elsewhere = f"node.hostname!={swarm.host(1)}"
         argv = ("service", "update", "--replicas=1", "--constraint-add", elsewhere)

@@ -1,40 +1,42 @@
-"""What a change costs a node where 10,000 tasks serve: one task of them goes.
+"""What a change costs a node where 10,000 tasks serve.
 
-    python -m benchmarks.node_speed [--services 100] [--tasks 100] [--nodes 100] [--pause 300]
-                                    [--containers 1]
+    python -m benchmarks.node_speed [--services 100] [--tasks 100] [--nodes 100] [--containers 10]
+                                    [--changes 20] [--pause 300]
 
-CPU milliseconds (medians) of the parts of the daemon, one by one, and how much nftables is told.  Tables,
-entries and routes are written into network namespaces that end with the benchmark, so it needs root.
+All network loops of a daemon run, and write to network namespaces that end with the benchmark, so it
+needs root.  The leader, the engine and the other nodes are stand-ins.  `--containers` is the number of
+this node's containers in the networks.  No client connects, so no conntrack entry needs deleting.
 
-`--pause` is the milliseconds between changes.  After a pause the CPU's caches are cold; 0 measures a burst.
-The rows of tables include the CPU time of the following pause, in which sockets are closed.
+The figures are medians of the process's CPU time, from a change until `--pause` milliseconds later.
+After a pause the CPU's caches are cold.  The periodic comparisons and probes are switched off.
 """
 
 import asyncio
 import contextlib
+import json
 import statistics
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections import defaultdict
+from collections.abc import AsyncGenerator, Awaitable, Collection, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
-from typing import ParamSpec, TypeVar
+from types import SimpleNamespace
+from typing import Any, cast
 
 import uvloop
-from msgspec.structs import replace
 
 from benchmarks.peers import arguments
+from swarmd.daemon.dataplane import DataPlanes
 from swarmd.daemon.main import calm_collector
-from swarmd.daemon.serving import Serving
-from swarmd.dns.server import Resolver
-from swarmd.ingress.routes import Routes, moved_work, route_work
-from swarmd.ingress.rules import NONE_TAKEN, HostRules
-from swarmd.ingress.six import six_table
-from swarmd.ingress.vips import VipLoop
+from swarmd.daemon.withdrawals import Withdrawn
+from swarmd.dns.sockets import listen
+from swarmd.dns.upstreams import Upstreams
+from swarmd.ingress.vips import GATHER_S
+from swarmd.lib.upkeep import Pace
 from swarmd.model.dataplane import (
     Backend,
-    DataPlane,
     Endpoint,
-    LocalTask,
     PlaneNetwork,
     PlaneNode,
     PlanePort,
@@ -48,214 +50,252 @@ from swarmd.model.planeparts import (
     NodePart,
     Part,
     PlaneChange,
-    PlaneMirror,
     ServicePart,
 )
+from swarmd.net.clock import SystemClock, SystemRandom
 from swarmd.net.kernel import LinuxKernel
 from swarmd.net.nft_sockets import inside
-from swarmd.net.table_writer import TableWriter
-from swarmd.overlay.entries import forwarding_lines, moved, neighbour_lines
+from swarmd.ports import EngineNetwork
+from swarmd.wire.bridge import BRIDGE_OPTION
+from swarmd.wire.packed import pack
 from tests.beside import beside
 
-P, T = ParamSpec("P"), TypeVar("T")
-
-CHANGES = 15
-NET, HERE = NetworkID("net"), NodeID("n0")
-
-
-def address(number: int) -> str:
-    """Each number has one."""
-    return f"10.{number >> 16 & 255}.{number >> 8 & 255}.{number & 255}"
-
-
-def parts(services: int, tasks: int, nodes: int) -> Iterator[Part]:
-    """One network with everything in it."""
-    for number in range(nodes):
-        node_id = NodeID(f"n{number}")
-        yield NodePart(id=node_id, node=PlaneNode(id=node_id, data_path=address(1 << 20 | number)))
-    network = PlaneNetwork(id=NET, name="net", vni=4097, subnets=("10.0.0.0/12",), endpoints=())
-    yield NetworkPart(id=NET, network=network)
-    for number in range(nodes):
-        own = Endpoint(addresses=(address(1 << 18 | number),), node_id=NodeID(f"n{number}"))
-        yield EndpointPart(network_id=NET, node_id=own.node_id, endpoint=own)
-    for service in range(services):
-        shown = ServiceNetwork(network_id=NET, virtual_ips=(address(1 << 19 | service),))
-        name = f"s{service}"
-        yield ServicePart(id=ServiceID(name), network_id=NET, name=name, part=shown)
-        for number in range(service * tasks, (service + 1) * tasks):
-            yield from task_parts(number, service, nodes, is_there=True)
+APP, INGRESS, HERE = NetworkID("app"), NetworkID("ingress"), NodeID("n0")
+#: the second byte of each network's addresses
+_SUBNETS = {APP: 1, INGRESS: 2}
+#: where the nodes' and the virtual addresses begin; tasks come before them
+_NODES, _VIPS = 50_000, 60_000
+_CLUSTERS = {
+    "in an overlay network": (APP,),
+    "published": (INGRESS,),
+    "both, so that each task is two backends": (INGRESS, APP),
+}
+_NEVER_S = 86_400.0
 
 
-def task_parts(number: int, service: int, nodes: int, *, is_there: bool) -> Iterator[Part]:
-    """A task that comes or goes."""
-    task_id, node_id, own = TaskID(f"t{number}"), NodeID(f"n{number % nodes}"), (address(number),)
-    endpoint = Endpoint(addresses=own, node_id=node_id, task_id=task_id)
-    backend = Backend(addresses=own, node_id=node_id, task_id=task_id, names=(f"s.{number}",))
-    yield EndpointPart(network_id=NET, task_id=task_id, endpoint=endpoint if is_there else None)
-    yield BackendPart(
-        service_id=ServiceID(f"s{service}"),
-        network_id=NET,
-        task_id=task_id,
-        backend=backend if is_there else None,
-    )
+def address(network_id: NetworkID, number: int) -> tuple[str]:
+    """Each number has one in each network."""
+    return (f"10.{_SUBNETS[network_id]}.{(number + 1) // 256}.{(number + 1) % 256}",)
 
 
-def local_task(number: int, tasks: int, pid: int) -> LocalTask:
-    """A task whose container runs on this node."""
-    return LocalTask(
-        task_id=TaskID(f"t{number}"),
-        service_id=ServiceID(f"s{number // tasks}"),
-        container_id=f"c{number}",
-        pid=pid,
-        addresses={NET: (address(number),)},
-    )
+class Cluster:
+    """Services of equal size; in the ingress network, each publishes a port."""
+
+    def __init__(self, options: SimpleNamespace, networks: Sequence[NetworkID]) -> None:
+        self.services, self.tasks, self.nodes = options.services, options.tasks, options.nodes
+        self.networks = networks
+        self.here = range(0, options.containers * self.nodes, self.nodes)
+
+    def node_of(self, task: int) -> NodeID:
+        """Where a task runs."""
+        return HERE if task in self.here else NodeID(f"n{1 + task % (self.nodes - 1)}")
+
+    def parts(self) -> Iterator[Part]:
+        """The whole data plane."""
+        nodes = [NodeID(f"n{number}") for number in range(self.nodes)]
+        for number, node_id in enumerate(nodes):
+            path = f"172.16.{(number + 1) // 256}.{(number + 1) % 256}"
+            yield NodePart(id=node_id, node=PlaneNode(id=node_id, data_path=path))
+        for i in self.networks:
+            subnets = (f"10.{_SUBNETS[i]}.0.0/16",)
+            network = PlaneNetwork(
+                id=i,
+                name=i,
+                vni=4096 + _SUBNETS[i],
+                subnets=subnets,
+                endpoints=(),
+                is_ingress=i == INGRESS,
+            )
+            yield NetworkPart(id=i, network=network)
+            for number, node_id in enumerate(nodes):
+                own = Endpoint(addresses=address(i, _NODES + number), node_id=node_id)
+                yield EndpointPart(network_id=i, node_id=node_id, endpoint=own)
+            yield from (self._service(i, service) for service in range(self.services))
+        for task in range(self.services * self.tasks):
+            yield from self.endpoints(task, is_there=True)
+            yield from self.backends(task, is_there=True)
+
+    def _service(self, network_id: NetworkID, number: int) -> ServicePart:
+        port = PlanePort(protocol="tcp", published_port=10_000 + number, target_port=80)
+        vips = address(network_id, _VIPS + number)
+        return ServicePart(
+            id=ServiceID(f"s{number}"),
+            network_id=network_id,
+            name=f"s{number}",
+            part=ServiceNetwork(network_id=network_id, virtual_ips=vips),
+            ports=(port,) if INGRESS in self.networks else (),
+        )
+
+    def endpoints(self, number: int, *, is_there: bool) -> Iterator[Part]:
+        """A task gets its addresses, or loses them."""
+        task_id, node_id = TaskID(f"t{number}"), self.node_of(number)
+        for i in self.networks:
+            one = Endpoint(addresses=address(i, number), node_id=node_id, task_id=task_id)
+            yield EndpointPart(network_id=i, task_id=task_id, endpoint=one if is_there else None)
+
+    def backends(self, number: int, *, is_there: bool) -> Iterator[Part]:
+        """A task begins to serve, or ceases to."""
+        task_id, node_id = TaskID(f"t{number}"), self.node_of(number)
+        service_id = ServiceID(f"s{number // self.tasks}")
+        for i in self.networks:
+            own, names = address(i, number), (f"{service_id}.{number}",)
+            one = Backend(addresses=own, node_id=node_id, task_id=task_id, names=names)
+            yield BackendPart(
+                service_id=service_id,
+                network_id=i,
+                task_id=task_id,
+                backend=one if is_there else None,
+            )
+
+    def container(self, number: int, pid: int) -> SimpleNamespace:
+        """What the agent knows of a task that runs here."""
+        task = SimpleNamespace(
+            id=f"t{number}",
+            service_id=f"s{number // self.tasks}",
+            attachments=[
+                SimpleNamespace(network_id=i, addresses=address(i, number)) for i in self.networks
+            ],
+        )
+        spec = SimpleNamespace(task_template=SimpleNamespace(container_spec=None), ports=())
+        return SimpleNamespace(
+            task=task, spec=spec, container_id=f"c{number}", pid=pid, is_serving=True
+        )
 
 
-class CountingKernel(LinuxKernel):
-    """Counts what nftables are told."""
+class Engine:
+    """Creates the bridges of networks."""
 
-    def __init__(self) -> None:
-        super().__init__()
-        self.told_bytes = 0
+    def __init__(self, kernel: LinuxKernel) -> None:
+        self._kernel, self._networks = kernel, list[EngineNetwork]()
+
+    async def info(self) -> SimpleNamespace:
+        """As `Engine.info`."""
+        return SimpleNamespace(engine_version="28.5.2", has_nftables=False)
+
+    async def list_networks(self, label: str) -> Sequence[EngineNetwork]:
+        """As `Engine.list_networks`."""
+        return [network for network in self._networks if label in network.labels]
+
+    async def create_network(self, body: bytes) -> None:
+        """As `Engine.create_network`."""
+        asked = json.loads(body)
+        name, bridge = asked["Name"], asked["Options"][BRIDGE_OPTION]
+        own = f"addr add {asked['IPAM']['Config'][0]['Gateway']}/16 dev {bridge}"
+        await self._kernel.ip([f"link add {bridge} up type bridge", own])
+        self._networks.append(
+            EngineNetwork(
+                id=name,
+                name=name,
+                driver="bridge",
+                labels=asked["Labels"],
+                options=asked["Options"],
+            )
+        )
+
+
+class Kernel(LinuxKernel):
+    """Notes the longest text for nftables."""
+
+    longest = 0
 
     async def nft(self, text: str, *, pid: int = 0) -> None:
         """As `Kernel.nft`."""
-        self.told_bytes += len(text)
+        self.longest = max(self.longest, len(text))
         await super().nft(text, pid=pid)
 
+    async def nft_each(
+        self, text: str, pids: Sequence[int], table: str = ""
+    ) -> Mapping[int, Mapping[str, int]]:
+        """As `Kernel.nft_each`."""
+        self.longest = max(self.longest, len(text))
+        return await super().nft_each(text, pids, table)
 
-class Row:
-    """What one part took, change by change."""
-
-    def __init__(self, what: str) -> None:
-        self._what, self._taken = what, list[float]()
-
-    def of(self, work: Callable[P, T], *args: P.args, **more: P.kwargs) -> T:
-        """Measure one change."""
-        began = time.process_time()
-        done = work(*args, **more)
-        self.took(began)
-        return done
-
-    def took(self, began: float) -> None:
-        """One change has been carried out."""
-        self._taken.append((time.process_time() - began) * 1e3)
-
-    def print(self, note: str = "") -> None:
-        """The row."""
-        print(f"{self._what:48} {statistics.median(self._taken):8.2f} {note}", flush=True)
+    async def output(self, *argv: str) -> str:
+        """As `Kernel.output`, but the relay's process is not started."""
+        return "" if "relay" in argv else await super().output(*argv)
 
 
-async def connect(kernel: LinuxKernel, plane: DataPlane) -> None:
-    """Create the network's devices, with all entries and routes."""
-    (network,) = plane.networks
-    devices = (
-        "link add swb4097 up type bridge",
-        "link add swx4097 master swb4097 up type vxlan id 4097 dstport 4789 nolearning proxy",
-        f"addr add {network.node_addresses(HERE)[0]}/12 dev swb4097",
-    )
-    routes = route_work(plane, Routes({}, has_rule=False)).before
-    await kernel.ip([*devices, *neighbour_lines(plane, network, {}), *routes])
-    await kernel.bridge(list(forwarding_lines(plane, network, {})))
+class Node:
+    """The network loops of a daemon, and the leader's stream to them."""
+
+    def __init__(self) -> None:
+        self.kernel = Kernel()
+        self._changes: asyncio.Queue[bytes] = asyncio.Queue()
+        ports: Any = SimpleNamespace(
+            kernel=self.kernel,
+            engine=Engine(self.kernel),
+            clock=SystemClock(),
+            random=SystemRandom(),
+            resolver_sockets=listen,
+            probe=self._probe,
+        )
+        delivery: Any = SimpleNamespace(tell=None, is_behind_nat=lambda _: False)
+        self.planes = DataPlanes(ports, cast("Any", self), HERE, Upstreams, delivery, lambda: None)
+
+    async def _probe(self, *_: object) -> bool:
+        return await asyncio.Event().wait()
+
+    async def stream(self, *_: object) -> AsyncGenerator[bytes, None]:
+        """As `Links.stream`."""
+        while True:
+            yield await self._changes.get()
+
+    def send(self, *parts: Part, **more: Any) -> Awaitable[None]:
+        """Pack a change of the leader; it arrives when the result is awaited."""
+        return self._changes.put(pack(PlaneChange(parts=parts, **more)))
+
+    async def start(self, cluster: Cluster, pids: Collection[int]) -> None:
+        """Returns when all is written."""
+        await self.kernel.ip(
+            ["link set lo up", "link add eth0 up type bridge", "addr add 172.16.0.1/16 dev eth0"]
+        )
+        self.planes.on_session("leader", cast("Any", SimpleNamespace(session_id="1")))
+        self.planes.on_local(cast("Any", tuple(map(cluster.container, cluster.here, pids))))
+        await self.send(*cluster.parts(), is_complete=True, node_id=HERE)
+        while await _cpu_ms(asyncio.sleep(0), 2.5) > 1:
+            pass
+        if self.planes.warnings:
+            raise SystemExit("\n".join(self.planes.warnings))
 
 
-async def write_entries(kernel: LinuxKernel, before: DataPlane, plane: DataPlane) -> None:
-    """As the overlay's loop does."""
-    lines = moved(before, plane)
-    assert lines is not None
-    await kernel.entries(lines.neighbours, lines.forwarding)
+async def _cpu_ms(change: Awaitable[object], pause_s: float) -> float:
+    began = time.process_time()
+    await change
+    await asyncio.sleep(pause_s)
+    return (time.process_time() - began) * 1e3
 
 
-async def measure(services: int, tasks: int, nodes: int, pids: list[int], pause_s: float) -> None:
-    """Run and print."""
-    mirror, serving, kernel = PlaneMirror(), Serving(HERE), CountingKernel()
-    vips = VipLoop(kernel)
-    resolver = Resolver(vips.written)
-    plane = mirror.take(
-        PlaneChange(parts=tuple(parts(services, tasks, nodes)), is_complete=True, node_id=HERE)
-    )
-    assert plane is not None
-    await connect(kernel, plane)
-    whats = (
-        "the leader's change is taken",
-        "what is gone is taken out",
-        "names",
-        "neighbour and forwarding entries",
-    )
-    rows = [Row(what) for what in whats]
-    table, total = Row(f"tables of containers: {len(pids)}"), Row("in all")
-    sizes, waits = list[int](), list[float]()
-    async with beside(vips.run()):
-        vips.follow_tasks([local_task(i * nodes, tasks, pid) for i, pid in enumerate(pids)])
-        vips.follow(plane)
-        await vips.settled()
-        for change in range(CHANGES):
-            gone = PlaneChange(
-                parts=tuple(task_parts(tasks * change + 7, change, nodes, is_there=False))
+async def measure(
+    cluster: Cluster, pids: Collection[int], changes: int, pause_s: float
+) -> tuple[Mapping[str, float], int]:
+    """CPU milliseconds for each kind of change, and the longest text for nftables."""
+    node, taken = Node(), defaultdict[str, list[float]](list)
+
+    async def row(what: str, change: Awaitable[object], wait_s: float = pause_s) -> None:
+        taken[what].append(await _cpu_ms(change, wait_s))
+
+    async with beside(node.planes.run()):
+        await node.start(cluster, pids)
+        node.kernel.longest = 0
+        for change in range(changes):
+            task = cluster.tasks * (change % cluster.services) + 1 + change % (cluster.tasks - 1)
+            peer: Any = SimpleNamespace(node_id=cluster.node_of(task))
+            withdraw = partial(
+                node.planes.withdrawn, peer, pack(Withdrawn(task_ids=(TaskID(f"t{task}"),)))
             )
-            arrived = time.process_time()
-            told = rows[0].of(mirror.take, gone)
-            assert told is not None
-            began = time.process_time()
-            serving.take(told)
-            newest = serving.plane()
-            rows[1].took(began)
-            assert newest is not None
-            rows[2].of(resolver.follow, newest)
-            began = time.process_time()
-            await write_entries(kernel, plane, newest)
-            rows[3].took(began)
-            plane, kernel.told_bytes = newest, 0
-            began, asked = time.process_time(), time.perf_counter()
-            vips.follow(newest)
-            await vips.settled()
-            waits.append((time.perf_counter() - asked) * 1e3)
-            await asyncio.sleep(pause_s)
-            table.took(began)
-            total.took(arrived)
-            sizes.append(kernel.told_bytes)
-    for row in rows:
-        row.print()
-    table.print(f"{statistics.median(sizes) / 1024:.1f} KiB for nftables")
-    total.print(f"the tables are written after {statistics.median(waits):.0f} ms")
-
-
-async def measure_published(services: int, tasks: int, nodes: int, pause_s: float) -> None:
-    """The same network as the ingress network, with a published port for each service."""
-    mirror, rules, kernel = PlaneMirror(), HostRules(), CountingKernel()
-    writer = TableWriter(kernel)
-    whole = tuple(map(published, parts(services, tasks, nodes)))
-    plane = mirror.take(PlaneChange(parts=whole, is_complete=True, node_id=HERE))
-    assert plane is not None
-    await connect(kernel, plane)
-    await writer.write(rules.of(plane))
-    row = Row("published: the host's tables and routes")
-    relay = Row("published: the IPv6 relay's table is computed")
-    for change in range(CHANGES):
-        gone = task_parts(tasks * change + 7, change, nodes, is_there=False)
-        newest = mirror.take(PlaneChange(parts=tuple(gone)))
-        assert newest is not None
-        kernel.told_bytes, began = 0, time.process_time()
-        work = moved_work(plane, newest)
-        await kernel.ip(work.before)
-        await writer.write(rules.of(newest))
-        await kernel.ip(work.after)
-        await asyncio.sleep(pause_s)
-        row.took(began)
-        relay.of(six_table, newest, NONE_TAKEN)
-        plane = newest
-    row.print(f"{kernel.told_bytes / 1024:.1f} KiB for nftables")
-    relay.print()
-
-
-def published(part: Part) -> Part:
-    """A part as it is in the ingress network."""
-    if isinstance(part, NetworkPart) and part.network:
-        return replace(part, network=replace(part.network, is_ingress=True))
-    if isinstance(part, ServicePart):
-        port = PlanePort(protocol="tcp", published_port=10_000 + int(part.id[1:]), target_port=80)
-        return replace(part, ports=(port,))
-    return part
+            backends, endpoints = partial(cluster.backends, task), partial(cluster.endpoints, task)
+            if change % 2:
+                await row("crash: its node withdraws the task", withdraw())
+                gone = node.send(*backends(is_there=False), *endpoints(is_there=False))
+                await row("crash: the leader removes it", gone)
+            else:
+                await row("stop: the task ceases to serve", node.send(*backends(is_there=False)))
+                await row("stop: its node withdraws it", withdraw())
+                await row("stop: it loses its addresses", node.send(*endpoints(is_there=False)))
+            await row("start: a task gets its addresses", node.send(*endpoints(is_there=True)))
+            serves = node.send(*backends(is_there=True))
+            await row("start: it begins to serve", serves, GATHER_S + pause_s)
+    return {what: statistics.median(ms) for what, ms in taken.items()}, node.kernel.longest
 
 
 @contextlib.contextmanager
@@ -277,14 +317,20 @@ def host() -> Iterator[None]:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, services=100, tasks=100, nodes=100, pause=300, containers=1)
-    size, pause_s = (options.services, options.tasks, options.nodes), options.pause / 1e3
+    options: Any = arguments(
+        __doc__, services=100, tasks=100, nodes=100, containers=10, changes=20, pause=300
+    )
     calm_collector()
-    with host(), contextlib.ExitStack() as stack:
-        pids = [stack.enter_context(namespace()) for _ in range(options.containers)]
-        uvloop.run(measure(*size, pids, pause_s))
-    with host():
-        uvloop.run(measure_published(*size, pause_s))
+    setattr(Pace, "pause_after", lambda *_: _NEVER_S)  # noqa: B010 - a method
+    for title, networks in _CLUSTERS.items():
+        with host(), contextlib.ExitStack() as stack:
+            pids = [stack.enter_context(namespace()) for _ in range(options.containers)]
+            cluster = Cluster(options, networks)
+            rows, longest = uvloop.run(measure(cluster, pids, options.changes, options.pause / 1e3))
+        print(title, flush=True)
+        for what, ms in rows.items():
+            print(f"  {what:36} {ms:7.2f} ms")
+        print(f"  {'longest text for nftables':36} {longest:7} bytes")
 
 
 if __name__ == "__main__":
