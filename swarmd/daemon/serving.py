@@ -44,8 +44,8 @@ class Serving:
         self._here: frozenset[TaskID] | None = None
         #: (node, task of it that serves no more), by the node's own word
         self._withdrawn: set[tuple[NodeID, TaskID]] = set()
-        #: the tasks' endpoints in each network
-        self._endpoints: dict[NetworkID, dict[TaskID, Endpoint]] = {}
+        #: by node and task
+        self._endpoints: dict[tuple[NodeID, TaskID], dict[NetworkID, Endpoint]] = {}
         #: as of the last `plane`, without the services that news has come of since
         self._left: dict[ServiceID, _Left] = {}
 
@@ -53,27 +53,25 @@ class Serving:
         """Store the newest data plane from the leader."""
         before, self.told = self.told or DataPlane(), plane
         self._encrypted = {network.id for network in plane.networks if network.is_encrypted}
-        old, known, self._endpoints = {n.id: n for n in before.networks}, self._endpoints, {}
-        for network in plane.networks:
-            then = old[network.id].endpoints if network.id in old else ()
-            gone, come = differing_endpoints(then, network.endpoints)
-            endpoints = self._endpoints[network.id] = known.get(network.id, {})
-            for endpoint in gone:
-                endpoints.pop(endpoint.task_id, None)
-            endpoints.update((one.task_id, one) for one in come if one.task_id)
+        old, new = ({n.id: n.endpoints for n in one.networks} for one in (before, plane))
+        for network_id in old | new:
+            gone, come = differing_endpoints(old.get(network_id, ()), new.get(network_id, ()))
+            for key in ((one.node_id, one.task_id) for one in gone if one.task_id):
+                del self._endpoints[key][network_id]
+                if not self._endpoints[key]:
+                    del self._endpoints[key]
+            for one in come:
+                if one.task_id:
+                    self._endpoints.setdefault((one.node_id, one.task_id), {})[network_id] = one
         # Once it has no endpoint any more, no plane will name it again.
-        ended = {key for key in self._withdrawn if not self.addresses(*key)}
+        ended = {key for key in self._withdrawn if key not in self._endpoints}
         self._withdrawn -= ended
         self._forget({task_id for _, task_id in ended})
 
     def addresses(self, node_id: NodeID, task_id: TaskID) -> dict[str, NetworkID]:
         """The addresses of a task and their networks; none unless it is this node's."""
-        return {
-            address: network_id
-            for network_id, endpoints in self._endpoints.items()
-            if (endpoint := endpoints.get(task_id)) and endpoint.node_id == node_id
-            for address in endpoint.addresses
-        }
+        endpoints = self._endpoints.get((node_id, task_id), {})
+        return {address: i for i, endpoint in endpoints.items() for address in endpoint.addresses}
 
     def serve(self, task_ids: Collection[TaskID]) -> tuple[TaskID, ...]:
         """Set which local tasks serve, and return those that stopped serving."""
@@ -86,9 +84,9 @@ class Serving:
 
     def withdraw(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
         """Record that these tasks no longer serve.  A node can withdraw only its own tasks."""
-        own = {task_id for task_id in task_ids if self.addresses(node_id, task_id)}
-        unknown = (key[0] == node_id and not self.addresses(*key) for key in self._withdrawn)
-        room = _MOST_UNKNOWN - sum(unknown)
+        known = self._endpoints
+        own = {task_id for task_id in task_ids if (node_id, task_id) in known}
+        room = _MOST_UNKNOWN - sum(k[0] == node_id and k not in known for k in self._withdrawn)
         own.update([i for i in task_ids if i not in own and len(i) <= ID_LENGTH][:room])
         self._withdrawn.update((node_id, task_id) for task_id in own)
         self._forget(own)

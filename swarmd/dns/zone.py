@@ -150,11 +150,12 @@ def _merged(parts: Sequence[_Names]) -> _Merged:
     own: dict[str, tuple[str, ...]] = {}
     tasks: dict[str, tuple[str, ...]] = {}
     pointers: dict[str, str] = {}
-    common: set[str] = set()
+    seen, common = set[str](), set[str]()
     for part in parts:
-        for known in (own, tasks):
-            common |= known.keys() & part.own.keys() | known.keys() & part.tasks.keys()
-        common |= pointers.keys() & part.pointers.keys()
+        # A host name may look like an address.
+        keys = {*part.own, *part.tasks, *part.pointers}
+        common |= seen & keys
+        seen |= keys
         _add(own, part.own)
         _add(tasks, part.tasks)
         pointers.update(part.pointers)

@@ -5,6 +5,7 @@ than the change of the rules, and is needless on a node that had no connection t
 """
 
 import math
+from collections.abc import Collection
 
 from swarmd.ports import Seconds
 
@@ -18,13 +19,17 @@ class Entrances:
     def __init__(self) -> None:
         self._readings: dict[str, tuple[int, Seconds]] = {}
 
+    def keep_only(self, counters: Collection[str]) -> None:
+        """Forget other counters, once there are more readings than these."""
+        if len(self._readings) > len(counters):
+            self._readings = {name: one for name, one in self._readings.items() if name in counters}
+
     def is_used(self, counter: str, count: int | None, now: Seconds) -> bool:
         """Take a reading, and return whether the counter may have counted a connection lately.
 
         `count` is None if the counter is gone.
         """
         if count is None:
-            self._readings.pop(counter, None)
             return True
         before, changed_at = self._readings.get(counter, (0, -math.inf))
         if count != before:

@@ -157,6 +157,7 @@ class HostMesh:
         by_counter: dict[str, list[str]] = {}
         for address in backends:
             by_counter.setdefault(self._tables.counters.pop(address, ""), []).append(address)
+        self._entrances.keep_only(frozenset().union(*(t.counters for t in self._rules.tables)))
         used = by_counter.pop("", [])
         for name, addresses in by_counter.items():
             if self._entrances.is_used(name, await self._kernel.counter(TABLE, name), now):

@@ -65,8 +65,10 @@ def task(number, *, is_there):
             "task_id": f"t{number}",
         }
         yield EndpointPart(**where, endpoint=Endpoint(**facts, stack="shop") if is_there else None)
-        # Some have names of their own only, and some share one with a single other task.
-        shared = (f"name{number % 7}", f"pair{number // 6}", f"t{number}.own")[number % 3]
+        # Some have only their own names, some share one with a single other task, and
+        # some are named like its address.
+        names = f"name{number % 7}", f"pair{number // 8}", f"t{number}.own", f"10.1.1.{number - 1}"
+        shared = names[number % 4]
         backend = Backend(**facts, names=(f"t{number}", shared)) if is_there else None
         yield BackendPart(**where, service_id=f"s{number % SERVICES}", backend=backend)
 

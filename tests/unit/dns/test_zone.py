@@ -189,3 +189,13 @@ def test_zones_that_follow_one_another_are_as_if_each_were_made_anew() -> None:
         plane(3),
     ):
         assert zones.of(wanted) == Zones().of(wanted)
+
+
+def test_a_host_name_that_looks_like_an_address_leaves_that_address_its_name() -> None:
+    backend = Backend(addresses=("10.0.1.9",), node_id=NODES[0], task_id=TaskID("odd"), names=VIP)
+    part = ServiceNetwork(network_id=STACK, backends=(backend,))
+    without_it, zones = plane(3), Zones()
+    odd = PlaneService(id=ServiceID("odd"), name="odd", networks=(part,))
+    with_it = msgspec.structs.replace(without_it, services=(odd, *without_it.services))
+    for wanted in (without_it, with_it, without_it):
+        assert zones.of(wanted) == Zones().of(wanted)

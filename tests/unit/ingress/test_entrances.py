@@ -2,7 +2,7 @@
 
 import asyncio
 
-from swarmd.ingress.entrances import TIME_WAIT_S
+from swarmd.ingress.entrances import TIME_WAIT_S, Entrances
 from swarmd.ingress.loop import MeshLoop
 from tests.beside import beside
 from tests.planes import plane, with_replicas
@@ -46,3 +46,14 @@ async def test_conntrack_is_swept_only_where_clients_connected_to_the_service_la
             await asyncio.sleep(pause_s)
             await mesh.forget_closed({f"10.0.0.{number}": plane().ingress.id})
             assert (f"10.0.0.{number}" in swept) == is_swept, number
+
+
+def test_the_counters_of_removed_services_are_forgotten():
+    entrances = Entrances()
+    for name in ("kept", "removed"):
+        entrances.is_used(name, 5, 0)
+    entrances.keep_only({"kept"})
+    assert [entrances.is_used(name, 5, TIME_WAIT_S) for name in ("kept", "removed")] == [
+        False,
+        True,
+    ]
