@@ -110,21 +110,24 @@ class Cluster:
             for number, node_id in enumerate(nodes):
                 own = Endpoint(addresses=address(i, _NODES + number), node_id=node_id)
                 yield EndpointPart(network_id=i, node_id=node_id, endpoint=own)
-            yield from (self._service(i, service) for service in range(self.services))
+        for service in range(self.services):
+            yield from self.service(service, is_there=True)
         for task in range(self.services * self.tasks):
             yield from self.endpoints(task, is_there=True)
             yield from self.backends(task, is_there=True)
 
-    def _service(self, network_id: NetworkID, number: int) -> ServicePart:
+    def service(self, number: int, *, is_there: bool) -> Iterator[Part]:
+        """A service is created or removed."""
         port = PlanePort(protocol="tcp", published_port=10_000 + number, target_port=80)
-        vips = address(network_id, _VIPS + number)
-        return ServicePart(
-            id=ServiceID(f"s{number}"),
-            network_id=network_id,
-            name=f"s{number}",
-            part=ServiceNetwork(network_id=network_id, virtual_ips=vips),
-            ports=(port,) if INGRESS in self.networks else (),
-        )
+        for i in self.networks:
+            part = ServiceNetwork(network_id=i, virtual_ips=address(i, _VIPS + number))
+            yield ServicePart(
+                id=ServiceID(f"s{number}"),
+                network_id=i,
+                name=f"s{number}",
+                part=part if is_there else None,
+                ports=(port,) if INGRESS in self.networks else (),
+            )
 
     def endpoints(self, number: int, *, is_there: bool) -> Iterator[Part]:
         """A task gets its addresses, or loses them."""
@@ -295,6 +298,22 @@ async def measure(
             await row("start: a task gets its addresses", node.send(*endpoints(is_there=True)))
             serves = node.send(*backends(is_there=True))
             await row("start: it begins to serve", serves, GATHER_S + pause_s)
+        service, first = (
+            partial(cluster.service, cluster.services),
+            cluster.services * cluster.tasks,
+        )
+        await _cpu_ms(node.send(*cluster.endpoints(first, is_there=True)), pause_s)
+        for _ in range(changes // 2):
+            await row(
+                "service: it is created", node.send(*service(is_there=True)), GATHER_S + pause_s
+            )
+            for what, is_there in (("first task serves", True), ("last task stops", False)):
+                await row(
+                    f"service: its {what}", node.send(*cluster.backends(first, is_there=is_there))
+                )
+            await row(
+                "service: it is removed", node.send(*service(is_there=False)), GATHER_S + pause_s
+            )
     return {what: statistics.median(ms) for what, ms in taken.items()}, node.kernel.longest
 
 

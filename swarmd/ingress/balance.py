@@ -3,7 +3,7 @@
 NAT hooks see a connection's first packet only, so refilling a chain touches no open connection.
 
 A few backends are listed in the rule itself.  Many have *slots* in a named map, so that one which
-comes or goes changes one element.  A changed rule would make the kernel validate the whole table.
+comes or goes usually changes one element.  A changed rule would make the kernel validate the whole table.
 A connection that draws an empty slot draws again in the next rule.
 """
 
@@ -32,7 +32,7 @@ class Family(msgspec.Struct, frozen=True):
     name: str
 
     def among(self, texts: Iterable[str], known: Container[str] = ()) -> list[str]:
-        """The addresses or subnets of this family, in order.  Those in `known` are."""
+        """The addresses or subnets of this family, in order.  Texts in `known` are not checked."""
         return [text for text in texts if text in known or family_of(text) is self]
 
 

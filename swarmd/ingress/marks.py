@@ -6,7 +6,6 @@ marked before a change of the cluster finds its way back after it.
 """
 
 import ipaddress
-from functools import cache
 
 #: Name of our nftables table in every family, here and in containers.
 TABLE = "swarmd"
@@ -53,8 +52,6 @@ def node_zone(mark: int) -> int:
     return mark & 0xFFFF or 0xFFFF
 
 
-# Each change of the data plane asks for all ports.
-@cache
 def relay_address(port: int) -> str:
     """The relay's IPv6 address for this published port."""
     return str(ipaddress.IPv6Network(RELAY_NET)[port])

@@ -36,7 +36,7 @@ from swarmd.ingress.marks import (
     node_mark,
     node_zone,
 )
-from swarmd.ingress.reserve import Taken
+from swarmd.ingress.reserve import Port, Taken
 from swarmd.lib.ruleset import Chain, Set, Table, hook
 from swarmd.model.dataplane import NO_TASK, Backend, DataPlane, PlaneNetwork, PlanePort, published
 from swarmd.model.devices import (
@@ -66,9 +66,11 @@ class HostRules:
     """Builds this host's tables for each new data plane, reusing unchanged parts."""
 
     def __init__(self) -> None:
-        self._plane, self._taken = DataPlane(), NONE_TAKEN
+        #: of the last tables; None if they could not be built
+        self._plane: DataPlane | None = DataPlane()
+        self._taken = NONE_TAKEN
         self._left: frozenset[int] = frozenset()
-        self._frame = _frame(self._plane, self._taken, self._left)
+        self._frame = _frame(DataPlane(), self._taken, self._left)
         #: by port and counter
         self._ways: dict[tuple[PlanePort, str], _Way] = {}
         #: the last IPv4 table
@@ -83,29 +85,30 @@ class HostRules:
 
         `left` has the VXLAN ids of networks that the plane lacks, but whose bridges still exist.
         """
-        changed = None
-        if (taken, left) != (self._taken, self._left) or not is_same_nearby(self._plane, plane):
-            self._frame = _frame(plane, taken, left)
+        before, self._plane, changed = self._plane, None, None
+        if before and (taken, left) == (self._taken, self._left) and is_same_nearby(before, plane):
+            changed = still_served(before, plane)
         else:
-            changed = still_served(self._plane, plane)
-        self._plane, self._taken, self._left = plane, taken, left
+            self._frame = _frame(plane, taken, left)
+        self._taken, self._left = taken, left
         routed, bridged = self._frame
         if bridged.is_empty:  # the node is not in the ingress network
-            return routed, bridged
-        if changed is None or not self._update(replace(plane, services=tuple(changed))):
+            self._routed = routed
+        elif changed is None or not self._update(replace(plane, services=tuple(changed))):
             counters = _counters(plane)
             parts = [*self._ports(plane, counters, taken.everywhere), *unserved(plane)]
             self._routed = replace(routed.having(parts), counters=frozenset(counters.values()))
+        self._plane = plane
         return self._routed, bridged
 
     def _update(self, changed: DataPlane) -> bool:
         """Give the ports of these services their new backends; False if more must change."""
         counters = _counters(changed)
         for port, backends in published(changed):
-            before = self._ways[port, counters[port]]
+            before = self._ways.get((port, counters[port]))
             way = self._way(port, counters[port], backends, before)
             if (port.protocol, port.published_port) not in self._taken.everywhere:
-                if not (before.parts and way.parts):
+                if not (before and before.parts and way.parts):
                     return False
                 self._routed = self._routed.having(way.parts, instead_of=before.parts)
         return True
@@ -130,13 +133,13 @@ class HostRules:
     ) -> Iterator[Chain | Set]:
         """A chain for each published port that has backends or wakes, and the map to them."""
         known, self._ways = self._ways, {}
-        found: list[str] = []
+        found: dict[Port, Chain | Set] = {}
         for port, backends in published(plane):
             way = self._way(port, counters[port], backends, known.get((port, counters[port])))
             if way.parts and (port.protocol, port.published_port) not in taken:
-                found.append(f"{port.protocol} . {port.published_port} : goto {way.parts[0].name}")
+                found[port.protocol, port.published_port] = way.parts[0]
                 yield from way.parts
-        yield Set("ports", "type inet_proto . inet_service : verdict", frozenset(found))
+        yield to_chains(found)
 
 
 def _counters(plane: DataPlane) -> dict[PlanePort, str]:
@@ -288,11 +291,18 @@ def unserved(plane: DataPlane) -> Iterator[Chain]:
             yield Chain(chain, (f"{asked} notrack",), hook("filter", place, -300))
 
 
-def entrances(rule: str, loopback: str, inside: Collection[tuple[str, int]]) -> Iterator[Chain]:
-    """The base chains that apply `rule` to new connections.
+def to_chains(chains: Mapping[Port, Chain | Set]) -> Set:
+    """The map from published ports to their chains."""
+    jumps = (f"{protocol} . {n} : goto {chain.name}" for (protocol, n), chain in chains.items())
+    return Set("ports", "type inet_proto . inet_service : verdict", frozenset(jumps))
+
+
+def entrances(loopback: str, inside: Collection[tuple[str, int]]) -> Iterator[Chain]:
+    """The base chains that send new connections through the map of `to_chains`.
 
     On `loopback`, the ports of `inside` are left to local programs.
     """
+    rule = "fib daddr type local meta l4proto . th dport vmap @ports"
     programs = ", ".join(f"{protocol} . {number}" for protocol, number in sorted(inside))
     spared = [f"{loopback} meta l4proto . th dport {{ {programs} }} accept"] if inside else []
     # Before the engine's own rules at -100.
@@ -303,9 +313,8 @@ def entrances(rule: str, loopback: str, inside: Collection[tuple[str, int]]) -> 
 def _translation(
     plane: DataPlane, ingress: PlaneNetwork, inside: Collection[tuple[str, int]]
 ) -> Iterator[Chain]:
-    published_here = "fib daddr type local meta l4proto . th dport vmap @ports"
     # The relay asks for clients from elsewhere.
-    yield from entrances(published_here, f"ip daddr 127.0.0.0/8 ip daddr != {RELAY_ENTRY}", inside)
+    yield from entrances(f"ip daddr 127.0.0.0/8 ip daddr != {RELAY_ENTRY}", inside)
     (entry,) = ipv4(ingress.node_addresses(plane.node_id))
     out = f'ct status dnat oifname "{bridge_name(ingress.vni)}"'
     sources = f"ip saddr {{ {', '.join(_cluster_sources(plane))} }}", "fib saddr type local"

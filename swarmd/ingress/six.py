@@ -5,12 +5,13 @@ program uses, is left to the host, as in `rules`.
 """
 
 from collections.abc import Collection, Iterator
+from functools import cache
 
 from swarmd.ingress.balance import ipv4
 from swarmd.ingress.marks import RELAY_NET, RELAY_PORT, TABLE, relay_address
 from swarmd.ingress.reserve import Port, Taken
-from swarmd.ingress.rules import entrances, unserved
-from swarmd.lib.ruleset import Chain, Table, hook
+from swarmd.ingress.rules import entrances, to_chains, unserved
+from swarmd.lib.ruleset import Chain, Set, Table, hook
 from swarmd.model.dataplane import DataPlane, published
 
 IP6TABLES = ("ip6tables", "-w", "5")
@@ -49,13 +50,18 @@ def served_ports(plane: DataPlane) -> list[Port]:
     ]
 
 
-def _leading(served: Collection[Port], inside: Collection[Port]) -> Iterator[Chain]:
-    rules = (
-        f"meta l4proto {protocol} th dport {number} dnat to [{relay_address(number)}]:{RELAY_PORT}"
-        for protocol, number in served
-    )
-    yield Chain("published", tuple(rules))
-    yield from entrances("fib daddr type local jump published", "ip6 daddr ::1", inside)
+def _leading(served: Collection[Port], inside: Collection[Port]) -> Iterator[Chain | Set]:
+    chains = {port: _to_relay(*port) for port in served}
+    yield from chains.values()
+    yield to_chains(chains)
+    yield from entrances("ip6 daddr ::1", inside)
+
+
+# Each change of a service asks for all ports.
+@cache
+def _to_relay(protocol: str, number: int) -> Chain:
+    rule = f"meta l4proto {protocol} dnat to [{relay_address(number)}]:{RELAY_PORT}"
+    return Chain(f"{protocol}_{number}", (rule,))
 
 
 def firewall_changes(listed: str, *, is_wanted: bool) -> list[tuple[str, ...]]:

@@ -141,11 +141,12 @@ class ContainerRules:
         self.own: dict[TaskID, tuple[LocalTask, Table, Table | None]] = {}
         #: if only backends changed: the tables of `before`, and the services to replace in them
         self._earlier: Mapping[tuple[frozenset[NetworkID], Family], Shared] = {}
-        self._earlier_own: Mapping[TaskID, tuple[LocalTask, Table, Table | None]] = {}
+        self._earlier_own = before.own if before else {}
+        self._is_own_same = False
         self._changed: Sequence[PlaneService] = ()
         if before and (changed := with_other_backends(before.plane, plane)) is not None:
             self._earlier, self._changed, self.ways = before.shared, changed, dict(before.ways)
-            self._earlier_own = before.own
+            self._is_own_same = True
         self._networks = {network.id: network for network in plane.networks}
         self._dual_stack = frozenset(network.id for network in plane.networks if network.has_ipv6)
 
@@ -153,8 +154,9 @@ class ContainerRules:
         """The wanted table of this task's container."""
         known = self._earlier_own.get(task.task_id)
         # The rules of a container with `resolver` have the names of backends.
-        if known is None or known[0] != task or task.resolver:
-            known = task, _own_rules(self.plane, task), self._own_ipv6(task)
+        if not (known and self._is_own_same and known[0] == task) or task.resolver:
+            anew = task, _own_rules(self.plane, task), self._own_ipv6(task)
+            known = known if known and known == anew else anew
         self.own[task.task_id] = _, own, own6 = known
         dual_stack = self._dual_stack.intersection(task.addresses)
         return ContainerTable(

@@ -272,7 +272,7 @@ class VipLoop:
         return msgspec.structs.replace(wanted, zone=zone)
 
     async def _write_alike(self, alike: _Alike) -> list[bool | None]:
-        """As `_write`, for each; then as `_lead_first_flows`."""
+        """Write these containers' tables, together if possible.  Returns results as `_write` does."""
         first, wanted = next(iter(alike.items()))
         before = {i: self._written[i] for i in alike if i in self._written}
         known = before.get(first)
@@ -290,7 +290,7 @@ class VipLoop:
     async def _write_shared(
         self, alike: _Alike, text: str, table: str
     ) -> Mapping[int, Mapping[str, int]]:
-        """As `Kernel.nft_each`."""
+        """Run one transaction in all.  Returns the counters of `table` by pid, where it succeeded."""
         try:
             done = await self._kernel.nft_each(text, [one.pid for one in alike.values()], table)
         except OSError as error:

@@ -20,7 +20,7 @@ class Written(msgspec.Struct, frozen=True):
     is_stale: bool = False
 
     def leading(self, before: "Written | None", family: Family) -> str:
-        """The change of the table of `lingering`, where `before` is there."""
+        """The lines that update the table of `lingering`, if the namespace has `before`."""
         ways = self.table.families[family].ways
         if not (self.zone and ways):
             return ""
@@ -45,7 +45,7 @@ class Written(msgspec.Struct, frozen=True):
         return not self.is_stale and self.is_where(wanted) and wanted.table.only_adds_to(self.table)
 
     def kind_of_change(self, wanted: "Written") -> tuple[int, ...] | None:
-        """Equal for containers whose change is the same `shared_change`; None if it is more."""
+        """A key that is equal for equal `shared_change`s; None if other rules must change too."""
         if self.is_stale or self.zone or self.table.is_led or not self.is_where(wanted):
             return None
         old, new = self.table, wanted.table

@@ -1,4 +1,4 @@
-"""Encodes the nftables transaction of a change of backends as netlink messages.
+"""Encodes the nftables transaction of a change of backends or services as netlink messages.
 
 libnftables reads all chains and sets of a table before each transaction, which costs more than the
 change itself.  So the few kinds of lines that such a change has are encoded here, as the library
@@ -17,7 +17,10 @@ from typing import NamedTuple
 from swarmd.net.netlink import CREATE, NESTED, message, packed
 
 _BEGIN, _END, _NFTABLES = 16, 17, 10
-_NEWRULE, _DELRULE, _NEWSET, _NEWSETELEM, _DELSETELEM = 6, 8, 9, 12, 14
+_NEWCHAIN, _DELCHAIN, _NEWRULE, _DELRULE = 3, 5, 6, 8
+_NEWSET, _NEWSETELEM, _DELSETELEM, _NEWOBJ, _DELOBJ = 9, 12, 14, 18, 20
+#: Verdicts.
+_DROP, _GOTO = 0, -4 & 0xFFFF_FFFF
 _APPEND = 0x800
 #: Registers: the first two of 16 bytes, and the first of 4 bytes.  Both kinds share their memory.
 _FIRST, _SECOND, _FIRST_WORD = 1, 2, 8
@@ -41,10 +44,12 @@ _HOST_ORDER = struct.pack("=BBI", 0, 4, 1)
 
 _LINE = re.compile(r"(\w+ \w+) (ip6?) (\w+) (\w+)(?: (.+))?")
 _COUNT = re.compile(r'counter name "(\w+)"')
+_MARK = re.compile(r"meta mark set (0x[\da-f]+)")
 _DNAT = re.compile(r"(?:meta l4proto (tcp|udp|sctp) )?dnat (.+)")
 _TO_ONE = re.compile(r"to (?:([\d.]+|\[[\da-f:]+\]):(\d+)|([\d.]+|[\da-f:]+))")
 _ROUND_ROBIN = re.compile(r"(ip6? addr \. port )?to numgen inc mod (\d+) map \{ (.+) \}")
 _DRAW = re.compile(r"to numgen inc mod (\d+) map @(\w+)(?::(\d+))?")
+_TO_CHAIN = re.compile(r"goto (\w+)")
 _ZONE = re.compile(r"add @zones \{ (.+) : (\d+) \}")
 
 
@@ -74,8 +79,8 @@ def _messages(number: int, line: str) -> Iterator[bytes]:
     verb, keyword, table, name, rest = _groups(_LINE, line)
     family = _FAMILIES[keyword]
     place = _fields({1: table, 2: name})
-    if verb == "flush chain" and not rest:
-        yield _message(family, _DELRULE, 0, place)
+    if not rest:
+        yield _message(family, *_whole_object(verb, table, name))
     elif verb == "add rule":
         maps, expressions = _rule(family, table, number, rest)
         yield from maps
@@ -88,24 +93,47 @@ def _messages(number: int, line: str) -> Iterator[bytes]:
         raise ValueError(line)
 
 
+def _whole_object(verb: str, table: str, name: str) -> tuple[int, int, bytes]:
+    """The kind, flags and attributes of a message about a regular chain or a counter."""
+    chain = _fields({1: table, 3: name})
+    counter = _fields({1: table, 2: name, 3: 1})  # the object's type is 1
+    return {
+        "add chain": (_NEWCHAIN, CREATE, chain),
+        "delete chain": (_DELCHAIN, 0, chain),
+        "flush chain": (_DELRULE, 0, _fields({1: table, 2: name})),
+        "add counter": (_NEWOBJ, CREATE, counter + _nested(4, b"")),
+        "delete counter": (_DELOBJ, 0, counter),
+    }[verb]
+
+
 def _element(name: str, text: str) -> bytes:
     """A line does not tell the type of its set, so only sets with these names are supported."""
-    if name == "served":
-        return _data(1, _value(text))
+    key, _, value = text.partition(" : ")
     if name.startswith("slots_"):
-        slot, _, address = text.partition(" : ")
-        return _data(1, struct.pack("=I", int(slot))) + (
-            _data(2, _value(address)) if address else b""
-        )
-    raise ValueError(name)
+        return _data(1, struct.pack("=I", int(key))) + (_data(2, _value(value)) if value else b"")
+    if name not in ("ports", "served", "vips", "virtual"):
+        raise ValueError(name)
+    goto = _verdict(2, {1: _GOTO, 2: _groups(_TO_CHAIN, value)[0]}) if value else b""
+    return _data(1, _value(key)) + goto
 
 
 def _rule(family: _Family, table: str, map_id: int, rule: str) -> tuple[list[bytes], bytes]:
     """The messages of the rule's anonymous map, if it has one, and the rule's expressions."""
+    if " dnat " in f" {rule}":
+        return _translation(family, table, map_id, rule)
+    if rule == "drop":
+        drop = _field(1, 0) + _verdict(2, {1: _DROP})  # the register of verdicts
+        return [], _nested(1, _field(1, "immediate") + _nested(2, drop))
     if found := _COUNT.fullmatch(rule):
         return [], _expression("objref", {1: 1, 2: found[1]})  # type: counter; name
-    if found := _ZONE.fullmatch(rule):
-        return [], _into_zone(found[1].split(" . "), int(found[2]))
+    if found := _MARK.fullmatch(rule):
+        mark = _load(_FIRST, struct.pack("=I", int(found[1], 16)))
+        return [], mark + _expression("meta", {2: 3, 3: _FIRST})  # mark; from
+    fields, zone = _groups(_ZONE, rule)
+    return [], _into_zone(fields.split(" . "), int(zone))
+
+
+def _translation(family: _Family, table: str, map_id: int, rule: str) -> tuple[list[bytes], bytes]:
     protocol, target = _groups(_DNAT, rule)
     match = _is_protocol(protocol) if protocol else b""
     if found := _TO_ONE.fullmatch(target):
@@ -185,10 +213,12 @@ def _load(register: int, value: bytes) -> bytes:
 
 @lru_cache(maxsize=32_768)
 def _value(text: str) -> bytes:
-    """An address, a port, or several of them joined by " . "; a port fills four bytes."""
+    """An address, a protocol, a port, or several joined by " . "; each fills four bytes or more."""
     first, _, rest = text.partition(" . ")
     if rest:
         return _value(first) + _value(rest)
+    if text in _PROTOCOLS:
+        return struct.pack("Bxxx", _PROTOCOLS[text])
     if ":" in text:
         return socket.inet_pton(socket.AF_INET6, text)
     return socket.inet_pton(socket.AF_INET, text) if "." in text else struct.pack("!Hxx", int(text))
@@ -220,6 +250,10 @@ def _field(kind: int, value: int | str | bytes) -> bytes:
 
 def _data(kind: int, value: bytes) -> bytes:
     return _nested(kind, packed(1, value))
+
+
+def _verdict(kind: int, fields: dict[int, int | str | bytes]) -> bytes:
+    return _nested(kind, _nested(2, _fields(fields)))
 
 
 def _nested(kind: int, attributes: bytes) -> bytes:

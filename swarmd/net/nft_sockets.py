@@ -24,7 +24,7 @@ T = TypeVar("T")
 _OWN_NAMESPACE = Path("/proc/self/ns/net")
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNET = 0x40000000
-#: An unused socket stays open once to twice this long.  The periodic comparisons use it sooner.
+#: An unused socket is closed after one or two such periods.  The periodic comparisons use it sooner.
 _LINGER_S = 6.0
 #: Unused sockets at most.
 _MOST_LINGERING = 256

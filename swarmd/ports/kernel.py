@@ -27,7 +27,7 @@ class Kernel(Protocol):
     ) -> Mapping[int, Mapping[str, int]]:
         """`nft`, then `container_counters` if `table` is given, at less cost.
 
-        Leaves out the processes where that did not succeed; `nft` may, or tells why not.
+        Leaves out the processes where that did not succeed.  Retry them with `nft`, which reports errors.
         """
         ...
 

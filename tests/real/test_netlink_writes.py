@@ -13,7 +13,11 @@ from msgspec.structs import replace
 from swarmd.ingress.balance import NO_SLOTS, family_of, to_addresses, to_ports
 from swarmd.ingress.lingering import leading_rules, moved_rules
 from swarmd.ingress.routes import moved_work
+from swarmd.ingress.rules import NONE_TAKEN, HostRules
+from swarmd.ingress.six import six_table
+from swarmd.ingress.vip import ContainerRules
 from swarmd.lib.ruleset import Chain, Table, changes
+from swarmd.model.dataplane import PlanePort, PlaneService, ServiceNetwork
 from swarmd.net.conntrack import forget_closed
 from swarmd.net.netlink import hairpin_modes
 from swarmd.net.nft_batch import encode_batch
@@ -21,7 +25,8 @@ from swarmd.net.nft_sockets import NftSockets, inside
 from swarmd.net.nftables import Nftables
 from swarmd.net.rtnetlink import parse_lines, send_requests
 from swarmd.overlay.entries import forwarding_lines, moved
-from tests.planes import plane
+from tests.planes import STACK, WEB_1, WEB_2, plane, without_tasks
+from tests.unit.ingress.test_rules import WEB
 
 pytestmark = pytest.mark.real
 
@@ -80,8 +85,33 @@ def slotted(before, after, port=0):
     return changes(None, tables[0]), changes(*tables)
 
 
+def of_a_node(wanted):
+    """The tables of the host and of a container, under names that differ."""
+    web = ContainerRules(wanted).of(WEB).rules
+    return [HostRules().of(wanted)[0], six_table(wanted, NONE_TAKEN), replace(web, name="ip web")]
+
+
+def between(before, after):
+    old, new = of_a_node(before), of_a_node(after)
+    return "".join(changes(None, table) for table in old), "".join(map(changes, old, new))
+
+
+def with_another_service(*, wakes):
+    """It has no task."""
+    port = PlanePort(protocol="tcp", published_port=81, target_port=80, wakes=wakes)
+    part = ServiceNetwork(network_id=STACK, virtual_ips=("10.0.1.201",), wakes=wakes)
+    other = PlaneService(id="other", name="other", networks=(part,), ports=(port,))
+    return replace(plane(), services=(*plane().services, other))
+
+
+IDLE = without_tasks(plane(), {WEB_1, WEB_2})
 MANY6 = [f"fd00::{number:x}" for number in range(1, 30)]
 CHANGES = {
+    "a first task": between(IDLE, plane()),
+    "a last task": between(plane(), IDLE),
+    "a new service": between(plane(), with_another_service(wakes=False)),
+    "a service that wakes": between(plane(), with_another_service(wakes=True)),
+    "a removed service": between(with_another_service(wakes=True), plane()),
     "a slot is emptied": slotted(MANY[:20], MANY[:19]),
     "slots are added": slotted(MANY[:300], MANY[:500]),
     "empty slots are closed": slotted(MANY[:20], MANY[8:20], 8080),
@@ -173,7 +203,7 @@ def test_a_batch_larger_than_the_socket_buffer_is_written():
 
 
 @pytest.mark.parametrize(
-    "rule", ["drop", "dnat to 10.0.0.256", "dnat to 10.0.0.1:65536", "dnat to 10.0.0.1 random"]
+    "rule", ["accept", "dnat to 10.0.0.256", "dnat to 10.0.0.1:65536", "dnat to 10.0.0.1 random"]
 )
 def test_other_rules_are_left_to_the_library(rule):
     assert encode_batch(f"flush chain ip t c\nadd rule ip t c {rule}\n") is None

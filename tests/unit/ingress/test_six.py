@@ -26,9 +26,10 @@ def six_rules(wanted, taken):
 def test_clients_are_led_to_the_relay_whatever_becomes_of_tasks() -> None:
     """A change of backends changes nothing here."""
     text = six_rules(plane(), NONE)
-    (rule,) = lines(text, "add rule ip6 swarmd published")
-    assert rule.endswith("l4proto tcp th dport 8080 dnat to [fd73:7761:7236::1f90]:7954")
-    assert len(lines(text, "fib daddr type local jump published")) == 2
+    (rule,) = lines(text, "add rule ip6 swarmd tcp_8080")
+    assert rule.endswith("l4proto tcp dnat to [fd73:7761:7236::1f90]:7954")
+    assert lines(text, "add element ip6 swarmd ports { tcp . 8080 : goto tcp_8080 }")
+    assert len(lines(text, "fib daddr type local meta l4proto . th dport vmap @ports")) == 2
     assert six_rules(without_tasks(plane(), {WEB_1}), NONE) == text
 
 
@@ -57,7 +58,7 @@ def test_a_port_that_a_program_has_is_left_to_it() -> None:
     text = six_rules(plane(), Taken(inside=WEB))
     first, second = lines(text, "add rule ip6 swarmd leaving ")
     assert first.endswith("ip6 daddr ::1 meta l4proto . th dport { tcp . 8080 } accept")
-    assert second.endswith("jump published")
+    assert second.endswith("vmap @ports")
 
 
 def test_the_firewall_asks_the_administrators_rules_before_it_accepts() -> None:

@@ -103,3 +103,12 @@ async def test_only_the_container_that_sent_udp_gets_its_flows_moved():
     recorder = OneSender()
     await follow(recorder, ALL, LESS)
     assert [pid for pid in PIDS if "swarmd_flows" in recorder.tables[pid]] == [8]
+
+
+def test_rules_that_could_not_be_built_are_not_taken_for_built_the_next_time():
+    rules, broken = HostRules(), with_replicas(BASE, [*range(10, 20), 256])
+    rules.of(ALL)
+    for _ in range(2):
+        with pytest.raises(ValueError, match=r"10\.0\.0\.256"):
+            rules.of(broken)
+    assert changes(None, rules.of(ALL)[0]) == changes(None, HostRules().of(ALL)[0])
