@@ -91,6 +91,8 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     missing_commands: tuple[_Command, ...] = ()
     #: what the kernel refuses: "VXLAN", "nftables"
     missing_features: tuple[str, ...] = ()
+    #: `nft --version`; empty if it cannot be read
+    nft_version: str = ""
     #: `iptables -S`; empty if it cannot be read
     rules: str = ""
     drops: Drops = Drops()

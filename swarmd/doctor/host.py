@@ -1,5 +1,6 @@
 """Derives findings from a host's facts.  Pure."""
 
+import re
 import shlex
 from collections.abc import Iterator
 
@@ -36,6 +37,8 @@ _MINUTE_S = 60
 #: The doctor warns when this part of a limit is in use, and advises so many times the limit.
 _NEARLY, _RAISED = 0.8, 4
 _SYSCTL_D = "Put the new limit into /etc/sysctl.d as well, for the next boot."
+#: 0.9.8 writes the keys of slots (`ingress.balance`) in the wrong byte order.
+_OLDEST_NFT = (1, 0, 2)
 
 
 def ports(overlay_port: int = VXLAN_PORT, node_port: int = NODE_PORT) -> tuple[str, ...]:
@@ -105,6 +108,12 @@ def _tools(facts: HostFacts) -> Iterator[Finding]:
         yield _problem(
             f"The kernel has no {' and no '.join(facts.missing_features)}.",
             "apt-get install linux-modules-extra-$(uname -r)",
+        )
+    found = re.search(r"v(\d+)\.(\d+)\.(\d+)", facts.nft_version)
+    if found and tuple(map(int, found.groups())) < _OLDEST_NFT:
+        yield _problem(
+            f"nftables {found[0][1:]} is too old: it may refuse swarmd's rules, or send all "
+            f"connections to one task. Install {'.'.join(map(str, _OLDEST_NFT))} or newer."
         )
 
 

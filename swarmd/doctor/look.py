@@ -107,6 +107,7 @@ async def _look(
         engine_error=reason,
         missing_commands=missing,
         missing_features=() if missing else await missing_features(kernel),
+        nft_version=await _said(kernel, "nft", "--version"),
         rules=rules,
         drops=read_drops(ruleset, needed, has_iptables=bool(rules), tunnelled_port=tunnelled),
         firewalld=await _firewalld(kernel),

@@ -51,6 +51,7 @@ def of_engine(**changes: object) -> dict[str, object]:
         (of_engine(security_options=("name=seccomp", "name=rootless")), "runs rootless", ""),
         ({"missing_commands": ("ip", "nft", "bridge")}, "missing: ip, nft, bridge", "apt-get install iproute2 nftables"),
         ({"missing_commands": ("new",)}, "missing: new", "apt-get install new"),
+        ({"nft_version": "nftables v0.9.8 (E.D.S.)\n"}, "nftables 0.9.8 is too old", ""),
         ({"missing_features": ("VXLAN",)}, "has no VXLAN", "linux-modules-extra"),
         ({"taken": (Taken("2377/tcp", "nginx (pid 7)"),)}, "nginx (pid 7) has port 2377/tcp", ""),
         ({"taken": (Taken("2377/tcp", "nginx (pid 7)"),)}, "`--listen-addr`", ""),
