@@ -210,6 +210,8 @@ class VipLoop:
         tasks = self._tasks
         left, self._left = self._left, []
         await self.clear(left)
+        if not {w.pid for w in self._written.values()} <= {task.pid for task in tasks.values()}:
+            self._kernel.release_namespaces()
         self._written = {i: written for i, written in self._written.items() if i in tasks}
         self._zone = next_zone(self._zone, now)
         self._rules = ContainerRules(plane, self._rules)

@@ -84,6 +84,10 @@ class LinuxKernel:
         async with asyncio.timeout(self._command_s):
             return await self._nft_thread.run(partial(self._nftables.run_each, text, pids, table))
 
+    def release_namespaces(self) -> None:
+        """As `Kernel.release_namespaces`."""
+        self._sockets.release()
+
     async def touched(self, pids: Collection[int]) -> Collection[int]:
         """The pids in whose namespaces another program changed rules; none without libnftables."""
         if self._nftables is None or not pids:

@@ -22,6 +22,8 @@ _NEWSET, _NEWSETELEM, _DELSETELEM, _NEWOBJ, _DELOBJ = 9, 12, 14, 18, 20
 #: Verdicts.
 _DROP, _GOTO = 0, -4 & 0xFFFF_FFFF
 _APPEND = 0x800
+#: Refuses an element that exists.  The kernel would not count that transaction (`nftables`).
+_EXCLUSIVE = 0x200
 #: Registers: the first two of 16 bytes, and the first of 4 bytes.  Both kinds share their memory.
 _FIRST, _SECOND, _FIRST_WORD = 1, 2, 8
 _PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
@@ -179,7 +181,7 @@ def _map(
 def _elements(
     family: _Family, place: bytes, elements: list[bytes], *, is_added: bool
 ) -> Iterator[bytes]:
-    kind, flags = (_NEWSETELEM, CREATE) if is_added else (_DELSETELEM, 0)
+    kind, flags = (_NEWSETELEM, CREATE | _EXCLUSIVE) if is_added else (_DELSETELEM, 0)
     for start in range(0, len(elements), _PORTION):
         portion = b"".join(elements[start : start + _PORTION])
         yield _message(family, kind, flags, place + _nested(3, portion))

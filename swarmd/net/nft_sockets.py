@@ -2,8 +2,8 @@
 
 Opening a socket in a container costs more than a small transaction.  Closing one blocks until the
 kernel has freed the rules that were last replaced there, about 10 ms.  So a socket stays open while
-it is used, and is closed in another thread.  It is not kept longer, because it keeps its namespace
-alive.
+it is used, and is closed in another thread.  It keeps its namespace and the devices there alive, so
+all are closed when a container ends.
 """
 
 import contextlib
@@ -14,6 +14,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -79,6 +80,13 @@ class NftSockets:
                     kernel.close()
         return results
 
+    def release(self) -> None:
+        """Close all unused sockets now, in another thread."""
+        with self._lock:
+            due, self._aging, self._fresh = (*self._aging.values(), *self._fresh.values()), {}, {}
+        if due:
+            _in_background(partial(_close, due))
+
     def _take(self, inode: int) -> socket.socket | None:
         with self._lock:
             return self._fresh.pop(inode, None) or self._aging.pop(inode, None)
@@ -88,9 +96,7 @@ class NftSockets:
             if inode in self._fresh or len(self._fresh) + len(self._aging) >= _MOST_LINGERING:
                 return False
             if not self._is_closing:
-                threading.Thread(
-                    target=self._close_unused, name="nftables-close", daemon=True
-                ).start()
+                _in_background(self._close_unused)
                 self._is_closing = True
             self._fresh[inode] = kernel
             return True
@@ -101,11 +107,19 @@ class NftSockets:
             with self._lock:
                 due, self._aging, self._fresh = self._aging, self._fresh, {}
                 has_more = self._is_closing = bool(self._aging)
-            for kernel in due.values():
-                kernel.close()
+            _close(due.values())
             if not has_more:
                 return
             time.sleep(_LINGER_S)
+
+
+def _in_background(close: Callable[[], None]) -> None:
+    threading.Thread(target=close, name="nftables-close", daemon=True).start()
+
+
+def _close(sockets: Iterable[socket.socket]) -> None:
+    for kernel in sockets:
+        kernel.close()
 
 
 def _open(namespace: int | None) -> socket.socket:

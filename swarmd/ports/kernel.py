@@ -31,6 +31,10 @@ class Kernel(Protocol):
         """
         ...
 
+    def release_namespaces(self) -> None:
+        """Close what is kept open in containers.  Call when one ends, so that its devices can go."""
+        ...
+
     async def touched(self, pids: Collection[int]) -> Collection[int]:
         """The pids in whose namespace another program changed nftables since `nft`; 0 = the host.
 

@@ -245,6 +245,9 @@ class SimKernel:
             await self.nft(text, pid=pid)
         return await self.container_counters(table, there)
 
+    def release_namespaces(self) -> None:
+        """As `Kernel.release_namespaces`: nothing is kept open here."""
+
     async def touched(self, pids: Collection[int]) -> Collection[int]:
         """As `Kernel.touched`: nobody else writes rules here."""
         assert pids

@@ -183,6 +183,30 @@ async def test_a_process_that_is_gone_or_on_the_host_is_left_out(pids):
     assert await kernel.nft_each(change, [gone, *pids]) == {pids[0]: {}}
 
 
+async def test_a_container_s_devices_go_when_it_ends(pids, monkeypatch):
+    monkeypatch.setattr("swarmd.net.nft_sockets._LINGER_S", 600)
+    kernel = LinuxKernel()
+    vips = VipLoop(kernel)
+    async with asyncio.timeout(60), beside(vips.run()):
+        with namespace() as ending:
+            veth = ("ip", "link", "add", "outer", "type", "veth", "peer", "inner", "netns", ending)
+            await kernel.output(*inside(pids[0], *veth))
+            vips.follow_tasks([task("client", ending)])
+            vips.follow(BASE)
+            await vips.settled()
+        vips.follow_tasks([])
+        while "outer" in await kernel.output(*inside(pids[0], "ip", "link")):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+
+
+async def test_a_foreign_change_is_noticed_even_if_it_did_swarmd_s_next_one(pids):
+    kernel, add = LinuxKernel(), "add element ip t virtual { 10.0.0.1 }\n"
+    await kernel.nft("create table ip t\nadd set ip t virtual { type ipv4_addr; }\n", pid=pids[0])
+    nft(pids[0], add)
+    await kernel.nft(add, pid=pids[0])
+    assert await kernel.touched(pids[:1]) == [pids[0]]
+
+
 def test_one_counter_is_read_by_its_name(pids):
     script = (
         "import asyncio; from swarmd.net.kernel import LinuxKernel\n"

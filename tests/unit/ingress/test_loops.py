@@ -61,6 +61,9 @@ class Recorder:
         self.written.append((pid, text))
         self._do("nft")
 
+    def release_namespaces(self):
+        """It keeps nothing open."""
+
     async def nft_each(self, text, pids, table=""):
         done = {}
         for pid in pids:

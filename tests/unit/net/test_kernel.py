@@ -108,6 +108,8 @@ try:
     nftables.run("add table")
 except OSError as error:
     print(error)
+# To end a thread at exit, the C library opens a file.
+resource.setrlimit(resource.RLIMIT_NOFILE, (4096, 4096))
 """
 
 
