@@ -10,6 +10,7 @@ sockets so that no client is refused.  The old one exits after its last connecti
 """
 
 import asyncio
+import errno
 import os
 import resource
 import socket
@@ -147,5 +148,14 @@ async def _serve(sockets: Sockets, control: socket.socket) -> None:
 
         loop.add_reader(control, listen_to_root)
         while not is_over or streams.are_there or datagrams.are_there:
+            was_replaced = control.fileno() < 0
             await asyncio.sleep(_SWEEP_S)
             datagrams.forget_silent()
+            # Its successors have ended, so nobody can pass on the port that it still holds.
+            if was_replaced and not _is_any_listening():
+                datagrams.close()
+
+
+def _is_any_listening() -> bool:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as other:
+        return other.connect_ex(_CONTROL) != errno.ECONNREFUSED

@@ -221,6 +221,12 @@ class Datagrams:
         """Stop reading from clients; replies are still forwarded."""
         self._loop.remove_reader(self._arriving)
 
+    def close(self) -> None:
+        """Forget all clients and release the port.  Call after `stop`."""
+        for client in list(self._asking):
+            self._forget(client)
+        self._arriving.close()
+
     def forget_silent(self) -> None:
         """Forget clients that have been idle for too long.  Called periodically."""
         silent_since = self._loop.time() - _SILENT_S
