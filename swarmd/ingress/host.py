@@ -108,6 +108,11 @@ class HostMesh:
         """Whether other programs use some published ports."""
         return self._reservations.lacks_ports
 
+    @property
+    def tables(self) -> tuple[Table, ...]:
+        """The tables that were last written."""
+        return self._rules.tables
+
     def can_have_more(self) -> bool:
         """Whether a published port that another program used is free now."""
         return self._reservations.can_have_more()
@@ -157,7 +162,7 @@ class HostMesh:
         by_counter: dict[str, list[str]] = {}
         for address in backends:
             by_counter.setdefault(self._tables.counters.pop(address, ""), []).append(address)
-        self._entrances.keep_only(frozenset().union(*(t.counters for t in self._rules.tables)))
+        self._entrances.keep_only(frozenset().union(*(t.counters for t in self.tables)))
         used = by_counter.pop("", [])
         for name, addresses in by_counter.items():
             if self._entrances.is_used(name, await self._kernel.counter(TABLE, name), now):

@@ -170,6 +170,7 @@ class MeshLoop:
             if is_look:
                 self._host.forget(rules_too=is_touched)
             found = await self._listed() if is_touched and is_known else None
+            tables = self._host.tables
             is_whole = await self._host.write(plane, asyncio.get_running_loop().time())
             self._settled.end(number)
             self.relaying.follow(plane, self._host.taken, is_look=is_look)
@@ -177,7 +178,8 @@ class MeshLoop:
                 await self._host.open_firewall(plane)
             elif has_new_ports:
                 await self._host.make_hairpins(plane)
-            if found is not None and found != await self._listed():
+            # The wanted rules also change when a bridge goes, or a program frees a port.
+            if found is not None and tables == self._host.tables and found != await self._listed():
                 self._host.mended.append("the rules of published ports")
         except OSError as error:
             log.warning(
