@@ -15,7 +15,8 @@ import msgspec
 
 from swarmd.lib.ruleset import Chain, Set
 
-#: From this many backends on, they have slots.
+#: From this many backends on, they have slots.  They keep them down to half as many, so that an
+#: update does not create and delete the map at each step.
 _MANY = 10
 #: A connection draws this often, and then goes to the first backend.
 _DRAWS = 3
@@ -51,7 +52,7 @@ class Slots(msgspec.Struct, frozen=True):
         """The slots for these backends; none if they are few.  Most of those that stay keep theirs."""
         wanted = dict.fromkeys(addresses)
         count = len(wanted)
-        if count < _MANY:
+        if count < (_MANY // 2 if self.addresses else _MANY):
             return NO_SLOTS
         known = set(self.addresses)
         new = (address for address in wanted if address not in known)

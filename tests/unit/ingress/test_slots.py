@@ -31,8 +31,9 @@ def test_each_backend_has_one_slot_and_the_first_gets_little_more_than_its_share
             (addresses.add if draw.random() < share else addresses.discard)(f"10.0.0.{number}")
         if draw.random() < 0.05:
             addresses = set(sorted(addresses)[: draw.randrange(14)])
+        fewest = 10 if slots is NO_SLOTS else 5
         slots = slots.following(sorted(addresses))
-        if len(addresses) < 10:
+        if len(addresses) < fewest:
             assert slots is NO_SLOTS
             continue
         assert sorted(filter(None, slots.addresses)) == sorted(addresses)
@@ -46,6 +47,12 @@ def test_an_update_changes_one_element_of_the_host_s_table_at_each_step():
     first, second, third = (rules.of(one)[0] for one in (ALL, LESS, REPLACED))
     assert changes(first, second) == "delete element ip swarmd slots_tcp_8080_32 { 5 }\n"
     assert changes(second, third) == "add element ip swarmd slots_tcp_8080_32 { 5 : 10.0.0.40 }\n"
+
+
+def test_an_update_of_just_enough_backends_keeps_their_map():
+    rules = HostRules()
+    ten, nine = (rules.of(with_replicas(BASE, range(10, end)))[0] for end in (20, 19))
+    assert changes(ten, nine) == "delete element ip swarmd slots_tcp_8080_16 { 9 }\n"
 
 
 class Batching(Recorder):
