@@ -12,10 +12,10 @@ import fcntl
 import os
 import socket
 import threading
-import time
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
+from select import select
 from typing import TypeVar
 
 from swarmd.net.netlink import nft_socket
@@ -110,7 +110,7 @@ class NftSockets:
             _close(due.values())
             if not has_more:
                 return
-            time.sleep(_LINGER_S)
+            select((), (), (), _LINGER_S)  # `time.sleep` fails under libfaketime
 
 
 def _in_background(close: Callable[[], None]) -> None:

@@ -5,7 +5,6 @@ import os
 import re
 import subprocess
 import threading
-from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -170,8 +169,7 @@ def test_one_socket_serves_a_namespace_and_is_closed_later_if_there_is_room(monk
     monkeypatch.setattr("swarmd.net.nft_sockets._MOST_LINGERING", room)
     first, change = CHANGES["addresses"]
     may_close = threading.Event()
-    clock = SimpleNamespace(sleep=lambda _: may_close.wait())
-    monkeypatch.setattr("swarmd.net.nft_sockets.time", clock)
+    monkeypatch.setattr("swarmd.net.nft_sockets.select", lambda *_: may_close.wait())
     before, nftables = set(threading.enumerate()), Nftables()
     with new_namespace(), contextlib.ExitStack() as busy:
         busy.callback(may_close.set)
