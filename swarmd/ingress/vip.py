@@ -4,7 +4,7 @@ Replies always pass through that namespace.  So no source NAT is needed, a task 
 VIP needs no hairpin, and a VIP exists only as a key of this map.  The engine's own rules there, for
 127.0.0.11, stay.
 
-Each address has its own chain.  If only its backends change, nothing else does (`balance`).  A
+Each address has its own chain.  A change of its backends touches no other (`balance`).  A
 container has a second table, for IPv6, only while it needs IPv6 rules.
 
 The same table closes a published task's ingress interface to everything but its published ports.

@@ -15,7 +15,7 @@ from tests.sim.planted.placing import CALM
 
 @breaks(
     "a failed update stops",
-    Seed(0, CALM),
+    Seed(5, CALM),
     "was updated to a version that does not work",
 )
 def a_failed_update_that_goes_on(patch: pytest.MonkeyPatch) -> None:
