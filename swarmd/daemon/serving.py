@@ -8,7 +8,7 @@ Backends on nodes that are unreachable over the overlay are skipped if others ex
 never loses all backends that way, because a probe may be wrong.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 import msgspec
 
@@ -56,20 +56,14 @@ class Serving:
         old, new = ({n.id: n.endpoints for n in one.networks} for one in (before, plane))
         for network_id in old | new:
             gone, come = differing_endpoints(old.get(network_id, ()), new.get(network_id, ()))
-            for key in ((one.node_id, one.task_id) for one in gone if one.task_id):
-                del self._endpoints[key][network_id]
-                if not self._endpoints[key]:
-                    del self._endpoints[key]
-            for one in come:
-                if one.task_id:
-                    self._endpoints.setdefault((one.node_id, one.task_id), {})[network_id] = one
+            self._index(network_id, gone, come)
         # Once it has no endpoint any more, no plane will name it again.
         ended = {key for key in self._withdrawn if key not in self._endpoints}
         self._withdrawn -= ended
         self._forget({task_id for _, task_id in ended})
 
     def addresses(self, node_id: NodeID, task_id: TaskID) -> dict[str, NetworkID]:
-        """The addresses of a task and their networks; none unless it is this node's."""
+        """The addresses of a task and their networks; none unless it runs on `node_id`."""
         endpoints = self._endpoints.get((node_id, task_id), {})
         return {address: i for i, endpoint in endpoints.items() for address in endpoint.addresses}
 
@@ -113,6 +107,18 @@ class Serving:
         if all(left.service is left.told for left in found):
             return self.told
         return msgspec.structs.replace(self.told, services=tuple(left.service for left in found))
+
+    def _index(
+        self, network_id: NetworkID, gone: Iterable[Endpoint], come: Iterable[Endpoint]
+    ) -> None:
+        """Update the tasks' endpoints in one network; the nodes' own are left out."""
+        for key in ((one.node_id, one.task_id) for one in gone if one.task_id):
+            del self._endpoints[key][network_id]
+            if not self._endpoints[key]:
+                del self._endpoints[key]
+        for one in come:
+            if one.task_id:
+                self._endpoints.setdefault((one.node_id, one.task_id), {})[network_id] = one
 
     def _forget(self, task_ids: Collection[TaskID]) -> None:
         if not task_ids:

@@ -121,6 +121,7 @@ class _Merged(msgspec.Struct, frozen=True):
         if len(keys) > _FEW:
             return _merged(parts)
         names, pointers = self.names, self.pointers
+        # If no unchanged service has one of the keys, only the changed ones are searched.
         known = (key for key in keys if key in names or key in pointers)
         is_theirs = self.common.isdisjoint(keys) and all(
             any(part.has_any((key,)) for part in gone) for key in known

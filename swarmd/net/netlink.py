@@ -104,7 +104,7 @@ def nft_counters(kernel: socket.socket, table: str) -> dict[str, int]:
 
 
 def nft_counter(kernel: socket.socket, table: str, name: str) -> int | None:
-    """Packets of one counter of an IPv4 table; None if it does not exist.  Raises OSError."""
+    """Packets of an IPv4 table's counter; None if it is missing or refused.  Raises OSError."""
     head = bytes((socket.AF_INET, 0, 0, 0))
     query = head + _counters_of(table) + packed(_OBJECT_NAME, name.encode() + b"\0")
     kernel.send(message(_GETOBJ, 0, query))

@@ -48,7 +48,7 @@ class Kernel(Protocol):
         ...
 
     async def counter(self, table: str, name: str) -> int | None:
-        """One of `counters`, at less cost; None if it does not exist."""
+        """One of `counters`, at less cost; None if it is missing or the kernel refuses the query."""
         ...
 
     async def container_counters(

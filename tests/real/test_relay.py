@@ -32,7 +32,7 @@ assert start()
 client.sendto(b"question", (relay_address(8080), RELAY_PORT))
 _, asker = server.recvfrom(99)
 assert start()
-time.sleep(0.5)
+time.sleep(0.5)  # the first relay must keep its port through several sweeps
 server.sendto(b"late answer", asker)
 assert client.recv(99) == b"late answer"
 relay.end()
