@@ -1,9 +1,12 @@
 """A cluster of three nodes with an ingress and a stack's network, as node 1 must know it."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
+from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
+from swarmd.ingress.rules import HostRules
+from swarmd.ingress.six import SixRules
 from swarmd.model.dataplane import (
     Backend,
     DataPlane,
@@ -13,7 +16,6 @@ from swarmd.model.dataplane import (
     PlanePort,
     PlaneService,
     ServiceNetwork,
-    without,
 )
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 
@@ -110,6 +112,41 @@ def with_replicas(plane: DataPlane, numbers: Collection[int]) -> DataPlane:
     return replace(plane, services=(replace(web, networks=tuple(map(part, web.networks))),))
 
 
+def backends_at(addresses: Collection[str]) -> tuple[Backend, ...]:
+    """One on node 2 for each address."""
+    return tuple(Backend(addresses=(a,), node_id=NODES[1], task_id=TaskID(a)) for a in addresses)
+
+
 def without_tasks(plane: DataPlane, withdrawn: Collection[TaskID]) -> DataPlane:
     """With no backends among these tasks."""
     return without(plane, lambda backend: backend.task_id in withdrawn)
+
+
+def without(plane: DataPlane, is_gone: Callable[[Backend], bool]) -> DataPlane:
+    """Without the backends that are gone; their endpoints stay."""
+    return keeping(plane, lambda part: tuple(b for b in part.backends if not is_gone(b)))
+
+
+def keeping(plane: DataPlane, kept: Callable[[ServiceNetwork], tuple[Backend, ...]]) -> DataPlane:
+    """With only these backends of each service in each network."""
+    services = (
+        replace(one, networks=tuple(replace(part, backends=kept(part)) for part in one.networks))
+        for one in plane.services
+    )
+    return replace(plane, services=tuple(services))
+
+
+class HostTables:
+    """The tables of a host that follows its planes."""
+
+    def __init__(self):
+        self._ports, self._rules, self._six = NO_PORTS, HostRules(), SixRules()
+
+    def of(self, plane, taken=NONE_TAKEN):
+        """Those for IPv4 and for bridges."""
+        self._ports = self._ports.following(plane)
+        return self._rules.of(self._ports, taken)
+
+    def ipv6(self, plane, taken=NONE_TAKEN):
+        self._ports = self._ports.following(plane)
+        return self._six.of(self._ports, taken)

@@ -75,7 +75,8 @@ Managers:
 Networking:
 
     planestream  receives the data plane from the leader
-    serving      removes dead backends from it
+    serving      decides which of its backends no longer serve
+    sifting      leaves those out
     dataplane    passes it to the network loops
     withdrawals  announces stopping tasks to other nodes
     mailboxes    delivers those announcements, also behind NAT

@@ -10,23 +10,13 @@ never loses all backends that way, because a probe may be wrong.
 
 from collections.abc import Collection, Iterable
 
-import msgspec
-
-from swarmd.model.dataplane import Backend, DataPlane, Endpoint, PlaneService, preferring, without
-from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, ServiceID, TaskID
-from swarmd.model.planechanges import differing_endpoints
+from swarmd.daemon.sifting import Fault, Sifting
+from swarmd.model.dataplane import Backend, DataPlane, Endpoint
+from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID
+from swarmd.model.planechanges import differing
 
 #: A node may withdraw a task before a plane names it.  So many of those are kept for each node.
 _MOST_UNKNOWN = 4096
-
-
-class _Left(msgspec.Struct, frozen=True):
-    """What is left of one service."""
-
-    told: PlaneService
-    #: of all its backends, as it was told
-    task_ids: frozenset[TaskID]
-    service: PlaneService
 
 
 class Serving:
@@ -46,8 +36,7 @@ class Serving:
         self._withdrawn: set[tuple[NodeID, TaskID]] = set()
         #: by node and task
         self._endpoints: dict[tuple[NodeID, TaskID], dict[NetworkID, Endpoint]] = {}
-        #: as of the last `plane`, without the services that news has come of since
-        self._left: dict[ServiceID, _Left] = {}
+        self._sifting = Sifting(self._fault_of)
 
     def take(self, plane: DataPlane) -> None:
         """Store the newest data plane from the leader."""
@@ -55,12 +44,13 @@ class Serving:
         self._encrypted = {network.id for network in plane.networks if network.is_encrypted}
         old, new = ({n.id: n.endpoints for n in one.networks} for one in (before, plane))
         for network_id in old | new:
-            gone, come = differing_endpoints(old.get(network_id, ()), new.get(network_id, ()))
+            gone, come = differing(old.get(network_id, ()), new.get(network_id, ()))
             self._index(network_id, gone, come)
         # Once it has no endpoint any more, no plane will name it again.
         ended = {key for key in self._withdrawn if key not in self._endpoints}
         self._withdrawn -= ended
-        self._forget({task_id for _, task_id in ended})
+        self._sifting.take(plane)
+        self._sifting.judge(task_id for _, task_id in ended)
 
     def addresses(self, node_id: NodeID, task_id: TaskID) -> dict[str, NetworkID]:
         """The addresses of a task and their networks; none unless it runs on `node_id`."""
@@ -71,9 +61,9 @@ class Serving:
         """Set which local tasks serve, and return those that stopped serving."""
         before, self._here = self._here, frozenset(task_ids)
         if before is None:
-            self._left = {}
+            self._sifting.judge()
             return ()
-        self._forget(before ^ self._here)
+        self._sifting.judge(before ^ self._here)
         return tuple(sorted(before - self._here))
 
     def withdraw(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
@@ -83,30 +73,25 @@ class Serving:
         room = _MOST_UNKNOWN - sum(k[0] == node_id and k not in known for k in self._withdrawn)
         own.update([i for i in task_ids if i not in own and len(i) <= ID_LENGTH][:room])
         self._withdrawn.update((node_id, task_id) for task_id in own)
-        self._forget(own)
+        self._sifting.judge(own)
 
     def live(self, node_id: NodeID, *, is_alive: bool) -> None:
         """Record gossip's report that a node is alive or dead."""
         if is_alive is (node_id in self._dead):
             self._dead ^= {node_id}
-            self._left = {}
+            self._sifting.judge()
 
     def reach_all_but(self, node_ids: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
         """Set the nodes with which this node cannot exchange traffic in networks of this kind."""
-        self._unreached[is_encrypted], self._left = node_ids, {}
+        self._unreached[is_encrypted] = node_ids
+        self._sifting.judge()
 
     def plane(self) -> DataPlane | None:
         """The data plane without dead backends; None before the first one arrives.
 
         If no backend is dead, this is the same object that `take` received.
         """
-        if self.told is None:
-            return None
-        found = [self._left_of(service) for service in self.told.services]
-        self._left = {left.told.id: left for left in found}
-        if all(left.service is left.told for left in found):
-            return self.told
-        return msgspec.structs.replace(self.told, services=tuple(left.service for left in found))
+        return None if self.told is None else self._sifting.plane()
 
     def _index(
         self, network_id: NetworkID, gone: Iterable[Endpoint], come: Iterable[Endpoint]
@@ -120,24 +105,11 @@ class Serving:
             if one.task_id:
                 self._endpoints.setdefault((one.node_id, one.task_id), {})[network_id] = one
 
-    def _forget(self, task_ids: Collection[TaskID]) -> None:
-        if not task_ids:
-            return
-        known = self._left.items()
-        self._left = {i: left for i, left in known if left.task_ids.isdisjoint(task_ids)}
-
-    def _left_of(self, told: PlaneService) -> _Left:
-        known = self._left.get(told.id)
-        if known is not None and known.told is told:
-            return known
-        plane = without(DataPlane(services=(told,)), self._is_gone)
-        if any(self._unreached.values()):
-            plane = preferring(plane, self._is_reached)
-        task_ids = frozenset(b.task_id for part in told.networks for b in part.backends)
-        return _Left(told, task_ids, plane.services[0])
-
-    def _is_reached(self, network_id: NetworkID, backend: Backend) -> bool:
-        return backend.node_id not in self._unreached[network_id in self._encrypted]
+    def _fault_of(self, network_id: NetworkID, backend: Backend) -> Fault | None:
+        if self._is_gone(backend):
+            return Fault.GONE
+        is_unreached = backend.node_id in self._unreached[network_id in self._encrypted]
+        return Fault.UNREACHED if is_unreached else None
 
     def _is_gone(self, backend: Backend) -> bool:
         if backend.node_id == self._node_id and not backend.is_plain:

@@ -14,6 +14,7 @@ from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.ids import ServiceID
+from swarmd.model.planechanges import changed_services
 from swarmd.ports import Seconds
 
 log = logging.getLogger(__name__)
@@ -33,18 +34,16 @@ class Waking:
         self.leader = ""
         #: the count of each service at zero when it was last reported; None before the first reading
         self._reported: dict[ServiceID, int | None] = {}
+        self._plane = DataPlane()
         self._bell = Bell()
 
     def follow(self, plane: DataPlane) -> None:
         """Take the leader's newest data plane."""
-        before = self._reported
-        self._reported = {
-            service.id: before.get(service.id)
-            for service in plane.services
-            if (any(port.wakes for port in service.ports) or any(n.wakes for n in service.networks))
-            and not any(part.backends for part in service.networks)
-        }
-        if self._reported.keys() != before.keys():
+        gone, come = map(_at_zero, changed_services(self._plane, plane))
+        self._plane = plane
+        if gone != come:
+            kept = {i: count for i, count in self._reported.items() if i in come or i not in gone}
+            self._reported = dict.fromkeys(come) | kept
             self._bell.ring()
 
     async def run(self) -> None:
@@ -67,3 +66,12 @@ class Waking:
                 await self._links.call(self.leader, methods.WAKE, payload, timeout_s=CALL_S)
             if service_id in self._reported:
                 self._reported[service_id] = count
+
+
+def _at_zero(plane: DataPlane) -> list[ServiceID]:
+    return [
+        service.id
+        for service in plane.services
+        if (any(port.wakes for port in service.ports) or any(n.wakes for n in service.networks))
+        and not any(part.backends for part in service.networks)
+    ]

@@ -1,6 +1,7 @@
 """The DNS resolver for service names, on each node.
 
 packets    parses queries and builds responses (pure)
+names      the names and addresses in one network (pure)
 zone       which names each container can resolve (pure)
 upstreams  the host's name servers, and which of them containers can reach (pure)
 forward    forwards queries to them

@@ -8,28 +8,24 @@ apart.
 A stack's own services come first: what is called `db` in several stacks is, for a task of one of
 them, its own.  Other names that services share stand for all of them.
 
-A service's name stands for its VIP, or for its tasks if it has none (dnsrr); `tasks.` before it
-always for the tasks.  Each name may be followed by the network's.
-
-Source: moby libnetwork/network.go, agent.go (which names an endpoint has).
+Each name may be followed by the network's.
 """
 
 import ipaddress
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 
 import msgspec
 
+from swarmd.dns.names import NetworkNames
 from swarmd.dns.packets import NOERROR, NOTHING, REFUSED, Answer
-from swarmd.model.dataplane import DataPlane, PlaneNetwork, PlaneService, ServiceNetwork
-from swarmd.model.ids import NetworkID, ServiceID, TaskID
-from swarmd.model.planechanges import differing, is_same_nearby, with_other_backends
+from swarmd.model.dataplane import DataPlane
+from swarmd.model.ids import NetworkID, TaskID
+from swarmd.model.planechanges import changed_memberships, has_same_networks, is_same_nearby
 
 #: Where names of IPv4 addresses are asked for (RFC 1035, §3.5).
 _REVERSE = ".in-addr.arpa"
 _REVERSE6 = re.compile(r"((?:[0-9a-f]\.){32})ip6\.arpa")
-#: Up to so many names that changed are looked up one by one, each in all services.
-_FEW = 64
 
 
 class Asker(msgspec.Struct, frozen=True):
@@ -48,17 +44,10 @@ class Zone(msgspec.Struct, frozen=True):
 
     #: by address
     askers: Mapping[str, Asker]
-    #: network → name in lower case → addresses
-    names: Mapping[NetworkID, Mapping[str, tuple[str, ...]]]
-    #: (network, stack) → short name of a service of the stack → addresses
-    own: Mapping[tuple[NetworkID, str], Mapping[str, tuple[str, ...]]]
-    #: network → its own name in lower case
-    titles: Mapping[NetworkID, str]
-    #: network → address → name
-    pointers: Mapping[NetworkID, Mapping[str, str]]
+    networks: Mapping[NetworkID, NetworkNames]
 
 
-NO_ZONE = Zone({}, {}, {}, {}, {})
+NO_ZONE = Zone({}, {})
 
 
 class Found(msgspec.Struct, frozen=True):
@@ -72,174 +61,36 @@ class Found(msgspec.Struct, frozen=True):
     answer: Answer = NOTHING
 
 
-class _Names(msgspec.Struct, frozen=True):
-    """What one service is called by in one network."""
-
-    #: their source, which stays the same object until it changes
-    part: ServiceNetwork
-    service_id: ServiceID
-    name: str
-    #: names in lower case → addresses
-    own: Mapping[str, tuple[str, ...]]
-    tasks: Mapping[str, tuple[str, ...]]
-    #: address → name
-    pointers: Mapping[str, str]
-
-    def has_any(self, keys: Collection[str]) -> bool:
-        """Whether one of these names or addresses is the service's."""
-        return not (
-            self.own.keys().isdisjoint(keys)
-            and self.tasks.keys().isdisjoint(keys)
-            and self.pointers.keys().isdisjoint(keys)
-        )
-
-    def only(self, keys: Collection[str]) -> "_Names":
-        """With no other names and addresses than these."""
-        return msgspec.structs.replace(
-            self,
-            own={key: self.own[key] for key in keys if key in self.own},
-            tasks={key: self.tasks[key] for key in keys if key in self.tasks},
-            pointers={key: self.pointers[key] for key in keys if key in self.pointers},
-        )
-
-
-class _Merged(msgspec.Struct, frozen=True):
-    """The names of several services in one network."""
-
-    parts: Sequence[_Names] = ()
-    names: dict[str, tuple[str, ...]] = {}
-    pointers: dict[str, str] = {}
-    #: names and addresses that several of the services have, or once had
-    common: set[str] = set()
-
-    def of(self, parts: Sequence[_Names]) -> "_Merged":
-        """The same for other services, most of which are these.  It may take over these dicts."""
-        gone, come = differing(self.parts, parts)
-        if not (gone or come):
-            return self
-        keys = sorted(set(_changed_keys(gone, come)))
-        if len(keys) > _FEW:
-            return _merged(parts)
-        names, pointers = self.names, self.pointers
-        # If no unchanged service has one of the keys, only the changed ones are searched.
-        known = (key for key in keys if key in names or key in pointers)
-        is_theirs = self.common.isdisjoint(keys) and all(
-            any(part.has_any((key,)) for part in gone) for key in known
-        )
-        having = come if is_theirs else parts
-        patch = _merged([part.only(keys) for part in having if part.has_any(keys)])
-        for key in keys:
-            names.pop(key, None)
-            pointers.pop(key, None)
-        names.update(patch.names)
-        pointers.update(patch.pointers)
-        self.common.update(patch.common)
-        return _Merged(parts, names, pointers, self.common)
-
-
-def _changed_keys(gone: Iterable[_Names], come: Iterable[_Names]) -> Iterator[str]:
-    """The names and addresses whose records differ."""
-    old, new = ({p.service_id: (p.own, p.tasks, p.pointers) for p in one} for one in (gone, come))
-    none: tuple[Mapping[str, object], ...] = ({}, {}, {})
-    for service_id in old | new:
-        for then, now in zip(old.get(service_id, none), new.get(service_id, none), strict=True):
-            yield from (key for key, _ in then.items() ^ now.items())
-
-
-def _merged(parts: Sequence[_Names]) -> _Merged:
-    """Where services share an alias, it stands for all; a hostname counts if no service has it."""
-    own: dict[str, tuple[str, ...]] = {}
-    tasks: dict[str, tuple[str, ...]] = {}
-    pointers: dict[str, str] = {}
-    seen, common = set[str](), set[str]()
-    for part in parts:
-        # A host name may look like an address.
-        keys = {*part.own, *part.tasks, *part.pointers}
-        common |= seen & keys
-        seen |= keys
-        _add(own, part.own)
-        _add(tasks, part.tasks)
-        pointers.update(part.pointers)
-    return _Merged(parts, tasks | own, pointers, common)
-
-
 class Zones:
-    """Builds the zone for each new data plane, reusing the records of unchanged services.
-
-    A zone is valid until the next is made.
-    """
+    """Updates the zone for each new data plane.  A zone is valid until the next is made."""
 
     def __init__(self) -> None:
-        self._known: Mapping[tuple[ServiceID, NetworkID], _Names] = {}
-        #: by network and stack; the empty stack stands for all services
-        self._merged: Mapping[tuple[NetworkID, str], _Merged] = {}
         self._plane = DataPlane()
-        self._askers: Mapping[str, Asker] = {}
+        self._zone = NO_ZONE
 
     def of(self, plane: DataPlane) -> Zone:
         """The zone of a node."""
-        networks = {network.id: network for network in plane.networks if not network.is_ingress}
-        titles = {network.id: network.name for network in networks.values()}
-        changed = with_other_backends(self._plane, plane)
-        names = {
-            (service.id, part.network_id): self._names(service, part, networks[part.network_id])
-            for service in (plane.services if changed is None else changed)
-            for part in service.networks
-            if part.network_id in titles
-        }
-        self._known = names if changed is None else {**self._known, **names}
-        if not is_same_nearby(self._plane, plane):
-            self._askers = _askers(plane)
-        self._plane = plane
-        stacks = _by_stack(plane, {asker.stack for asker in self._askers.values()})
-        self._merged = {
-            (i, stack): self._merged.get((i, stack), _Merged()).of(self._in(services, i))
-            for stack, services in {"": plane.services, **stacks}.items()
-            for i in titles
-        }
-        return Zone(
-            askers=self._askers,
-            names={network_id: self._merged[network_id, ""].names for network_id in titles},
-            own={
-                (network_id, stack): self._own(services, network_id, stack)
-                for stack, services in stacks.items()
-                for network_id in titles
-            },
-            titles={network_id: title.lower() for network_id, title in titles.items()},
-            pointers={network_id: self._merged[network_id, ""].pointers for network_id in titles},
-        )
-
-    def _names(self, service: PlaneService, part: ServiceNetwork, network: PlaneNetwork) -> _Names:
-        known = self._known.get((service.id, part.network_id))
-        if known is None or known.part is not part or known.name != service.name:
-            return _names_of(service, part, network)
-        return known
-
-    def _in(self, services: Iterable[PlaneService], network_id: NetworkID) -> list[_Names]:
-        found = [self._known.get((service.id, network_id)) for service in services]
-        return [names for names in found if names is not None]
-
-    def _own(
-        self, services: Sequence[PlaneService], network_id: NetworkID, stack: str
-    ) -> dict[str, tuple[str, ...]]:
-        """`db` and `tasks.db` in a stack that has a service `STACK_db`: with all of its that share them."""
-        start = f"{stack}_".lower()
-        names = self._merged[network_id, stack].names
-        own = [
-            service.name.lower().removeprefix(start)
-            for service in services
-            if service.name.lower().startswith(start) and service.in_network(network_id)
-        ]
-        found = (name for each in own for name in (each, f"tasks.{each}"))
-        return {name: names[name] for name in found if name in names}
+        before, askers, networks = self._plane, self._zone.askers, self._zone.networks
+        if not has_same_networks(before, plane):
+            networks = _networks(plane, networks)
+        for (service_id, network_id), _, now in changed_memberships(before, plane):
+            if network_id in networks:
+                networks[network_id].set(service_id, now)
+        if not is_same_nearby(before, plane):
+            askers = _askers(plane)
+        self._plane, self._zone = plane, Zone(askers, networks)
+        return self._zone
 
 
-def _add(merged: dict[str, tuple[str, ...]], more: Mapping[str, tuple[str, ...]]) -> None:
-    if merged.keys().isdisjoint(more):
-        merged.update(more)
-        return
-    for name, addresses in more.items():
-        merged[name] = tuple(dict.fromkeys((*merged.get(name, ()), *addresses)))
+def _networks(
+    plane: DataPlane, known: Mapping[NetworkID, NetworkNames]
+) -> dict[NetworkID, NetworkNames]:
+    """New or changed networks begin without records."""
+    bare = (msgspec.structs.replace(n, endpoints=()) for n in plane.networks if not n.is_ingress)
+    return {
+        n.id: known[n.id] if n.id in known and known[n.id].network == n else NetworkNames(n)
+        for n in bare
+    }
 
 
 def _askers(plane: DataPlane) -> dict[str, Asker]:
@@ -271,12 +122,13 @@ def resolve(zone: Zone, source: str, name: str) -> Found:
     asker = zone.askers.get(source)
     if asker is None:
         return Found(REFUSED)
-    own = ((i, zone.own.get((i, asker.stack), {})) for i in asker.networks)
-    for network_id, names in (*own, *((i, zone.names[i]) for i in asker.networks)):
-        for candidate in _candidates(name, zone.titles[network_id]):
-            addresses = names.get(candidate)
-            if addresses is not None:
-                return Found(NOERROR, Answer(addresses))
+    for stack in (asker.stack, "") if asker.stack else ("",):
+        for names in map(zone.networks.__getitem__, asker.networks):
+            for candidate in _candidates(name, names.network.name.lower()):
+                if stack and not names.is_short_name(candidate, stack):
+                    continue
+                if (addresses := names.addresses(candidate, stack)) is not None:
+                    return Found(NOERROR, Answer(addresses))
     return Found(REFUSED)
 
 
@@ -285,7 +137,7 @@ def reverse(zone: Zone, source: str, name: str) -> Found:
     asker = zone.askers.get(source)
     address = _reversed_address(name)
     for network_id in asker.networks if asker else ():
-        pointer = zone.pointers[network_id].get(address)
+        pointer = zone.networks[network_id].pointer(address)
         if pointer is not None:
             return Found(NOERROR, Answer(pointer=pointer))
     return Found(REFUSED)
@@ -309,38 +161,3 @@ def _candidates(name: str, network: str) -> Iterator[str]:
     yield name
     if name.endswith("." + network):
         yield name.removesuffix("." + network)
-
-
-def _by_stack(plane: DataPlane, wanted: Collection[str]) -> Mapping[str, Sequence[PlaneService]]:
-    services: dict[str, list[PlaneService]] = {}
-    for service in plane.services:
-        if service.stack and service.stack in wanted:
-            services.setdefault(service.stack, []).append(service)
-    return services
-
-
-def _names_of(service: PlaneService, part: ServiceNetwork, network: PlaneNetwork) -> _Names:
-    own: dict[str, tuple[str, ...]] = {}
-    title, vips = network.name, network.virtual_ips(part)
-    for name, addresses in _service_names(service, part, vips):
-        _add(own, {name.lower(): tuple(dict.fromkeys(addresses))})
-    tasks: dict[str, tuple[str, ...]] = {}
-    for backend in part.backends:
-        for name in map(str.lower, backend.names):
-            if tasks.setdefault(name, backend.addresses) is not backend.addresses:
-                _add(tasks, {name: backend.addresses})
-    # A VIP's name is its service, a task's the first that its backend has.
-    pointers = dict.fromkeys(vips, f"{service.name}.{title}")
-    for backend in part.backends:
-        for address in backend.addresses if backend.names else ():
-            pointers[address] = f"{backend.names[0]}.{title}"
-    return _Names(part, service.id, service.name, own, tasks, pointers)
-
-
-def _service_names(
-    service: PlaneService, part: ServiceNetwork, vips: tuple[str, ...]
-) -> Iterator[tuple[str, tuple[str, ...]]]:
-    tasks = tuple(address for backend in part.backends for address in backend.addresses)
-    for name in dict.fromkeys((service.name, *part.aliases)):
-        yield name, vips or tasks
-        yield f"tasks.{name}", tasks

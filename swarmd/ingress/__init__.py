@@ -2,6 +2,7 @@
 
 marks      swarmd's packet marks and names (pure)
 balance    a chain that spreads new connections (pure)
+published  the published ports, their backends and their chains (pure)
 reserve    reserves published ports and detects conflicts with local programs
 rules      the host's routing mesh as nftables tables (pure)
 routes     the route changes that the mesh needs (pure)
@@ -13,7 +14,8 @@ six        rules that redirect IPv6 clients to the relay (pure)
 relaying   maintains these rules and keeps the relay running
 relay      the relay process
 relayed    the relay's connections
-vip        a container's VIPs as nftables tables (pure)
+shared     the rules for the VIPs of a set of networks (pure)
+vip        a container's tables: those rules, and its own (pure)
 written    what a container has of these tables, and what a change needs (pure)
 ipv6_nat   detects a kernel without IPv6 NAT
 counting   counts an autoscaled service's traffic in the containers

@@ -22,9 +22,9 @@ from swarmd.ingress.lingering import (
     moved_rules,
     next_zone,
     no_leading,
-    published_ways,
 )
-from swarmd.ingress.marks import TABLE
+from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
+from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
 from swarmd.ingress.reserve import Reservations
 from swarmd.ingress.routes import (
     ROUTES,
@@ -34,7 +34,8 @@ from swarmd.ingress.routes import (
     read_routes,
     route_work,
 )
-from swarmd.ingress.rules import NONE_TAKEN, HostRules
+from swarmd.ingress.rules import HostRules
+from swarmd.lib.layered import changed_keys
 from swarmd.lib.ruleset import Table
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import BRIDGE_PREFIX, bridge_name
@@ -77,6 +78,10 @@ class HostMesh:
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._reservations = Reservations(kernel)
+        #: those of the last plane
+        self.ports = NO_PORTS
+        #: address → the counter of the service whose backend it is, or was last
+        self._counters: dict[str, str] = {}
         #: ports that other programs use
         self.taken = NONE_TAKEN
         #: the plane whose routes are there; None = not known
@@ -128,13 +133,14 @@ class HostMesh:
 
         Raises OSError.
         """
-        ways = published_ways(plane)
+        self._follow_ports(plane)
+        ways = self.ports.datagrams
         is_same_zone = self._rules.ways is not None and not has_lost(self._rules.ways, ways)
         zone = self._rules.zone if is_same_zone else next_zone(self._rules.zone, now)
-        self.taken = await self._reservations.take(plane)
+        self.taken = await self._reservations.take(self.ports)
         await self._find_left(plane)
         guarded = frozenset(network.vni for network in plane.networks if network.is_guarded)
-        rules = _Rules(self._tables.of(plane, self.taken, self._left), ways, zone, guarded)
+        rules = _Rules(self._tables.of(self.ports, self.taken, self._left), ways, zone, guarded)
         known, self._routed = self._routed, None
         if known is None:
             return await self._write_all(plane, rules)
@@ -161,8 +167,8 @@ class HostMesh:
         """
         by_counter: dict[str, list[str]] = {}
         for address in backends:
-            by_counter.setdefault(self._tables.counters.pop(address, ""), []).append(address)
-        self._entrances.keep_only(frozenset().union(*(t.counters for t in self.tables)))
+            by_counter.setdefault(self._counters.pop(address, ""), []).append(address)
+        self._entrances.keep_only(self.tables[0].counters if self.tables else ())
         used = by_counter.pop("", [])
         for name, addresses in by_counter.items():
             if self._entrances.is_used(name, await self._kernel.counter(TABLE, name), now):
@@ -196,6 +202,15 @@ class HostMesh:
     def release_ports(self) -> None:
         """Release all reserved ports; the rules stay."""
         self._reservations.release()
+
+    def _follow_ports(self, plane: DataPlane) -> None:
+        before, self.ports = self.ports.ways, self.ports.following(plane)
+        for port in changed_keys(before, self.ports.ways):
+            if way := self.ports.ways.get(port):
+                old, come = before.get(port), way.targets.addresses
+                if old and old.service_id == way.service_id:
+                    come -= old.targets.addresses
+                self._counters.update(dict.fromkeys(come, COUNTER_PREFIX + way.service_id))
 
     async def _find_left(self, plane: DataPlane) -> None:
         """A removed network needs its guards until its last container has stopped."""

@@ -13,16 +13,17 @@ Open TCP connections are left alone: they may finish while their task drains.
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from swarmd.ingress.balance import IPV4, Family, family_of, ipv4
+from swarmd.ingress.balance import IPV4, Family, family_of
 from swarmd.ingress.marks import LED_ON, MARK_MASK, TABLE
+from swarmd.lib.layered import Members, changed_keys
 from swarmd.lib.ruleset import element_lines, hook, removal
-from swarmd.model.dataplane import DataPlane, published
 from swarmd.net.table_writer import list_set
 from swarmd.ports import Kernel, Seconds
 
 #: What datagrams are sent to → the addresses of the backends that get them.  In the host that is a
 #: published port, in a container a virtual address.
-Ways = Mapping[str, frozenset[str]]
+Ways = Mapping[str, Members[str]]
+_NOBODY = Members[str]()
 #: (virtual address, UDP port) → the backends' port, where the two differ.
 PortMap = Mapping[tuple[str, int], int]
 
@@ -51,24 +52,15 @@ _CONNECTION = re.compile(
 _ZONES_OPTIONS = f"flags dynamic,timeout; timeout {_SILENT}; size 1000000;"
 
 
-def published_ways(plane: DataPlane) -> Ways:
-    """The backend addresses of each published UDP port."""
-    return {
-        str(port.published_port): frozenset(
-            address for backend in backends for address in ipv4(backend.addresses)
-        )
-        for port, backends in published(plane)
-        if port.protocol == "udp"
-    }
-
-
 def has_lost(before: Ways, now: Ways) -> bool:
     """Whether a backend has left."""
-    return any(
-        # Where nothing changed it is the same object, as a rule.
-        now.get(goal) is not backends and backends - now.get(goal, frozenset())
-        for goal, backends in before.items()
-    )
+    goals = changed_keys(before, now)
+    return any(before.get(goal, _NOBODY) - now.get(goal, _NOBODY) for goal in goals)
+
+
+def has_same_goals(before: Ways, now: Ways) -> bool:
+    """Whether only backends differ."""
+    return all(goal in before and goal in now for goal in changed_keys(before, now))
 
 
 def next_zone(zone: int, now: Seconds) -> int:
@@ -120,18 +112,14 @@ def moved_rules(
     before: Ways, ways: Ways, zone: int, family: Family = IPV4, *, are_ports: bool
 ) -> str:
     """Like `leading_rules`, but only the differences from `before`, which the kernel has."""
-    moved = [
-        goal
-        for goal in {**before, **ways}
-        if before.get(goal) is not ways.get(goal) and before.get(goal) != ways.get(goal)
-    ]
+    moved = changed_keys(before, ways)
     come, gone = (
-        _pairs({g: one[g].difference(other.get(g, ())) for g in moved if g in one})
+        _pairs({g: one[g] - other.get(g, _NOBODY) for g in moved if g in one})
         for one, other in ((ways, before), (before, ways))
     )
     goal = "udp dport" if are_ports else f"{family.keyword} daddr"
     lines = [*_served(come, gone, family), *_moving(zone, family)]
-    if before.keys() != ways.keys():
+    if not has_same_goals(before, ways):
         lines += _hooked(goal, ways, family, are_ports=are_ports)
     return "\n".join(lines) + "\n"
 
@@ -215,7 +203,7 @@ async def move_remapped(
     kernel: Kernel, before: PortMap, now: PortMap, zone: int, *, pid: int
 ) -> None:
     """Move the UDP flows whose target port has changed into `zone`.  Raises OSError."""
-    for vip in sorted({vip for (vip, _), _ in before.items() ^ now.items()}):
+    for vip in sorted({vip for vip, _ in changed_keys(before, now)}):
         stale = [
             flow
             for flow in await _flows(kernel, family_of(vip), ("--orig-dst", vip), pid)

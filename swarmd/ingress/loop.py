@@ -13,13 +13,14 @@ from swarmd.ingress.balance import ipv4
 from swarmd.ingress.host import HostMesh
 from swarmd.ingress.listed import listed_tables
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
+from swarmd.ingress.published import sources
 from swarmd.ingress.relaying import RelayLoop
 from swarmd.lib.bell import Bell
-from swarmd.lib.remembered import Remembered
 from swarmd.lib.settled import Settled
 from swarmd.lib.upkeep import Pace, Upkeep
-from swarmd.model.dataplane import DataPlane, published
+from swarmd.model.dataplane import DataPlane
 from swarmd.model.ids import NetworkID, ServiceID
+from swarmd.model.planechanges import changed_services
 from swarmd.ports import Kernel, Seconds
 
 log = logging.getLogger(__name__)
@@ -66,7 +67,7 @@ class MeshLoop:
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane, which must exclude backends known to be dead."""
         before, self._plane = self._plane, plane
-        if before is None or _concern(plane) != _concern(before):
+        if before is None or not _has_same_mesh(before, plane):
             self._settled.tell()
             self._bell.ring()
 
@@ -162,7 +163,7 @@ class MeshLoop:
         """False if not all is as it should be."""
         number = self._settled.begin()
         has_new_ports, self._has_new_ports = self._has_new_ports, False
-        is_known = self._kept is not None and _concern(plane) == _concern(self._kept)
+        is_known = self._kept is not None and _has_same_mesh(self._kept, plane)
         self._kept, self._host.mended = None, []
         self._host.is_firewall_right = self._host.is_firewall_right and is_known
         try:
@@ -173,7 +174,7 @@ class MeshLoop:
             tables = self._host.tables
             is_whole = await self._host.write(plane, asyncio.get_running_loop().time())
             self._settled.end(number)
-            self.relaying.follow(plane, self._host.taken, is_look=is_look)
+            self.relaying.follow(self._host.ports, self._host.taken, is_look=is_look)
             if is_look:
                 await self._host.open_firewall(plane)
             elif has_new_ports:
@@ -199,12 +200,16 @@ class MeshLoop:
         return await listed_tables(self._kernel, ("ip", "bridge"))
 
 
-@Remembered
+def _has_same_mesh(old: DataPlane, new: DataPlane) -> bool:
+    """Services that publish nothing change none of it."""
+    gone, come = (list(sources(one)) for one in changed_services(old, new))
+    return gone == come and _concern(old) == _concern(new)
+
+
 def _concern(plane: DataPlane) -> tuple[object, ...]:
-    """What of a plane the mesh is made of: services that publish nothing change none of it."""
-    ports = tuple(published(plane)), [service.id for service in plane.services if service.ports]
+    """What else of a plane the mesh is made of."""
     networks = [(n.id, n.vni, n.subnets, n.node_addresses(plane.node_id)) for n in plane.networks]
-    return plane.node_id, plane.nodes, networks, plane.ingress, plane.vxlan_port, ports
+    return plane.node_id, plane.nodes, networks, plane.ingress, plane.vxlan_port
 
 
 async def leave(kernel: Kernel) -> None:

@@ -9,10 +9,9 @@ import sys
 
 from swarmd.ingress import six
 from swarmd.ingress.marks import RELAY_PORT
-from swarmd.ingress.reserve import Reservations, Taken
+from swarmd.ingress.published import Published, Taken
+from swarmd.ingress.reserve import Reservations
 from swarmd.lib.bell import Bell
-from swarmd.model.dataplane import DataPlane, published
-from swarmd.model.planechanges import still_served
 from swarmd.net.table_writer import TableWriter
 from swarmd.ports import Kernel
 
@@ -36,10 +35,11 @@ class RelayLoop:
         self._reservations = Reservations(kernel, is_ipv6=True)
         self._bell = Bell()
         #: the newest wanted state, and ports that programs have on IPv4 addresses
-        self._wanted: tuple[DataPlane, Taken] | None = None
+        self._wanted: tuple[Published, Taken] | None = None
         self._is_look_due = True
         #: this swarmd has started a relay, which is of its version
         self._has_started = False
+        self._rules = six.SixRules()
         self._writer = TableWriter(kernel)
         #: whether rules, route and relay are there; None = not known
         self._is_up: bool | None = None
@@ -54,10 +54,10 @@ class RelayLoop:
         )
         return (*([problem] if self._problem else []), *self._reservations.warnings)
 
-    def follow(self, plane: DataPlane, taken: Taken, *, is_look: bool) -> None:
+    def follow(self, ports: Published, taken: Taken, *, is_look: bool) -> None:
         """Set the state that the mesh has just written for IPv4; `is_look` requests a full check."""
-        before, self._wanted = self._wanted, (plane, taken)
-        is_same = before and before[1] == taken and still_served(before[0], plane) is not None
+        before, self._wanted = self._wanted, (ports, taken)
+        is_same = before and before[1] == taken and before[0].is_served == ports.is_served
         if is_same and not is_look and not (self._problem or self._reservations.lacks_ports):
             return
         self._is_look_due = self._is_look_due or is_look
@@ -73,11 +73,11 @@ class RelayLoop:
         finally:
             self._reservations.release()
 
-    async def _round(self, plane: DataPlane, taken: Taken) -> None:
+    async def _round(self, ports: Published, taken: Taken) -> None:
         """What fails is tried again with the next look."""
         is_look, self._is_look_due = self._is_look_due, False
         try:
-            await self._write(plane, taken, is_look=is_look)
+            await self._write(ports, taken, is_look=is_look)
         except OSError as error:
             if str(error) != self._problem:
                 log.warning(
@@ -88,10 +88,9 @@ class RelayLoop:
         else:
             self._problem = ""
 
-    async def _write(self, plane: DataPlane, taken: Taken, *, is_look: bool) -> None:
-        is_wanted = any(True for _ in published(plane))
-        if not is_wanted:
-            await self._reservations.take(plane)
+    async def _write(self, ports: Published, taken: Taken, *, is_look: bool) -> None:
+        if not ports.ways:
+            await self._reservations.take(ports)
             if self._is_up is not False:
                 await self.remove()
             return
@@ -104,10 +103,10 @@ class RelayLoop:
             await self._start()
             await self._kernel.ip([six.WAY])
             await self._open_firewall(is_wanted=True)
-        others = await self._reservations.take(plane, excluding=taken.everywhere)
+        others = await self._reservations.take(ports, excluding=taken.everywhere)
         everywhere = taken.everywhere | others.everywhere
         taken = Taken(everywhere=everywhere, inside=others.inside)
-        await self._writer.write([six.six_table(plane, taken)])
+        await self._writer.write([self._rules.of(ports, taken)])
         self._is_up = True
 
     async def remove(self) -> None:

@@ -16,18 +16,17 @@ rules forward them.
 import ipaddress
 import logging
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
-from swarmd.model.dataplane import DataPlane, published
+from swarmd.ingress.published import Port, Published, Taken
+from swarmd.lib.layered import changed_keys
+from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import RESOLVER_PORT
 from swarmd.ports import HeldPort, Kernel
 
 log = logging.getLogger(__name__)
-
-#: ("tcp", 8080)
-Port = tuple[str, int]
 
 #: Protocols of which a port can be held; SCTP is not worth a socket.
 _KINDS = {"tcp": "-t", "udp": "-u"}
@@ -50,34 +49,37 @@ class Listener(msgspec.Struct, frozen=True):
         return self.address != "*" and ipaddress.ip_address(self.address).is_loopback
 
 
-class Taken(msgspec.Struct, frozen=True):
-    """Published ports that other programs on this node use."""
-
-    everywhere: frozenset[Port] = frozenset()
-    #: on addresses of the loopback alone
-    inside: frozenset[Port] = frozenset()
-
-
 class Reservations:
     """The ports that one node holds, on addresses of one family."""
 
     def __init__(self, kernel: Kernel, *, is_ipv6: bool = False) -> None:
         self._kernel, self._is_ipv6 = kernel, is_ipv6
+        #: the arguments of the last `take`
+        self._is_served: Mapping[Port, bool] = {}
+        self._excluded: frozenset[Port] = frozenset()
+        #: each wanted port is in one of these
         self._held: dict[Port, HeldPort] = {}
+        self._missing: dict[Port, None] = {}
         #: who has a port that should be ours
         self._taken: dict[Port, Listener] = {}
 
-    async def take(self, plane: DataPlane, *, excluding: Collection[Port] = ()) -> Taken:
+    async def take(self, ports: Published, *, excluding: frozenset[Port] = frozenset()) -> Taken:
         """Reserve exactly the published ports, and return those that other programs use.
 
         Raises OSError.
         """
-        wanted = dict.fromkeys(port for port in _wanted(plane) if port not in excluding)
-        for port in [port for port in self._held if port not in wanted]:
-            self._held.pop(port).close()
+        changed = changed_keys(self._is_served, ports.is_served)
+        for port in (*changed, *sorted(self._excluded ^ excluding)):
+            if port in excluding or not _is_wanted(port, ports.is_served):
+                self._missing.pop(port, None)
+                if port in self._held:
+                    self._held.pop(port).close()
+            elif port not in self._held:
+                self._missing[port] = None
+        self._is_served, self._excluded = ports.is_served, excluding
         taken, inside = {}, set()
-        for port in wanted:
-            if port in self._held or not (others := await self._hold(port, plane)):
+        for port in list(self._missing):
+            if not (others := await self._hold(port, ports.plane)):
                 continue
             outside = [other for other in others if not other.is_inside]
             if outside:
@@ -112,7 +114,7 @@ class Reservations:
         """Release all reserved ports."""
         for held in self._held.values():
             held.close()
-        self._held = {}
+        self._held, self._missing, self._is_served = {}, {}, {}
 
     async def _hold(self, port: Port, plane: DataPlane) -> Sequence[Listener]:
         """Who has the port."""
@@ -128,6 +130,7 @@ class Reservations:
                     "could not reserve a published port", extra={"port": port, "reason": str(error)}
                 )
             return others
+        del self._missing[port]
         return ()
 
     def _say(self, taken: dict[Port, Listener]) -> None:
@@ -161,13 +164,12 @@ def listeners(listed: str, own: Collection[str], *, is_ipv6: bool = False) -> Se
     return found
 
 
-def _wanted(plane: DataPlane) -> Iterator[Port]:
-    for port, backends in published(plane):
-        # A port that is held on all addresses would be taken from the resolver on its own.
-        if port.published_port == RESOLVER_PORT:
-            continue
-        if port.protocol == "tcp" or (port.protocol == "udp" and (backends or port.wakes)):
-            yield port.protocol, port.published_port
+def _is_wanted(port: Port, is_served: Mapping[Port, bool]) -> bool:
+    protocol, number = port
+    # A port that is held on all addresses would be taken from the resolver on its own.
+    if port not in is_served or number == RESOLVER_PORT:
+        return False
+    return protocol == "tcp" or (protocol == "udp" and is_served[port])
 
 
 def _list_command(port: Port) -> tuple[str, ...]:

@@ -20,13 +20,12 @@ scales to zero, first packets are counted and dropped instead, so that the clien
 
 import ipaddress
 from bisect import bisect_left
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping
 from functools import lru_cache
 
-import msgspec
 from msgspec.structs import replace
 
-from swarmd.ingress.balance import IPV4, NO_SLOTS, Slots, ipv4, to_ports
+from swarmd.ingress.balance import ipv4, to_ports
 from swarmd.ingress.marks import (
     COUNTER_PREFIX,
     MARK,
@@ -36,9 +35,19 @@ from swarmd.ingress.marks import (
     node_mark,
     node_zone,
 )
-from swarmd.ingress.reserve import Port, Taken
-from swarmd.lib.ruleset import Chain, Set, Table, hook
-from swarmd.model.dataplane import NO_TASK, Backend, DataPlane, PlaneNetwork, PlanePort, published
+from swarmd.ingress.published import (
+    NO_PORTS,
+    NONE_TAKEN,
+    Port,
+    PortChains,
+    Published,
+    Taken,
+    Way,
+    chain_name,
+)
+from swarmd.lib.layered import changed_keys, edited
+from swarmd.lib.ruleset import Chain, Counter, Set, Table, hook
+from swarmd.model.dataplane import NO_TASK, DataPlane, PlaneNetwork
 from swarmd.model.devices import (
     BRIDGE_PREFIX,
     RESOLVER_PORT,
@@ -46,118 +55,76 @@ from swarmd.model.devices import (
     mac_of,
     vxlan_name,
 )
-from swarmd.model.planechanges import is_same_nearby, still_served
-
-#: No program has a port that is published.
-NONE_TAKEN = Taken()
-
-
-class _Way(msgspec.Struct, frozen=True):
-    """Where a published port leads."""
-
-    #: its source, which stays the same object until it changes
-    backends: tuple[Backend, ...]
-    slots: Slots
-    #: its chain first; none if the host refuses its connections
-    parts: tuple[Chain | Set, ...]
+from swarmd.model.ids import ServiceID
+from swarmd.model.planechanges import is_same_nearby
 
 
 class HostRules:
     """Builds this host's tables for each new data plane, reusing unchanged parts."""
 
     def __init__(self) -> None:
-        #: of the last tables; None if they could not be built
-        self._plane: DataPlane | None = DataPlane()
-        self._taken = NONE_TAKEN
+        self._ports = NO_PORTS
+        self._inside: frozenset[Port] = frozenset()
         self._left: frozenset[int] = frozenset()
-        self._frame = _frame(DataPlane(), self._taken, self._left)
-        #: by port and counter
-        self._ways: dict[tuple[PlanePort, str], _Way] = {}
+        self._frame = _frame(DataPlane(), self._inside, self._left)
+        self._chains = PortChains(_leading)
         #: the last IPv4 table
         self._routed = self._frame[0]
-        #: address → the counter of the service whose backend it is, or was last
-        self.counters: dict[str, str] = {}
+        #: the number of ports that each service publishes
+        self._services: Mapping[ServiceID, int] = {}
 
     def of(
-        self, plane: DataPlane, taken: Taken = NONE_TAKEN, left: frozenset[int] = frozenset()
+        self, ports: Published, taken: Taken = NONE_TAKEN, left: frozenset[int] = frozenset()
     ) -> tuple[Table, Table]:
         """The IPv4 and bridge tables.  Ports in `taken` are left to the programs that use them.
 
         `left` has the VXLAN ids of networks that the plane lacks, but whose bridges still exist.
         """
-        before, self._plane, changed = self._plane, None, None
-        if before and (taken, left) == (self._taken, self._left) and is_same_nearby(before, plane):
-            changed = still_served(before, plane)
-        else:
-            self._frame = _frame(plane, taken, left)
-        self._taken, self._left = taken, left
+        is_same = (taken.inside, left) == (self._inside, self._left)
+        if not (is_same and is_same_nearby(self._ports.plane, ports.plane)):
+            before, self._frame = self._frame, _frame(ports.plane, taken.inside, left)
+            self._routed = self._routed.having(self._frame[0].parts, instead_of=before[0].parts)
+        self._ports, self._inside, self._left = ports, taken.inside, left
         routed, bridged = self._frame
         if bridged.is_empty:  # the node is not in the ingress network
-            self._routed = routed
-        elif changed is None or not self._update(replace(plane, services=tuple(changed))):
-            counters = _counters(plane)
-            parts = [*self._ports(plane, counters, taken.everywhere), *unserved(plane)]
-            self._routed = replace(routed.having(parts), counters=frozenset(counters.values()))
-        self._plane = plane
+            self._chains, self._routed, self._services = PortChains(_leading), routed, {}
+            return routed, bridged
+        self._count(self._chains.ways, ports.ways)
+        self._chains, self._routed = self._chains.following(
+            self._routed, ports.ways, taken.everywhere
+        )
         return self._routed, bridged
 
-    def _update(self, changed: DataPlane) -> bool:
-        """Give the ports of these services their new backends; False if more must change."""
-        counters = _counters(changed)
-        for port, backends in published(changed):
-            before = self._ways.get((port, counters[port]))
-            way = self._way(port, counters[port], backends, before)
-            if (port.protocol, port.published_port) not in self._taken.everywhere:
-                if not (before and before.parts and way.parts):
-                    return False
-                self._routed = self._routed.having(way.parts, instead_of=before.parts)
-        return True
-
-    def _way(
-        self, port: PlanePort, counter: str, backends: tuple[Backend, ...], way: _Way | None
-    ) -> _Way:
-        if way is None or way.backends is not backends:
-            texts = [address for backend in backends for address in backend.addresses]
-            addresses = IPV4.among(texts, self.counters)
-            self.counters.update(dict.fromkeys(addresses, counter))
-            slots = (way.slots if way else NO_SLOTS).following(addresses)
-            way = _Way(backends, slots, _leading(port, counter, addresses, slots))
-        self._ways[port, counter] = way
-        return way
-
-    def _ports(
-        self,
-        plane: DataPlane,
-        counters: Mapping[PlanePort, str],
-        taken: Collection[tuple[str, int]],
-    ) -> Iterator[Chain | Set]:
-        """A chain for each published port that has backends or wakes, and the map to them."""
-        known, self._ways = self._ways, {}
-        found: dict[Port, Chain | Set] = {}
-        for port, backends in published(plane):
-            way = self._way(port, counters[port], backends, known.get((port, counters[port])))
-            if way.parts and (port.protocol, port.published_port) not in taken:
-                found[port.protocol, port.published_port] = way.parts[0]
-                yield from way.parts
-        yield to_chains(found)
+    def _count(self, before: Mapping[Port, Way], now: Mapping[Port, Way]) -> None:
+        """A service keeps its counter as long as it publishes a port, served or not."""
+        counts: dict[ServiceID, int] = {}
+        for port in changed_keys(before, now):
+            for way, step in ((before.get(port), -1), (now.get(port), 1)):
+                if way is not None:
+                    i = way.service_id
+                    counts[i] = counts.get(i, self._services.get(i, 0)) + step
+        left = {i: count for i, count in counts.items() if count}
+        self._services = edited(self._services, counts, left)
+        self._routed = self._routed.having(map(_counter, left), instead_of=map(_counter, counts))
 
 
-def _counters(plane: DataPlane) -> dict[PlanePort, str]:
-    return {port: COUNTER_PREFIX + one.id for one in plane.services for port in one.ports}
+def _counter(service_id: ServiceID) -> Counter:
+    return Counter(COUNTER_PREFIX + service_id)
 
 
-def _leading(
-    port: PlanePort, counter: str, addresses: Sequence[str], slots: Slots
-) -> tuple[Chain | Set, ...]:
+def _leading(way: Way) -> tuple[Chain | Set, ...]:
     # Only the first packet of a connection passes a NAT chain.
-    name, count = f"{port.protocol}_{port.published_port}", f'counter name "{counter}"'
-    if not addresses:
-        return (Chain(name, (count, "drop")),) if port.wakes else ()
-    rules = to_ports(name, port.protocol, addresses, port.target_port, slots).rules
-    return Chain(name, (count, *rules)), *slots.maps(name)
+    port, targets = way.port, way.targets
+    name, count = chain_name(port), f'counter name "{_counter(way.service_id).name}"'
+    if not targets.addresses:
+        return (Chain(name, (count, "drop")),)
+    rules = to_ports(name, port.protocol, targets.addresses, port.target_port, targets.slots).rules
+    return Chain(name, (count, *rules)), *targets.slots.maps(name)
 
 
-def _frame(plane: DataPlane, taken: Taken, left: Collection[int]) -> tuple[Table, Table]:
+def _frame(
+    plane: DataPlane, inside: Collection[Port], left: Collection[int]
+) -> tuple[Table, Table]:
     """All that depends neither on services nor on the tasks of other nodes."""
     routed, bridged = Table(f"ip {TABLE}"), Table(f"bridge {TABLE}")
     if plane.networks or left:
@@ -167,7 +134,7 @@ def _frame(plane: DataPlane, taken: Taken, left: Collection[int]) -> tuple[Table
         return routed, bridged
     mesh: list[Chain | Set] = [
         *_sets(plane, ingress),
-        *_translation(plane, ingress, taken.inside),
+        *_translation(plane, ingress, inside),
         *_way_back(ingress),
     ]
     first = routed.chains["guard_loopback"]
@@ -272,33 +239,8 @@ def _peers(plane: DataPlane, ingress: PlaneNetwork) -> dict[str, int]:
     }
 
 
-def unserved(plane: DataPlane) -> Iterator[Chain]:
-    """Chains that turn off connection tracking for UDP ports without a backend.
-
-    The host refuses datagrams to these ports.  If it tracked them, a client that keeps its socket
-    would still be refused when there is a backend again.
-    """
-    numbers = [
-        str(port.published_port)
-        for port, backends in published(plane)
-        if port.protocol == "udp"
-        and not port.wakes
-        and not any(ipv4(backend.addresses) for backend in backends)
-    ]
-    if numbers:
-        asked = f"fib daddr type local udp dport {{ {', '.join(numbers)} }}"
-        for chain, place in (("unserved", "prerouting"), ("unserved_here", "output")):
-            yield Chain(chain, (f"{asked} notrack",), hook("filter", place, -300))
-
-
-def to_chains(chains: Mapping[Port, Chain | Set]) -> Set:
-    """The map from published ports to their chains."""
-    jumps = (f"{protocol} . {n} : goto {chain.name}" for (protocol, n), chain in chains.items())
-    return Set("ports", "type inet_proto . inet_service : verdict", frozenset(jumps))
-
-
 def entrances(loopback: str, inside: Collection[tuple[str, int]]) -> Iterator[Chain]:
-    """The base chains that send new connections through the map of `to_chains`.
+    """The base chains that send new connections through the map of `PortChains`.
 
     On `loopback`, the ports of `inside` are left to local programs.
     """

@@ -5,14 +5,11 @@ program uses, is left to the host, as in `rules`.
 """
 
 from collections.abc import Collection, Iterator
-from functools import cache
 
-from swarmd.ingress.balance import ipv4
 from swarmd.ingress.marks import RELAY_NET, RELAY_PORT, TABLE, relay_address
-from swarmd.ingress.reserve import Port, Taken
-from swarmd.ingress.rules import entrances, to_chains, unserved
-from swarmd.lib.ruleset import Chain, Set, Table, hook
-from swarmd.model.dataplane import DataPlane, published
+from swarmd.ingress.published import PortChains, Published, Taken, Way, chain_name
+from swarmd.ingress.rules import entrances
+from swarmd.lib.ruleset import Chain, Table, hook
 
 IP6TABLES = ("ip6tables", "-w", "5")
 #: The command whose output is read here.
@@ -29,39 +26,29 @@ NO_WAY = ("ip", "route", "del", "local", RELAY_NET, "dev", "lo")
 NO_TABLE = Table(f"ip6 {TABLE}")
 
 
-def six_table(plane: DataPlane, taken: Taken) -> Table:
-    """The wanted IPv6 table; empty if no port is published."""
-    if not any(published(plane)):
-        return NO_TABLE
-    served = [port for port in served_ports(plane) if port not in taken.everywhere]
-    # Only who was led there arrives at the relay.
-    outside = f'iifname != "lo" ip6 daddr {RELAY_NET} drop'
-    guard = Chain("guard_relay", (outside,), hook("filter", "prerouting", -300))
-    return NO_TABLE.having([guard, *unserved(plane), *_leading(served, taken.inside)])
+class SixRules:
+    """Builds the IPv6 table for each change of the published ports, reusing unchanged parts."""
+
+    def __init__(self) -> None:
+        self._chains, self._table = PortChains(_to_relay), NO_TABLE
+
+    def of(self, ports: Published, taken: Taken) -> Table:
+        """The wanted table; empty if no port is published."""
+        if not ports.ways:
+            self._chains, self._table = PortChains(_to_relay), NO_TABLE
+            return NO_TABLE
+        # Only who was led there arrives at the relay.
+        outside = f'iifname != "lo" ip6 daddr {RELAY_NET} drop'
+        guard = Chain("guard_relay", (outside,), hook("filter", "prerouting", -300))
+        table = self._table.having([guard, *entrances("ip6 daddr ::1", taken.inside)])
+        self._chains, self._table = self._chains.following(table, ports.ways, taken.everywhere)
+        return self._table
 
 
-def served_ports(plane: DataPlane) -> list[Port]:
-    """The published TCP and UDP ports that have an IPv4 backend, or wake their service."""
-    return [
-        (port.protocol, port.published_port)
-        for port, backends in published(plane)
-        if port.protocol in ("tcp", "udp")
-        and (port.wakes or any(ipv4(b.addresses) for b in backends))
-    ]
-
-
-def _leading(served: Collection[Port], inside: Collection[Port]) -> Iterator[Chain | Set]:
-    chains = {port: _to_relay(*port) for port in served}
-    yield from chains.values()
-    yield to_chains(chains)
-    yield from entrances("ip6 daddr ::1", inside)
-
-
-# Each change of a service asks for all ports.
-@cache
-def _to_relay(protocol: str, number: int) -> Chain:
+def _to_relay(way: Way) -> list[Chain]:
+    protocol, number = way.port.protocol, way.port.published_port
     rule = f"meta l4proto {protocol} dnat to [{relay_address(number)}]:{RELAY_PORT}"
-    return Chain(f"{protocol}_{number}", (rule,))
+    return [Chain(chain_name(way.port), (rule,))] if protocol in ("tcp", "udp") else []
 
 
 def firewall_changes(listed: str, *, is_wanted: bool) -> list[tuple[str, ...]]:

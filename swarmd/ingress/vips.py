@@ -31,7 +31,8 @@ from swarmd.ingress.lingering import (
 )
 from swarmd.ingress.listed import listed_tables
 from swarmd.ingress.marks import TABLE, UDP_COUNTER
-from swarmd.ingress.vip import ContainerRules, ContainerTable, no_table
+from swarmd.ingress.shared import no_table
+from swarmd.ingress.vip import ContainerRules, ContainerTable
 from swarmd.ingress.written import Written
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.ruleset import removal
@@ -109,7 +110,7 @@ class VipLoop:
     def counting_pids(self) -> list[int]:
         """A process of each container whose table counts a service's traffic."""
         written = self._written.values()
-        return [one.pid for one in written if one.table.rules.counters - {UDP_COUNTER}]
+        return [one.pid for one in written if one.table.own.counters or one.table.shared.counts]
 
     async def settled(self) -> None:
         """Wait, without a timeout, until no container's rules point to a removed backend."""

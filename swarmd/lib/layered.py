@@ -1,6 +1,16 @@
-"""Copies of large dicts whose cost follows the number of changes, not the size."""
+"""Copies of large dicts and sets, and their differences, whose cost follows the number of changes."""
 
-from collections.abc import ItemsView, Iterator, MutableMapping, ValuesView
+import operator
+from collections.abc import (
+    ItemsView,
+    Iterable,
+    Iterator,
+    Mapping,
+    MutableMapping,
+    Set,
+    ValuesView,
+)
+from itertools import chain, compress, filterfalse, repeat
 from typing import Any, TypeVar
 
 K = TypeVar("K")
@@ -10,6 +20,9 @@ V = TypeVar("V")
 PLAIN_SIZE = 2048
 #: Beyond this many changes, a copy merges them into a new base.
 LAYER_SIZE = 256
+#: Up to this size, `changed_keys` is as quick without a layer.
+COMPARED_SIZE = 32
+_ABSENT = object()
 
 
 def fork(table: MutableMapping[K, V]) -> MutableMapping[K, V]:
@@ -20,15 +33,72 @@ def fork(table: MutableMapping[K, V]) -> MutableMapping[K, V]:
     return table.copy() if len(table) <= PLAIN_SIZE else Layered(table)
 
 
-class Layered(MutableMapping[K, V]):
+def edited(table: Mapping[K, V], gone: Iterable[K], come: Mapping[K, V]) -> Mapping[K, V]:
+    """A table without the keys `gone` and then with `come`; the same object if that changes nothing.
+
+    Nobody may write to `table` any more.
+    """
+    deleted = [key for key in gone if key in table and key not in come]
+    changed = {
+        key: value for key, value in come.items() if _differs(table.get(key, _ABSENT), value)
+    }
+    if not (deleted or changed):
+        return table
+    if isinstance(table, Layered):
+        copy = table.copy()
+    else:
+        copy = (
+            Layered(table) if isinstance(table, dict) and len(table) > COMPARED_SIZE else {**table}
+        )
+    for key in deleted:
+        copy.pop(key, None)
+    copy.update(changed)
+    return copy
+
+
+def changed_keys(before: Mapping[K, V], after: Mapping[K, V]) -> list[K]:
+    """The keys that only one table has, or whose values differ.  Quick for `edited` copies."""
+    if before is after:
+        return []
+    (base, *old), (other, *new) = _layers(before), _layers(after)
+    if base is not other:
+        old, new = [_plain(before)], [_plain(after)]
+    suspects = dict.fromkeys(chain.from_iterable(map(_not_identical, old, new)))
+    return [key for key in suspects if _differs(before.get(key, _ABSENT), after.get(key, _ABSENT))]
+
+
+def _differs(one: object, other: object) -> bool:
+    return one is not other and one != other
+
+
+def _not_identical(old: Mapping[K, object], new: Mapping[K, object]) -> Iterator[K]:
+    known = map(old.get, new, repeat(_ABSENT))
+    replaced = compress(new, map(operator.is_not, known, new.values()))
+    return chain(replaced, filterfalse(new.__contains__, old))
+
+
+def _layers(table: Mapping[K, V]) -> tuple[Mapping[K, object], ...]:
+    return table.layers if isinstance(table, Layered) else (table, {}, {})
+
+
+def _plain(table: Mapping[K, V]) -> Mapping[K, V]:
+    return table.merged() if isinstance(table, Layered) else table
+
+
+class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no hash
     """Changes on top of a shared dict, which is never written."""
 
     def __init__(self, base: dict[K, V]) -> None:
         self._base = base
         self._size = len(base)
         #: keys of the base; one that is set again stays here, because it moves to the end
-        self._deleted: set[K] = set()
+        self._deleted: dict[K, None] = {}
         self._changed: dict[K, V] = {}
+
+    @property
+    def layers(self) -> tuple[Mapping[K, object], ...]:
+        """The shared dict, the keys that were set since, and those that were deleted."""
+        return self._base, self._changed, self._deleted
 
     def copy(self) -> MutableMapping[K, V]:
         """An independent copy."""
@@ -46,7 +116,7 @@ class Layered(MutableMapping[K, V]):
             for key in self._deleted:
                 del base[key]
             base.update(self._changed)
-            self._base, self._deleted, self._changed = base, set(), {}
+            self._base, self._deleted, self._changed = base, {}, {}
         return self._base
 
     def get(self, key: K, default: Any = None) -> Any:
@@ -81,7 +151,7 @@ class Layered(MutableMapping[K, V]):
         self._size -= 1
         self._changed.pop(key, None)
         if key in self._base:
-            self._deleted.add(key)
+            self._deleted[key] = None
 
     def __iter__(self) -> Iterator[K]:
         return iter(self.merged())
@@ -89,9 +159,52 @@ class Layered(MutableMapping[K, V]):
     def __len__(self) -> int:
         return self._size
 
+    def __eq__(self, other: object) -> bool:
+        return (
+            isinstance(other, Mapping) and len(other) == len(self) and not changed_keys(self, other)
+        )
+
 
 class _Values(ValuesView[V]):
     _mapping: Layered[Any, V]
 
     def __iter__(self) -> Iterator[V]:
         return iter(self._mapping.merged().values())
+
+
+class Members(Set[K]):  # noqa: PLW1641 - a hash would read all members
+    """An immutable set that keeps its order.  Copies and their differences are as in `edited`."""
+
+    __slots__ = ("_table",)
+
+    def __init__(self, members: Iterable[K] = ()) -> None:
+        self._table: Mapping[K, None] = dict.fromkeys(members)
+
+    def edited(self, gone: Iterable[K], come: Iterable[K]) -> "Members[K]":
+        """This set without `gone` and then with `come`; the same object if that changes nothing."""
+        table = edited(self._table, gone, dict.fromkeys(come))
+        if table is self._table:
+            return self
+        copy: Members[K] = Members()
+        copy._table = table
+        return copy
+
+    def __sub__(self, other: Set[Any]) -> "Members[K]":
+        if isinstance(other, Members):
+            return Members(filter(self.__contains__, changed_keys(other._table, self._table)))
+        return Members(filterfalse(other.__contains__, self))
+
+    def __eq__(self, other: object) -> bool:
+        return self._table == other._table if isinstance(other, Members) else super().__eq__(other)
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._table
+
+    def __iter__(self) -> Iterator[K]:
+        return iter(self._table)
+
+    def __len__(self) -> int:
+        return len(self._table)
+
+    def __repr__(self) -> str:
+        return f"Members({list(self)})"

@@ -8,10 +8,12 @@ of a chain are replaced: a packet sees all old ones or all new ones.
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import filterfalse
+from collections.abc import Set as AbstractSet
 from typing import TypeVar
 
 import msgspec
+
+from swarmd.lib.layered import Members, changed_keys, edited
 
 _BLOCK = re.compile(r"^\t(chain|set|map) (\S+) \{\n(.*?)^\t\}$", re.MULTILINE | re.DOTALL)
 _COUNTER = re.compile(r"^\tcounter (\S+) \{$", re.MULTILINE)
@@ -34,12 +36,21 @@ class Set(msgspec.Struct, frozen=True):
     #: "type ipv4_addr", or for a map "type ipv4_addr : verdict"
     declaration: str
     #: "KEY", or for a map "KEY : VALUE"
-    elements: frozenset[str]
+    elements: AbstractSet[str]
 
     @property
     def keyword(self) -> str:
         """The nft keyword for this object: "map" or "set"."""
         return "map" if " : " in self.declaration else "set"
+
+
+class Counter(msgspec.Struct, frozen=True):
+    """A named counter.  It keeps its value while rules change."""
+
+    name: str
+
+
+Part = Chain | Set | Counter
 
 
 class Table(msgspec.Struct, frozen=True):
@@ -51,38 +62,35 @@ class Table(msgspec.Struct, frozen=True):
     sets: Mapping[str, Set] = {}
     #: somebody switched it off
     is_dormant: bool = False
-    #: named counters; each keeps its value while rules change
-    counters: frozenset[str] = frozenset()
+    counters: Mapping[str, Counter] = {}
 
     @property
     def is_empty(self) -> bool:
         """Whether it has no chains, sets or counters."""
         return not (self.chains or self.sets or self.counters)
 
-    def having(
-        self, parts: Iterable[Chain | Set], *, instead_of: Iterable[Chain | Set] = ()
-    ) -> "Table":
-        """This table with more chains and sets, or with others."""
+    @property
+    def parts(self) -> list[Part]:
+        """All its chains, sets and counters."""
+        return [*self.chains.values(), *self.sets.values(), *self.counters.values()]
+
+    def having(self, parts: Iterable[Part], *, instead_of: Iterable[Part] = ()) -> "Table":
+        """This table with more parts, or with others.  The cost does not grow with the table."""
         new, old = list(parts), list(instead_of)
         chains = _replaced(self.chains, Chain, old, new)
         sets = _replaced(self.sets, Set, old, new)
-        return Table(self.name, chains, sets, self.is_dormant, self.counters)
+        counters = _replaced(self.counters, Counter, old, new)
+        return Table(self.name, chains, sets, self.is_dormant, counters)
 
 
-P = TypeVar("P", Chain, Set)
+P = TypeVar("P", Chain, Set, Counter)
 
 
 def _replaced(
-    known: Mapping[str, P], kind: type[P], old: Iterable[Chain | Set], new: Iterable[Chain | Set]
+    known: Mapping[str, P], kind: type[P], old: Iterable[Part], new: Iterable[Part]
 ) -> Mapping[str, P]:
-    """The same object if nothing changes, which spares `changes` the comparison."""
     gone, come = ({p.name: p for p in parts if isinstance(p, kind)} for parts in (old, new))
-    if gone == come:
-        return known
-    found = {**known, **come}
-    for name in gone.keys() - come.keys():
-        del found[name]
-    return found
+    return edited(known, gone, come) if gone or come else known
 
 
 def hook(kind: str, place: str, priority: int) -> str:
@@ -123,7 +131,8 @@ def _lines(before: Table, wanted: Table) -> Iterator[str]:
     table = wanted.name
     filled, unwanted = _difference(before.chains, wanted.chains)
     changed_sets, unwanted_sets = _difference(before.sets, wanted.sets)
-    yield from _counter_lines("add", table, wanted.counters - before.counters)
+    counters, unwanted_counters = _difference(before.counters, wanted.counters)
+    yield from _counter_lines("add", table, (counter.name for counter in counters))
     for chain in filled:
         yield from _empty_chain(table, before.chains.get(chain.name), chain)
     yield from (f"flush chain {table} {name}" for name in unwanted)
@@ -133,16 +142,13 @@ def _lines(before: Table, wanted: Table) -> Iterator[str]:
         yield from (f"add rule {table} {chain.name} {rule}" for rule in chain.rules)
     yield from (f"delete {before.sets[name].keyword} {table} {name}" for name in unwanted_sets)
     yield from (f"delete chain {table} {name}" for name in unwanted)
-    yield from _counter_lines("delete", table, before.counters - wanted.counters)
+    yield from _counter_lines("delete", table, unwanted_counters)
 
 
 def _difference(before: Mapping[str, P], wanted: Mapping[str, P]) -> tuple[list[P], list[str]]:
     """The new or changed objects, and the names of those that are no longer wanted."""
-    if before is wanted:
-        return [], []
-    pairs = zip(map(before.get, wanted), wanted.values(), strict=True)
-    changed = [new for old, new in pairs if old is not new and old != new]
-    return changed, list(filterfalse(wanted.__contains__, before))
+    names = changed_keys(before, wanted)
+    return [wanted[n] for n in names if n in wanted], [n for n in names if n not in wanted]
 
 
 def _counter_lines(verb: str, table: str, names: Iterable[str]) -> list[str]:
@@ -160,7 +166,7 @@ def _set_lines(table: str, before: Set | None, wanted: Set) -> Iterator[str]:
     place = f"{table} {wanted.name}"
     if before is None or before.declaration != wanted.declaration:
         yield f"add {wanted.keyword} {place} {{ {wanted.declaration}; }}"
-    known = before.elements if before else frozenset()
+    known = before.elements if before else Members()
     keys = (element.partition(" : ")[0] for element in known - wanted.elements)
     yield from element_lines("delete", place, sorted(keys))
     yield from element_lines("add", place, sorted(wanted.elements - known))
@@ -182,9 +188,9 @@ def read_table(name: str, listed: str) -> Table | None:
     """
     if not listed.startswith("table "):
         return None
-    counters = frozenset(_COUNTER.findall(listed))
-    table = Table(name, is_dormant="\n\tflags dormant" in listed, counters=counters)
-    return table.having(_read_part(*block) for block in _BLOCK.findall(listed))
+    table = Table(name, is_dormant="\n\tflags dormant" in listed)
+    blocks = (_read_part(*block) for block in _BLOCK.findall(listed))
+    return table.having([*map(Counter, _COUNTER.findall(listed)), *blocks])
 
 
 def _read_part(keyword: str, name: str, body: str) -> Chain | Set:

@@ -1,17 +1,13 @@
 """The data plane of one node: the input of its overlay, mesh, VIPs and resolver.
 
 The leader computes it from the committed state and sends it to the node.  The node only removes
-backends that it knows to be dead (`without`).  A node that reaches no manager keeps its last data
+backends that it knows to be dead (`daemon.serving`).  A node that reaches no manager keeps its last data
 plane.
 
 Addresses are text without prefix length, in tuples with at most one per family.
 """
 
-import operator
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import TypeVar
-
-import msgspec
+from collections.abc import Mapping
 
 from swarmd.defaults import TUNNEL_PORT, VXLAN_PORT
 from swarmd.lib.remembered import Remembered
@@ -19,9 +15,6 @@ from swarmd.model.base import Record
 from swarmd.model.devices import tunnel_address
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.network import Segment, with_ipv6
-
-R = TypeVar("R", bound=Record)
-
 
 #: The task id of a node's own endpoint.
 NO_TASK = TaskID("")
@@ -222,67 +215,3 @@ class LocalTask(Record, frozen=True, kw_only=True, gc=False):
     host_ports: tuple[tuple[str, int], ...] = ()
     #: our resolver, for a plain container whose engine was not told of it; else empty
     resolver: str = ""
-
-
-_Predicate = Callable[[Backend], bool]
-_Backends = tuple[Backend, ...]
-_Choice = Callable[[ServiceNetwork], _Backends]
-
-
-def without(plane: DataPlane, is_gone: _Predicate) -> DataPlane:
-    """The plane without the backends that are gone; unchanged parts keep their identity.
-
-    Their endpoints stay: they get no new connections, and a node that turns out to be alive is
-    reachable at once.
-    """
-
-    def kept(part: ServiceNetwork) -> _Backends:
-        return tuple(backend for backend in part.backends if not is_gone(backend))
-
-    return _keeping(plane, kept)
-
-
-def preferring(plane: DataPlane, is_preferred: Callable[[NetworkID, Backend], bool]) -> DataPlane:
-    """The plane with only the preferred backends, wherever a service has one in a network.
-
-    Elsewhere all backends stay.  Unchanged parts keep their identity.
-    """
-
-    def kept(part: ServiceNetwork) -> _Backends:
-        return tuple(b for b in part.backends if is_preferred(part.network_id, b)) or part.backends
-
-    return _keeping(plane, kept)
-
-
-def published(plane: DataPlane) -> Iterator[tuple[PlanePort, tuple[Backend, ...]]]:
-    """Each published port with its backends in the ingress network, in the order of services."""
-    return iter(_published(plane))
-
-
-# The mesh, the relay and their reservations ask a dozen times for each plane.
-@Remembered
-def _published(plane: DataPlane) -> Sequence[tuple[PlanePort, _Backends]]:
-    ingress = plane.ingress
-    if ingress is None:
-        return ()
-    parts = ((one.ports, one.in_network(ingress.id)) for one in plane.services if one.ports)
-    return [(port, part.backends if part else ()) for ports, part in parts for port in ports]
-
-
-def _keeping(plane: DataPlane, kept: _Choice) -> DataPlane:
-    services = tuple(_service_keeping(service, kept) for service in plane.services)
-    return _changed(plane, plane.services, services=services)
-
-
-def _service_keeping(service: PlaneService, kept: _Choice) -> PlaneService:
-    networks = tuple(
-        _changed(part, part.backends, backends=kept(part)) for part in service.networks
-    )
-    return _changed(service, service.networks, networks=networks)
-
-
-def _changed(record: R, before: Sequence[object], **after: Sequence[object]) -> R:
-    """The record with the new items, or itself if they are those it has."""
-    (items,) = after.values()
-    is_same = len(items) == len(before) and all(map(operator.is_, items, before))
-    return record if is_same else msgspec.structs.replace(record, **after)

@@ -3,26 +3,47 @@
 A plane shares what did not change with the plane before it, so records are compared by identity.
 """
 
-import operator
 from collections import deque
-from collections.abc import Iterable, Sequence
-from itertools import compress, count
-from typing import TypeVar
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Generic, TypeVar
 
+import msgspec
 from msgspec.structs import replace
 
-from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork, PlaneService
+from swarmd.lib.layered import edited
+from swarmd.model.dataplane import DataPlane, PlaneNetwork, PlaneService, ServiceNetwork
+from swarmd.model.ids import NetworkID, ServiceID
 
 T = TypeVar("T")
+K = TypeVar("K")
+V = TypeVar("V")
+Difference = tuple[tuple[T, ...], tuple[T, ...]]
 
 #: So many records are compared at once.
 _STRIDE = 64
+#: (old, new, their difference) of the last changes: each of a node's loops asks about the same.
+_known: deque[tuple[object, object, Difference[Any]]] = deque(maxlen=16)
 
 
-def differing(old: Sequence[T], new: Sequence[T]) -> tuple[tuple[T, ...], tuple[T, ...]]:
+def differing(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
     """The (removed, added) records.  An equal copy may count as both."""
     if old is new:
         return (), ()
+    for then, now, difference in _known:
+        if then is old and now is new:
+            return difference
+    difference = _compared(old, new)
+    note_difference(old, new, difference)
+    return difference
+
+
+def note_difference(old: tuple[T, ...], new: tuple[T, ...], difference: Difference[T]) -> None:
+    """Spare `differing` the comparison, which reads all records."""
+    if len(new) > _STRIDE:
+        _known.appendleft((old, new, difference))
+
+
+def _compared(old: Sequence[T], new: Sequence[T]) -> Difference[T]:
     left: list[T] = []
     right: list[T] = []
     here = there = 0
@@ -50,37 +71,12 @@ def _but(records: Iterable[T], others: Iterable[T]) -> tuple[T, ...]:
     return tuple(record for record in records if id(record) not in known)
 
 
-_Endpoints = tuple[Endpoint, ...]
-
-
-_Difference = tuple[_Endpoints, _Endpoints]
-#: (old, new, their difference) of the last changes: each of a node's loops asks about the same.
-_known: deque[tuple[_Endpoints, _Endpoints, _Difference]] = deque(maxlen=4)
-
-
-def differing_endpoints(old: _Endpoints, new: _Endpoints) -> _Difference:
-    """Like `differing`, but cached."""
-    if old is new:
-        return (), ()
-    for then, now, difference in _known:
-        if then is old and now is new:
-            return difference
-    difference = differing(old, new)
-    note_difference(old, new, difference)
-    return difference
-
-
-def note_difference(old: _Endpoints, new: _Endpoints, difference: _Difference) -> None:
-    """Spare `differing_endpoints` the comparison, which reads all endpoints."""
-    _known.appendleft((old, new, difference))
-
-
 def moved_tasks(old: PlaneNetwork, new: PlaneNetwork) -> tuple[PlaneNetwork, PlaneNetwork] | None:
     """The network with only the removed, and only the added task endpoints.
 
     None if anything else differs.
     """
-    gone, come = differing_endpoints(old.endpoints, new.endpoints)
+    gone, come = differing(old.endpoints, new.endpoints)
     is_alike = replace(old, endpoints=()) == replace(new, endpoints=())
     if not is_alike or not all(endpoint.task_id for endpoint in (*gone, *come)):
         return None
@@ -99,41 +95,55 @@ def is_same_nearby(old: DataPlane, new: DataPlane) -> bool:
     )
 
 
-def with_other_backends(old: DataPlane, new: DataPlane) -> Sequence[PlaneService] | None:
-    """The services whose backends may differ; None if services or networks differ in more.
-
-    Endpoints do not count.
-    """
-    replaced = _replaced_services(old, new)
-    return replaced[1] if replaced else None
-
-
-def still_served(old: DataPlane, new: DataPlane) -> Sequence[PlaneService] | None:
-    """Like `with_other_backends`; also None if a service got its first backend or lost its last."""
-    replaced = _replaced_services(old, new)
-    if replaced is None:
-        return None
-    then, now = ([bool(n.backends) for s in one for n in s.networks] for one in replaced)
-    return replaced[1] if then == now else None
+def has_same_networks(old: DataPlane, new: DataPlane) -> bool:
+    """Whether the networks differ only in their endpoints."""
+    return len(old.networks) == len(new.networks) and all(
+        then is now or replace(then, endpoints=()) == replace(now, endpoints=())
+        for then, now in zip(old.networks, new.networks, strict=True)
+    )
 
 
-def _replaced_services(
+def changed_services(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane]:
+    """Both planes with only the services that differ; with all if the networks differ."""
+    if not has_same_networks(old, new):
+        return old, new
+    gone, come = differing(old.services, new.services)
+    return replace(old, services=gone), replace(new, services=come)
+
+
+#: A service and its part in one network.
+Membership = tuple[PlaneService, ServiceNetwork]
+
+
+def changed_memberships(
     old: DataPlane, new: DataPlane
-) -> tuple[Sequence[PlaneService], Sequence[PlaneService]] | None:
-    """The services before and after, if they differ only in their backends."""
-    if len(old.services) != len(new.services):
-        return None
-    places = list(compress(count(), map(operator.is_not, old.services, new.services)))
-    gone, come = ([one.services[place] for place in places] for one in (old, new))
-    return (gone, come) if _outline(old.networks, gone) == _outline(new.networks, come) else None
+) -> Iterator[tuple[tuple[ServiceID, NetworkID], Membership | None, Membership | None]]:
+    """For `changed_services`: each of their networks, and what they were and are in it."""
+    gone, come = (
+        {(one.id, part.network_id): (one, part) for one in plane.services for part in one.networks}
+        for plane in changed_services(old, new)
+    )
+    return ((key, gone.get(key), come.get(key)) for key in gone | come)
 
 
-def _outline(networks: Iterable[PlaneNetwork], services: Iterable[PlaneService]) -> list[object]:
-    """All but endpoints and backends."""
-    return [
-        *(replace(network, endpoints=()) for network in networks),
-        *(
-            replace(service, networks=tuple(replace(n, backends=()) for n in service.networks))
-            for service in services
-        ),
-    ]
+class Derived(msgspec.Struct, Generic[K, V], frozen=True):
+    """Values derived from the services of a plane, under keys that no two of them should share."""
+
+    plane: DataPlane = DataPlane()
+    values: Mapping[K, V] = {}
+    #: two services do share a key, so one's removal must not delete it
+    has_clash: bool = False
+
+    def following(
+        self,
+        plane: DataPlane,
+        sources: Callable[[DataPlane], Iterable[tuple[K, T]]],
+        derive: Callable[[K, T, V | None], V],
+    ) -> "Derived[K, V]":
+        """The same for a later plane.  `derive` gets each changed source and its last value."""
+        old, new = (self.plane, plane) if self.has_clash else changed_services(self.plane, plane)
+        gone, come = dict(sources(old)), list(sources(new))
+        values = edited(
+            self.values, gone, {key: derive(key, one, self.values.get(key)) for key, one in come}
+        )
+        return Derived(plane, values, len(values) != len(self.values) - len(gone) + len(come))

@@ -9,7 +9,6 @@ differs, it has missed a change and requests all parts again.
 """
 
 from bisect import bisect_left
-from collections.abc import Mapping
 from functools import cache
 from hashlib import blake2b
 from typing import Generic, TypeAlias, TypeVar, assert_never
@@ -156,9 +155,14 @@ class _Sorted(Generic[K, V]):
     def __init__(self) -> None:
         self._keys: list[K] = []
         self._values: list[V] = []
-        self._whole: tuple[V, ...] | None = ()
+        self._whole: tuple[V, ...] = ()
+        #: what was removed from `_whole` since
+        self._gone: dict[K, V] = {}
         #: not in their places yet: a whole plane comes in any order
         self._new: dict[K, V] = {}
+
+    def __len__(self) -> int:
+        return len(self._keys) + len(self._new)
 
     def set(self, key: K, value: V | None) -> V | None:
         """Replace; None removes.  Returns what was there."""
@@ -166,28 +170,23 @@ class _Sorted(Generic[K, V]):
         place = bisect_left(self._keys, key)
         if self._keys[place : place + 1] == [key]:
             del self._keys[place]
-            before = self._values.pop(place)
+            before = self._gone[key] = self._values.pop(place)
         if value is not None:
             self._new[key] = value
-        if value is not before:
-            self._whole = None
         return before
-
-    def get(self, key: K) -> V | None:
-        """The value as of the last `whole`, if it was not set since."""
-        place = bisect_left(self._keys, key)
-        return self._values[place] if self._keys[place : place + 1] == [key] else None
 
     def whole(self) -> tuple[V, ...]:
         """All values."""
+        if not (self._gone or self._new):
+            return self._whole
         # In order, so that a whole plane is only appended.
         for key in sorted(self._new):
             place = bisect_left(self._keys, key)
             self._keys.insert(place, key)
             self._values.insert(place, self._new[key])
-        self._new.clear()
-        if self._whole is None:
-            self._whole = tuple(self._values)
+        gone, come = (tuple(one[key] for key in sorted(one)) for one in (self._gone, self._new))
+        last, self._whole, self._gone, self._new = self._whole, tuple(self._values), {}, {}
+        note_difference(last, self._whole, (gone, come))
         return self._whole
 
 
@@ -199,9 +198,6 @@ class _Network:
         #: the nodes' own first: (1 if it is a task's, id)
         self.endpoints: _Sorted[tuple[int, str], Endpoint] = _Sorted()
         self._network: PlaneNetwork | None = None
-        #: the endpoints as of the last `whole`, and what it had under the keys that were set since
-        self._last: tuple[Endpoint, ...] = ()
-        self._replaced: dict[tuple[int, str], Endpoint | None] = {}
 
     def replace_header(self, header: NetworkPart) -> None:
         self.header, self._network = header, None
@@ -210,7 +206,6 @@ class _Network:
         """Returns the one that was there."""
         key = (1, str(part.task_id)) if part.task_id else (0, str(part.node_id))
         before = self.endpoints.set(key, part.endpoint)
-        self._replaced.setdefault(key, before)
         self._network = None
         return msgspec.structs.replace(part, endpoint=before) if before else None
 
@@ -218,12 +213,6 @@ class _Network:
         if self._network is None:
             assert self.header.network is not None
             endpoints = self.endpoints.whole()
-            keys = sorted(self._replaced)
-            gone, come = (
-                tuple(filter(None, map(one.get, keys))) for one in (self._replaced, self.endpoints)
-            )
-            note_difference(self._last, endpoints, (gone, come))
-            self._last, self._replaced = endpoints, {}
             self._network = msgspec.structs.replace(self.header.network, endpoints=endpoints)
         return self._network
 
@@ -234,11 +223,9 @@ class _Service:
     def __init__(self) -> None:
         self.headers: dict[NetworkID, ServicePart] = {}
         self.backends: dict[NetworkID, _Sorted[str, Backend]] = {}
-        self._service: PlaneService | None = None
 
     def set_header(self, part: ServicePart) -> ServicePart | None:
         """Returns the one that was there."""
-        self._service = None
         before = self.headers.pop(part.network_id, None)
         if part.part is not None:
             self.headers[part.network_id] = part
@@ -246,37 +233,32 @@ class _Service:
 
     def set_backend(self, part: BackendPart) -> BackendPart | None:
         """Returns the one that was there."""
-        self._service = None
         backends = self.backends.setdefault(part.network_id, _Sorted())
         before = backends.set(part.task_id, part.backend)
         return msgspec.structs.replace(part, backend=before) if before else None
 
     @property
     def is_empty(self) -> bool:
-        return not self.headers and not any(b.whole() for b in self.backends.values())
+        return not self.headers and not any(self.backends.values())
 
     def drop(self, network_id: NetworkID) -> None:
-        self._service = None
         self.headers.pop(network_id, None)
         self.backends.pop(network_id, None)
 
-    def whole(self) -> PlaneService:
-        """Must have a header."""
-        if self._service is None:
-            headers = sorted(self.headers.values(), key=lambda header: header.position)
-            self._service = PlaneService(
-                id=headers[0].id,
-                name=headers[0].name,
-                stack=headers[0].stack,
-                networks=tuple(map(self._part, headers)),
-                ports=headers[0].ports,
-            )
-        return self._service
+    def whole(self) -> PlaneService | None:
+        """None without a header."""
+        headers = sorted(self.headers.values(), key=lambda header: header.position)
+        if not headers:
+            return None
+        first, networks = headers[0], tuple(map(self._part, headers))
+        return PlaneService(
+            id=first.id, name=first.name, stack=first.stack, networks=networks, ports=first.ports
+        )
 
     def _part(self, header: ServicePart) -> ServiceNetwork:
         assert header.part is not None
-        backends = self.backends.get(header.network_id)
-        return msgspec.structs.replace(header.part, backends=backends.whole() if backends else ())
+        known = self.backends.get(header.network_id)
+        return msgspec.structs.replace(header.part, backends=() if known is None else known.whole())
 
 
 class PlaneMirror:
@@ -295,6 +277,9 @@ class PlaneMirror:
         self._nodes: _Sorted[str, PlaneNode] = _Sorted()
         self._networks: dict[NetworkID, _Network] = {}
         self._services: dict[ServiceID, _Service] = {}
+        #: as of the last plane, and the ids of those that changed since
+        self._shown: _Sorted[str, PlaneService] = _Sorted()
+        self._changed: set[ServiceID] = set()
 
     def take(self, change: PlaneChange) -> DataPlane | None:
         """Apply a message and return the plane; None while `change.has_more`."""
@@ -321,11 +306,11 @@ class PlaneMirror:
                 endpoint = self._networks[part.network_id].set_endpoint(part)
                 replace(part.network_id, endpoint, part if part.endpoint else None)
             case ServicePart():
-                header = self._service(part.id).set_header(part)
+                header = self._changing(part.id).set_header(part)
                 replace(part.network_id, header, part if part.part else None)
                 self._prune(part.id)
             case BackendPart():
-                backend = self._service(part.service_id).set_backend(part)
+                backend = self._changing(part.service_id).set_backend(part)
                 replace(part.network_id, backend, part if part.backend else None)
                 self._prune(part.service_id)
             case _:
@@ -340,14 +325,15 @@ class PlaneMirror:
         if part.network is None:
             self._networks.pop(part.id, None)
             for service_id in list(self._services):
-                self._services[service_id].drop(part.id)
+                self._changing(service_id).drop(part.id)
                 self._prune(service_id)
         elif known is not None:
             known.replace_header(part)
         else:
             self._networks[part.id] = _Network(part)
 
-    def _service(self, service_id: ServiceID) -> _Service:
+    def _changing(self, service_id: ServiceID) -> _Service:
+        self._changed.add(service_id)
         return self._services.setdefault(service_id, _Service())
 
     def _prune(self, service_id: ServiceID) -> None:
@@ -356,11 +342,14 @@ class PlaneMirror:
 
     def _whole(self) -> DataPlane:
         networks = sorted(self._networks.values(), key=lambda n: (n.header.created_at, n.header.id))
-        services: Mapping[ServiceID, _Service] = self._services
+        for service_id in self._changed:
+            service = self._services.get(service_id)
+            self._shown.set(service_id, service.whole() if service else None)
+        self._changed = set()
         return DataPlane(
             node_id=self._node_id,
             nodes=self._nodes.whole(),
             networks=tuple(network.whole() for network in networks),
-            services=tuple(services[i].whole() for i in sorted(services) if services[i].headers),
+            services=self._shown.whole(),
             vxlan_port=self._vxlan_port,
         )

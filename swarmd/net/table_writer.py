@@ -64,7 +64,7 @@ class TableWriter:
 async def list_set(kernel: Kernel, table: str, name: str, *, pid: int = 0) -> frozenset[str] | None:
     """The elements of a set; None if there is no such set."""
     found = read_table(table, await _listed(kernel, pid, "list", "set", *table.split(), name))
-    return found.sets[name].elements if found else None
+    return frozenset(found.sets[name].elements) if found else None
 
 
 async def list_table(kernel: Kernel, name: str, *options: str, pid: int = 0) -> str:

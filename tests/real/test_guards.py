@@ -6,10 +6,9 @@ import sys
 import pytest
 from msgspec.structs import replace
 
-from swarmd.ingress.rules import HostRules
 from swarmd.lib.ruleset import changes
 from swarmd.overlay import tunnel
-from tests.planes import plane
+from tests.planes import HostTables, plane
 
 pytestmark = pytest.mark.real
 
@@ -89,7 +88,7 @@ def without(table, words):
 
 
 def test_another_host_cannot_send_into_a_flow_between_two_tasks():
-    table = HostRules().of(plane())[0]
+    table = HostTables().of(plane())[0]
     assert first_received(_INTO_A_FLOW, table) == "answer"
     assert first_received(_INTO_A_FLOW, without(table, "ct reply")) == "forged"
 

@@ -9,13 +9,11 @@ import threading
 import pytest
 from msgspec.structs import replace
 
-from swarmd.ingress.balance import NO_SLOTS, family_of, to_addresses, to_ports
+from swarmd.ingress.balance import NO_TARGETS, family_of, to_addresses, to_ports
 from swarmd.ingress.lingering import leading_rules, moved_rules
 from swarmd.ingress.routes import moved_work
-from swarmd.ingress.rules import NONE_TAKEN, HostRules
-from swarmd.ingress.six import six_table
 from swarmd.ingress.vip import ContainerRules
-from swarmd.lib.ruleset import Chain, Table, changes
+from swarmd.lib.ruleset import Chain, Counter, Table, changes
 from swarmd.model.dataplane import PlanePort, PlaneService, ServiceNetwork
 from swarmd.net.conntrack import forget_closed
 from swarmd.net.netlink import hairpin_modes
@@ -24,12 +22,12 @@ from swarmd.net.nft_sockets import NftSockets, inside
 from swarmd.net.nftables import Nftables
 from swarmd.net.rtnetlink import parse_lines, send_requests
 from swarmd.overlay.entries import forwarding_lines, moved
-from tests.planes import STACK, WEB_1, WEB_2, plane, without_tasks
+from tests.planes import STACK, WEB_1, WEB_2, HostTables, backends_at, plane, without_tasks
 from tests.unit.ingress.test_rules import WEB
 
 pytestmark = pytest.mark.real
 
-EMPTY = Table("ip t", counters=frozenset({"k"})).having([Chain("c", ("accept",))])
+EMPTY = Table("ip t").having([Counter("k"), Chain("c", ("accept",))])
 MANY = [f"10.1.{number >> 8}.{number & 255}" for number in range(10_000)]
 IPV6 = ["fd00::5", "fd00::1:0", "2001:db8:1:2:3:4:5:6"]
 LINKS = """
@@ -70,9 +68,10 @@ def flows(goal, backends=MANY, *, are_ports):
 
 def slotted(before, after, port=0):
     """Services with many backends, of which some come or go."""
-    slots, tables = NO_SLOTS, []
+    targets, tables = NO_TARGETS, []
     for addresses in (before, after):
-        slots = slots.following(addresses)
+        targets = targets.following(backends_at(addresses), family_of(addresses[0]))
+        slots = targets.slots
         chain = (
             to_ports("c", "tcp", addresses, port, slots)
             if port
@@ -87,7 +86,7 @@ def slotted(before, after, port=0):
 def of_a_node(wanted):
     """The tables of the host and of a container, under names that differ."""
     web = ContainerRules(wanted).of(WEB).rules
-    return [HostRules().of(wanted)[0], six_table(wanted, NONE_TAKEN), replace(web, name="ip web")]
+    return [HostTables().of(wanted)[0], HostTables().ipv6(wanted), replace(web, name="ip web")]
 
 
 def between(before, after):

@@ -11,12 +11,11 @@ from collections import Counter
 
 import pytest
 
-from swarmd.ingress.rules import HostRules
 from swarmd.ingress.vips import VipLoop
 from swarmd.net.kernel import LinuxKernel
 from swarmd.net.table_writer import TableWriter
 from tests.beside import beside
-from tests.planes import plane, with_replicas
+from tests.planes import HostTables, plane, with_replicas
 from tests.unit.ingress.test_loops import task
 
 pytestmark = pytest.mark.real
@@ -118,7 +117,7 @@ async def test_a_virtual_address_shares_connections_evenly_after_each_change(pid
 
 
 async def test_a_published_port_shares_connections_evenly_after_each_change(pids):
-    writer, rules = TableWriter(LinuxKernel(), pid=pids[0]), HostRules()
+    writer, rules = TableWriter(LinuxKernel(), pid=pids[0]), HostTables()
     for numbers in STEPS:
         await writer.write(rules.of(with_replicas(BASE, numbers)))
         assert_even(pids[0], PORT, numbers)

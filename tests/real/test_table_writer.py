@@ -9,15 +9,13 @@ import pytest
 
 from swarmd.ingress.lingering import leading_rules, listed_backends
 from swarmd.ingress.listed import listed_tables
-from swarmd.ingress.rules import NONE_TAKEN, HostRules
-from swarmd.ingress.six import six_table
 from swarmd.ingress.vip import ContainerRules
 from swarmd.lib.ruleset import Chain, Table, hook
 from swarmd.model.dataplane import DataPlane
 from swarmd.net.kernel import LinuxKernel
 from swarmd.net.table_writer import TableWriter
 from swarmd.overlay import tunnel
-from tests.planes import NODES, WEB_1, WEB_2, plane, without_tasks
+from tests.planes import NODES, WEB_1, WEB_2, HostTables, plane, without_tasks
 from tests.unit.ingress.test_rules import WEB
 
 pytestmark = pytest.mark.real
@@ -66,7 +64,7 @@ def inside():
 
 
 def of_host(wanted):
-    return [*HostRules().of(wanted), six_table(wanted, NONE_TAKEN), tunnel.rules([4100], 4789)]
+    return [*HostTables().of(wanted), HostTables().ipv6(wanted), tunnel.rules([4100], 4789)]
 
 
 def of_container(wanted):

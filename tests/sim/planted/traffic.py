@@ -30,7 +30,7 @@ def a_port_that_leads_to_one_task(patch: pytest.MonkeyPatch) -> None:
     whole = balance.to_ports
 
     def part(chain: str, protocol: str, targets: Sequence[str], port: int, _slots):
-        return whole(chain, protocol, targets[:1], port)
+        return whole(chain, protocol, list(targets)[:1], port)
 
     patch.setattr(rules, "to_ports", part)
 
@@ -40,9 +40,9 @@ def names_told_to_everybody(patch: pytest.MonkeyPatch) -> None:
     """A resolver that does not look from which network it is asked."""
 
     def everywhere(zone: Zone, _source: str, name: str) -> Found:
-        for names in zone.names.values():
-            if name in names:
-                return Found(NOERROR, Answer(names[name]))
+        for names in zone.networks.values():
+            if (addresses := names.addresses(name)) is not None:
+                return Found(NOERROR, Answer(addresses))
         return Found(REFUSED)
 
     patch.setattr(server, "resolve", everywhere)

@@ -2,14 +2,15 @@
 
 import random
 import re
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
 
 from swarmd.daemon.serving import Serving
 from swarmd.dns.zone import Zones
+from swarmd.ingress.published import Taken
 from swarmd.ingress.routes import moved_work, route_work, wanted_routes
-from swarmd.ingress.rules import HostRules
 from swarmd.ingress.vip import ContainerRules
 from swarmd.lib.ruleset import changes
 from swarmd.model.dataplane import (
@@ -19,7 +20,6 @@ from swarmd.model.dataplane import (
     PlaneNetwork,
     PlanePort,
     ServiceNetwork,
-    without,
 )
 from swarmd.model.planechanges import differing
 from swarmd.model.planeparts import (
@@ -31,6 +31,8 @@ from swarmd.model.planeparts import (
     ServicePart,
 )
 from swarmd.sim.kernel import applied
+from tests.planes import HostTables, keeping, without
+from tests.unit.dns.test_zone import answers
 
 pytestmark = pytest.mark.parametrize("seed", range(4))
 
@@ -44,16 +46,36 @@ def node(number, *, is_there):
         yield EndpointPart(network_id=net, node_id=own.node_id, endpoint=own if is_there else None)
 
 
-def service(number, *, is_there):
-    """Services share aliases with one another, and with host names of tasks."""
-    ports = (
-        PlanePort(protocol=("tcp", "udp")[number % 2], published_port=80 + number, target_port=1),
+def service(number, *, is_there, kind=0):
+    """Services share aliases with one another, and with host names of tasks.
+
+    Each `kind` has other settings.  Some have the port or the virtual address of another service.
+    """
+    wakes, place = kind == 1, (number + (kind == 2)) % SERVICES
+    port = PlanePort(
+        protocol=("tcp", "udp")[place % 2], published_port=80 + place, target_port=1, wakes=wakes
     )
+    ports = (port, replace(port, published_port=90 + number))[: (1, 2, 1, 0)[kind]]
     for net in NETWORKS:
-        aliases, vips = (f"s{number}", f"name{number % 3}"), (f"10.{net}.2.{number}",)
-        shown = ServiceNetwork(network_id=net, aliases=aliases, virtual_ips=vips[: number % 4])
-        names = {"id": f"s{number}", "name": f"shop_s{number}", "stack": "shop"}
+        shown = ServiceNetwork(
+            network_id=net,
+            aliases=(f"s{number}", f"name{(number + kind) % 3}"),
+            virtual_ips=(f"10.{net}.2.{place}",)[: number % 4],
+            is_counted=kind in (1, 3),
+            wakes=wakes,
+            port_map=(("udp", 53, 5353),) if kind == 3 else (),
+        )
+        names = {
+            "id": f"s{number}",
+            "name": f"shop_s{number}",
+            "stack": "" if kind == 3 else "shop",
+        }
         yield ServicePart(**names, network_id=net, ports=ports, part=shown if is_there else None)
+
+
+def tasks_of(number, *, is_there):
+    for one in range(number, TASKS, SERVICES):
+        yield from task(one, is_there=is_there)
 
 
 def task(number, *, is_there):
@@ -84,35 +106,63 @@ def planes(draw):
     parts += (p for make, count in kinds for n in range(count) for p in make(n, is_there=True))
     yield mirror.take(PlaneChange(parts=tuple(parts), is_complete=True, node_id="n0"))
     for _ in range(80):
-        parts = []
-        for make, count in draw.choices(kinds, (1, 1, 12), k=draw.choice((1, 1, 3, 60))):
+        parts, other = [], partial(service, kind=draw.randrange(4))
+        choices = [*kinds, (other, SERVICES), (tasks_of, SERVICES)]
+        for make, count in draw.choices(choices, (1, 1, 12, 2, 1), k=draw.choice((1, 1, 3, 60))):
             parts += make(draw.randrange(count), is_there=draw.random() < 0.6)
+        if draw.random() < 0.1:
+            parts.append(NetworkPart(id="1", network=replace(second, name=draw.choice("ab"))))
         yield mirror.take(PlaneChange(parts=tuple(parts)))
 
 
 def test_records_that_came_and_went_are_found_wherever_they_are(seed):
     draw, records = random.Random(seed), [object() for _ in range(500)]
     for share in (0, 0.1, 0.9, 0.999):
-        old, new = ([one for one in records if draw.random() < p] for p in (0.99, share))
+        old, new = (tuple(one for one in records if draw.random() < p) for p in (0.99, share))
         gone, come = differing(old, new)
         assert (set(gone), set(come)) == (set(old) - set(new), set(new) - set(old))
 
 
 def test_names_are_the_same(seed):
-    zones = Zones()
+    titles = [f"{start}{n}" for start in ("s", "shop_s", "name", "pair") for n in range(7)]
+    names = [*titles, *(f"tasks.{title}" for title in titles), *(f"10.1.2.{n}" for n in range(7))]
+    names += (form.format(n) for form in ("t{}", "10.1.1.{}") for n in range(0, TASKS, 3))
+    zones, known = Zones(), set()
     for plane in planes(random.Random(seed)):
-        assert zones.of(plane) == Zones().of(plane)
+        found = answers(zones.of(plane), names)
+        assert found == answers(Zones().of(plane), names)
+        known.update(one.answer.addresses for one, _ in found)
+    assert len(known) > 100
 
 
 def meaning(ruleset):
-    """Its lines without what depends on history: slots, sizes, and which backend comes first."""
-    ruleset = re.sub(r"(slots_\w+)_\d+( \d+ :)?|(?<=; size )\d+", r"\1", ruleset)
-    ruleset = re.sub(r"mod \d+ (map @.*\n.* dnat to )[\d.]+", r"\1", ruleset)
-    return sorted(ruleset.splitlines())
+    """Its lines without what depends on history: which backends have slots, and which comes first."""
+    lines = set()
+    for line in ruleset.splitlines():
+        if slot := re.fullmatch(r"add element (.+) slots_(\w+)_\d+ \d+ : (\S+)", line):
+            lines.add(slot.groups())
+        elif listed := re.fullmatch(r"add rule (\S+ \S+) (\w+) .*numgen .*\{(.+)\}", line):
+            lines.update((*listed.group(1, 2), one) for one in re.findall(r": (10[\d.]+)", line))
+        elif "slots_" not in line:
+            lines.add(re.sub(r"dnat to 10[\d.]+", "dnat to a backend", line))
+    return lines
+
+
+def taken(plane):
+    """Other programs have some ports now and then."""
+    count = len(plane.ingress.endpoints)
+    return Taken(frozenset({("tcp", 80 + count % 7)}), frozenset({("udp", 80 + count % 3)}))
+
+
+def has_clash(plane):
+    ports = [port.published_port for one in plane.services for port in one.ports]
+    vips = [vip for one in plane.services for part in one.networks for vip in part.virtual_ips]
+    return len({*ports, *vips}) < len(ports) + len(vips)
 
 
 def in_host():
-    return HostRules().of
+    tables = HostTables()
+    return lambda plane: [*tables.of(plane, taken(plane)), tables.ipv6(plane, taken(plane))]
 
 
 def in_container():
@@ -135,12 +185,13 @@ def in_container():
 
 @pytest.mark.parametrize("place", [in_host, in_container])
 def test_the_kernel_has_the_same_rules(seed, place):
-    follow, before, kernel = place(), (None, None), ""
+    follow, before, kernel = place(), (None,) * 3, ""
     for plane in planes(random.Random(seed)):
         tables = follow(plane)
         before, kernel = tables, applied(kernel, "".join(map(changes, before, tables)))
         anew = applied("", "".join(changes(None, table) for table in place()(plane)))
-        assert meaning(kernel) == meaning(anew)
+        # Of two services with one port or address, either may get it.
+        assert meaning(kernel) == meaning(anew) or has_clash(plane)
 
 
 def test_the_same_routes_are_added_and_deleted(seed):
@@ -152,7 +203,7 @@ def test_the_same_routes_are_added_and_deleted(seed):
 
 def test_the_same_tasks_serve(seed):
     draw, serving = random.Random(seed), Serving("n0")
-    here, dead, withdrawn = set(), set(), set()
+    here, dead, withdrawn, unreached = set(), set(), set(), set()
     serving.serve(here)
 
     def is_gone(backend):
@@ -160,10 +211,16 @@ def test_the_same_tasks_serve(seed):
             return backend.task_id not in here
         return backend.node_id in dead or backend.task_id in withdrawn
 
+    def expected(plane):
+        def reached(part):
+            return tuple(b for b in part.backends if b.node_id not in unreached) or part.backends
+
+        return keeping(without(plane, is_gone), reached)
+
     for plane in planes(draw):
         serving.take(plane)
         withdrawn &= {endpoint.task_id for endpoint in plane.ingress.endpoints}
-        assert serving.plane() == without(plane, is_gone)
+        assert serving.plane() == expected(plane)
         number = draw.randrange(TASKS)
         node_id, task_id = f"n{number % NODES}", f"t{number}"
         if node_id == "n0":
@@ -172,7 +229,10 @@ def test_the_same_tasks_serve(seed):
         elif draw.random() < 0.2:
             dead ^= {node_id}
             serving.live(node_id, is_alive=node_id not in dead)
+        elif draw.random() < 0.3:
+            unreached ^= {node_id}
+            serving.reach_all_but(frozenset(unreached))
         else:
             withdrawn.add(task_id)
             serving.withdraw(node_id, [task_id])
-        assert serving.plane() == without(plane, is_gone)
+        assert serving.plane() == expected(plane)

@@ -5,9 +5,9 @@ import pytest
 
 from swarmd.dns.packets import NOERROR, REFUSED, Answer
 from swarmd.dns.zone import Found, Zone, Zones, resolve, reverse, turned
-from swarmd.model.dataplane import Backend, DataPlane, PlaneService, ServiceNetwork, without
+from swarmd.model.dataplane import Backend, DataPlane, PlaneService, ServiceNetwork
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
-from tests.planes import NODES, STACK, plane, without_tasks
+from tests.planes import NODES, STACK, plane, without, without_tasks
 
 CLIENT = "10.0.1.113"
 WEB_1 = "10.0.1.101"
@@ -90,7 +90,7 @@ def test_a_hostname_is_a_name_unless_a_service_has_it() -> None:
 
 def test_an_alias_of_two_services_stands_for_both() -> None:
     wanted = with_service(plane(3), "shop_canary", STACK, aliases=("web",))
-    assert resolve(Zones().of(wanted), CLIENT, "web").answer.addresses == (*VIP, "10.0.1.201")
+    assert {*resolve(Zones().of(wanted), CLIENT, "web").answer.addresses} == {*VIP, "10.0.1.201"}
 
 
 def test_a_stacks_short_names_are_its_own_where_several_stacks_have_them() -> None:
@@ -176,6 +176,20 @@ def with_service(
     return msgspec.structs.replace(wanted, services=(*wanted.services, service))
 
 
+NAMES = ("web", "tasks.web", "shop_web", "shop_other", "web.2.web2", *VIP, *TASKS)
+
+
+def answers(zone, names):
+    """What one client of each stack is told about these names, and about these addresses."""
+    sources = {(asker.stack, asker.networks): source for source, asker in zone.askers.items()}
+    reversed_ = (".".join(reversed(name.split("."))) + ".in-addr.arpa" for name in names)
+    return [
+        (resolve(zone, source, name), reverse(zone, source, question))
+        for name, question in zip(names, reversed_, strict=True)
+        for source in sources.values()
+    ]
+
+
 def test_zones_that_follow_one_another_are_as_if_each_were_made_anew() -> None:
     zones = Zones()
     first, *more = plane(3).services
@@ -188,7 +202,7 @@ def test_zones_that_follow_one_another_are_as_if_each_were_made_anew() -> None:
         msgspec.structs.replace(plane(3), services=()),
         plane(3),
     ):
-        assert zones.of(wanted) == Zones().of(wanted)
+        assert answers(zones.of(wanted), NAMES) == answers(Zones().of(wanted), NAMES)
 
 
 def test_a_host_name_that_looks_like_an_address_leaves_that_address_its_name() -> None:
@@ -198,4 +212,4 @@ def test_a_host_name_that_looks_like_an_address_leaves_that_address_its_name() -
     odd = PlaneService(id=ServiceID("odd"), name="odd", networks=(part,))
     with_it = msgspec.structs.replace(without_it, services=(odd, *without_it.services))
     for wanted in (without_it, with_it, without_it):
-        assert zones.of(wanted) == Zones().of(wanted)
+        assert answers(zones.of(wanted), NAMES) == answers(Zones().of(wanted), NAMES)

@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from swarmd.ingress.host import HostMesh
-from swarmd.ingress.lingering import has_lost, lead_silent, next_zone, published_ways
+from swarmd.ingress.lingering import has_lost, lead_silent, next_zone
+from swarmd.ingress.published import NO_PORTS
 from swarmd.model.dataplane import DataPlane, PlanePort
 from swarmd.ports import Kernel
 from tests.planes import WEB_1, WEB_2, plane, without_tasks
@@ -14,6 +15,10 @@ from tests.unit.ingress.test_loops import Recorder, kernel
 
 UDP = PlanePort(protocol="udp", published_port=8053, target_port=53)
 ONE = "udp      17 {} src=10.9.0.9 dst=10.9.0.1 sport={} dport=8053 {}src=10.0.0.102 dst=10.9.0.9 sport=53\n"
+
+
+def published_ways(wanted):
+    return NO_PORTS.following(wanted).datagrams
 
 
 def with_udp() -> DataPlane:

@@ -14,6 +14,7 @@ from swarmd.ports import Kernel
 from swarmd.sim.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, WEB_1, WEB_2, plane, without_tasks
+from tests.unit.daemon.test_plane_changes import meaning
 from tests.unit.ingress.test_loops import Recorder, task
 from tests.unit.ingress.test_rules import container_rules
 from tests.virtual import in_virtual_time
@@ -148,4 +149,4 @@ async def test_backends_that_come_one_by_one_are_gathered() -> None:
         await asyncio.sleep(GATHER_S + REST_S)
     assert len(kernel.written) <= 2 + CHANGES * STEP_S / GATHER_S
     anew = applied("", container_rules(planes[-1], task(CLIENT_3, 8)))
-    assert rules(kernel.tables[8]) == rules(anew)
+    assert meaning("\n".join(rules(kernel.tables[8]))) == meaning("\n".join(rules(anew)))

@@ -5,18 +5,27 @@ import re
 import msgspec
 import pytest
 
-from swarmd.ingress.reserve import Taken
-from swarmd.ingress.rules import NONE_TAKEN, HostRules
+from swarmd.ingress.published import NONE_TAKEN, Taken
 from swarmd.ingress.vip import ContainerRules
 from swarmd.lib.ruleset import changes
 from swarmd.model.dataplane import (
     DataPlane,
     LocalTask,
     PlanePort,
-    without,
 )
 from swarmd.model.ids import NetworkID, ServiceID
-from tests.planes import CLIENT_3, INGRESS, NODES, STACK, WEB_1, WEB_2, plane, without_tasks
+from tests.planes import (
+    CLIENT_3,
+    INGRESS,
+    NODES,
+    STACK,
+    WEB_1,
+    WEB_2,
+    HostTables,
+    plane,
+    without,
+    without_tasks,
+)
 
 WEB = LocalTask(
     task_id=WEB_1,
@@ -39,7 +48,7 @@ def container_rules(wanted: DataPlane, task: LocalTask) -> str:
 
 
 def host_rules(wanted, taken=NONE_TAKEN):
-    return "".join(changes(None, table) for table in HostRules().of(wanted, taken))
+    return "".join(changes(None, table) for table in HostTables().of(wanted, taken))
 
 
 def lines(text: str, *words: str) -> list[str]:
@@ -48,7 +57,7 @@ def lines(text: str, *words: str) -> list[str]:
 
 
 def test_a_backend_that_leaves_changes_the_chain_of_its_port_and_nothing_else() -> None:
-    before, after = HostRules().of(plane()), HostRules().of(without_tasks(plane(), {WEB_2}))
+    before, after = HostTables().of(plane()), HostTables().of(without_tasks(plane(), {WEB_2}))
     text = "".join(map(changes, before, after))
     assert [" ".join(line.split()[:5]) for line in text.splitlines()] == [
         "flush chain ip swarmd tcp_8080",
@@ -209,7 +218,7 @@ def test_a_container_sends_no_frames_in_the_name_of_its_node() -> None:
 
 def test_no_two_base_chains_share_a_hook_and_priority() -> None:
     """Each one slows down every packet."""
-    hooks = [chain.hook for chain in HostRules().of(plane())[0].chains.values() if chain.hook]
+    hooks = [chain.hook for chain in HostTables().of(plane())[0].chains.values() if chain.hook]
     assert len(hooks) == len(set(hooks))
 
 

@@ -5,13 +5,13 @@ import asyncio
 import msgspec
 import pytest
 
+from swarmd.ingress.published import NO_PORTS, Taken
 from swarmd.ingress.relaying import RelayLoop
-from swarmd.ingress.reserve import Taken
-from swarmd.ingress.six import firewall_changes, six_table
+from swarmd.ingress.six import firewall_changes
 from swarmd.lib.ruleset import changes
 from swarmd.model.dataplane import DataPlane, PlanePort
 from tests.beside import beside
-from tests.planes import WEB_1, WEB_2, plane, without_tasks
+from tests.planes import WEB_1, WEB_2, HostTables, plane, without_tasks
 from tests.unit.ingress.test_loops import Recorder, kernel
 from tests.unit.ingress.test_rules import lines
 
@@ -20,7 +20,7 @@ WEB = frozenset({("tcp", 8080)})
 
 
 def six_rules(wanted, taken):
-    return changes(None, six_table(wanted, taken))
+    return changes(None, HostTables().ipv6(wanted, taken))
 
 
 def test_clients_are_led_to_the_relay_whatever_becomes_of_tasks() -> None:
@@ -115,7 +115,7 @@ class SixRecorder(Recorder):
 
 async def told(loop: RelayLoop, wanted: DataPlane, *, is_look: bool = False) -> None:
     """Returns when nothing more comes of it."""
-    loop.follow(wanted, NONE, is_look=is_look)
+    loop.follow(NO_PORTS.following(wanted), NONE, is_look=is_look)
     for _ in range(50):
         await asyncio.sleep(0)
 

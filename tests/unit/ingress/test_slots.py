@@ -4,14 +4,14 @@ import asyncio
 import random
 
 import pytest
+from msgspec.structs import replace
 
-from swarmd.ingress.balance import NO_SLOTS
-from swarmd.ingress.rules import HostRules
+from swarmd.ingress.balance import IPV4, NO_SLOTS, NO_TARGETS
 from swarmd.ingress.vips import GATHER_S, VipLoop
 from swarmd.lib.ruleset import changes
 from swarmd.model.dataplane import DataPlane
 from tests.beside import beside
-from tests.planes import plane, with_replicas
+from tests.planes import HostTables, backends_at, plane, with_replicas
 from tests.unit.ingress.test_loops import Recorder, kernel, task
 from tests.virtual import in_virtual_time
 
@@ -22,8 +22,8 @@ REPLACED = with_replicas(BASE, [n for n in range(10, 41) if n != 15])
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_each_backend_has_one_slot_and_the_first_gets_little_more_than_its_share(seed):
-    draw, slots, addresses = random.Random(seed), NO_SLOTS, set()
+def test_each_backend_has_one_slot_and_the_fallback_gets_little_more_than_its_share(seed):
+    draw, targets, addresses = random.Random(seed), NO_TARGETS, set()
     for _ in range(400):
         share, step = draw.choice((0.2, 0.5, 0.8)), draw.choice((1, 1, 1, 5, 200))
         for _ in range(step):
@@ -31,26 +31,49 @@ def test_each_backend_has_one_slot_and_the_first_gets_little_more_than_its_share
             (addresses.add if draw.random() < share else addresses.discard)(f"10.0.0.{number}")
         if draw.random() < 0.05:
             addresses = set(sorted(addresses)[: draw.randrange(14)])
-        fewest = 10 if slots is NO_SLOTS else 5
-        slots = slots.following(sorted(addresses))
+        fewest = 10 if targets.slots is NO_SLOTS else 5
+        targets = targets.following(backends_at(sorted(addresses)), IPV4)
+        slots = targets.slots
+        assert set(targets.addresses) == addresses
         if len(addresses) < fewest:
             assert slots is NO_SLOTS
             continue
-        assert sorted(filter(None, slots.addresses)) == sorted(addresses)
-        assert len(slots.addresses) <= slots.capacity <= 8 * len(slots.addresses)
-        missed = (slots.addresses.count("") / len(slots.addresses)) ** 3
-        assert missed <= 0.01001 / len(addresses)
+        assert slots.fallback in slots.places.keys() == addresses
+        assert set(slots.elements) == {f"{slot} : {one}" for one, slot in slots.places.items()}
+        assert sorted((*slots.places.values(), *slots.empty)) == list(range(slots.count))
+        assert slots.count <= slots.capacity <= 8 * slots.count
+        assert (len(slots.empty) / slots.count) ** 3 <= 0.01001 / len(addresses)
+
+
+def test_a_large_service_grows_and_is_updated_with_few_new_rules():
+    """A new rule makes the kernel read the whole map."""
+    backends = backends_at([f"10.0.{n // 200}.{n % 200}" for n in range(2200)])
+    targets, rules = NO_TARGETS, set()
+    grown = (backends[:end] for end in range(1000, 1200))
+    for some in (*grown, *(backends[start : start + 1200] for start in range(1000))):
+        targets = targets.following(some, IPV4)
+        rules.add(targets.slots.statements("web", 0))
+    assert len(rules) < 25
+
+
+def test_an_address_stays_while_one_of_two_backends_that_have_it_does():
+    many = backends_at([f"10.0.0.{n}" for n in range(20)])
+    twin = replace(many[0], task_id="twin")
+    targets = NO_TARGETS
+    for backends in (many, (*many, twin), many, (*many, twin), (*many[1:], twin), many[1:]):
+        targets = targets.following(backends, IPV4)
+        assert set(targets.slots.places) == {backend.addresses[0] for backend in backends}
 
 
 def test_an_update_changes_one_element_of_the_host_s_table_at_each_step():
-    rules = HostRules()
+    rules = HostTables()
     first, second, third = (rules.of(one)[0] for one in (ALL, LESS, REPLACED))
     assert changes(first, second) == "delete element ip swarmd slots_tcp_8080_32 { 5 }\n"
     assert changes(second, third) == "add element ip swarmd slots_tcp_8080_32 { 5 : 10.0.0.40 }\n"
 
 
 def test_an_update_of_just_enough_backends_keeps_their_map():
-    rules = HostRules()
+    rules = HostTables()
     ten, nine = (rules.of(with_replicas(BASE, range(10, end)))[0] for end in (20, 19))
     assert changes(ten, nine) == "delete element ip swarmd slots_tcp_8080_16 { 9 }\n"
 
@@ -113,9 +136,9 @@ async def test_only_the_container_that_sent_udp_gets_its_flows_moved():
 
 
 def test_rules_that_could_not_be_built_are_not_taken_for_built_the_next_time():
-    rules, broken = HostRules(), with_replicas(BASE, [*range(10, 20), 256])
+    rules, broken = HostTables(), with_replicas(BASE, [*range(10, 20), 256])
     rules.of(ALL)
     for _ in range(2):
         with pytest.raises(ValueError, match=r"10\.0\.0\.256"):
             rules.of(broken)
-    assert changes(None, rules.of(ALL)[0]) == changes(None, HostRules().of(ALL)[0])
+    assert changes(None, rules.of(ALL)[0]) == changes(None, HostTables().of(ALL)[0])

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from swarmd.lib import layered
-from swarmd.lib.layered import Layered, fork
+from swarmd.lib.layered import Layered, Members, changed_keys, edited, fork
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -32,3 +32,32 @@ def test_every_fork_has_the_content_and_order_of_a_copied_dict(seed, monkeypatch
     assert any(isinstance(table, Layered) for table, _ in versions)
     for table, expected in versions:
         assert list(table.items()) == list(expected.items())
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_edited_tables_and_sets_differ_as_plain_ones_do(seed, monkeypatch):
+    monkeypatch.setattr(layered, "COMPARED_SIZE", 4)
+    monkeypatch.setattr(layered, "LAYER_SIZE", 12)
+    chance, keys = random.Random(seed), range(20)
+    versions = [({}, Members(), {})]
+    for _ in range(200):
+        table, members, content = chance.choice(versions[-3:])
+        gone = chance.choices(keys, k=chance.randrange(3))
+        come = {
+            key: chance.choice((None, 1)) for key in chance.choices(keys, k=chance.randrange(4))
+        }
+        expected = {key: value for key, value in content.items() if key not in gone} | come
+        new, more = edited(table, gone, come), members.edited(gone, come)
+        assert (new is table) == (expected == content)
+        other, others, theirs = chance.choice(versions[-5:])
+        differing = {key for key, _ in theirs.items() ^ expected.items()}
+        assert sorted(changed_keys(other, new)) == sorted(differing)
+        assert (new == other, more == others) == (not differing, theirs.keys() == expected.keys())
+        assert (
+            set(more - others) == set(more - frozenset(theirs)) == expected.keys() - theirs.keys()
+        )
+        assert frozenset(theirs) - more == theirs.keys() - expected.keys()
+        versions.append((new, more, expected))
+    assert any(isinstance(table, Layered) for table, _, _ in versions)
+    for table, members, expected in versions:
+        assert (dict(table), set(members)) == (expected, set(expected))

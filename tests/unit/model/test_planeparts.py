@@ -15,7 +15,7 @@ from swarmd.model.dataplane import (
     ServiceNetwork,
 )
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
-from swarmd.model.planechanges import differing_endpoints
+from swarmd.model.planechanges import differing
 from swarmd.model.planeparts import (
     BackendPart,
     EndpointPart,
@@ -179,7 +179,7 @@ def test_the_difference_that_a_mirror_notes_leads_from_one_plane_to_the_next(mes
             for task, where in message
         )
         now = mirror.take(PlaneChange(parts=parts)).networks[0].endpoints
-        gone, come = differing_endpoints(before, now)
+        gone, come = differing(before, now)
         assert set(before) - set(gone) | set(come) == set(now)
         assert set(gone) <= set(before)
         assert len(before) - len(gone) + len(come) == len(now)

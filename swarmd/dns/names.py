@@ -1,0 +1,125 @@
+"""The names in one network, indexed so that a change costs no more than its own records.
+
+A service's name stands for its VIP, or for its tasks if it has none (dnsrr); `tasks.` before it
+always for the tasks.  A name that services share stands for all of them.  A task's name counts
+only if no service has it.
+
+Source: moby libnetwork/network.go, agent.go (which names an endpoint has).
+"""
+
+from collections.abc import Iterable, Iterator
+
+from swarmd.model.dataplane import Backend, PlaneNetwork
+from swarmd.model.ids import ServiceID, TaskID
+from swarmd.model.planechanges import Membership, differing
+
+#: A service's task, or with an empty task id the service → its addresses, and their name.
+_Owners = dict[tuple[ServiceID, TaskID], tuple[tuple[str, ...], str]]
+_TASKS, _ITSELF = "tasks.", TaskID("")
+
+
+class _Index(dict[str, _Owners]):
+    """Who has each name or address.  To save memory, keys with one owner share that owner's dict."""
+
+    def note(self, keys: Iterable[str], one: _Owners, *, is_there: bool) -> None:
+        """Add or remove an owner."""
+        (owner,) = one
+        for key in keys:
+            known = self.get(key, {})
+            if len(known) <= 1:
+                if is_there:
+                    self[key] = known | one if known else one
+                elif owner in known:
+                    del self[key]
+            elif is_there:
+                known.update(one)
+            else:
+                known.pop(owner, None)
+
+
+class NetworkNames:
+    """The records of one network.  Names are in lower case."""
+
+    def __init__(self, network: PlaneNetwork) -> None:
+        self.network = network
+        self._members: dict[ServiceID, Membership] = {}
+        #: without addresses, a name stands for the service's tasks
+        self._of_services = _Index()
+        self._of_tasks, self._pointers = _Index(), _Index()
+        #: by name and stack, for the names that exist and were asked since they changed
+        self._answers: dict[str, dict[str, tuple[str, ...]]] = {}
+
+    def set(self, service_id: ServiceID, now: Membership | None) -> None:
+        """Replace a service's records; None removes them."""
+        before = self._members.pop(service_id, None)
+        gone, come = differing(*(one[1].backends if one else () for one in (before, now)))
+        if before:
+            self._note_service(before, is_there=False)
+        self._note_tasks(service_id, gone, is_there=False)
+        if now:
+            self._members[service_id] = now
+            self._note_service(now, is_there=True)
+        self._note_tasks(service_id, come, is_there=True)
+        if before and now and before[0].stack != now[0].stack:
+            self._answers.clear()
+
+    def addresses(self, name: str, stack: str = "") -> tuple[str, ...] | None:
+        """What a name stands for, in one stack or in all; None if nothing has it."""
+        found = self._answers.get(name, {}).get(stack)
+        if found is None and (found := self._collect(name, stack)) is not None:
+            self._answers.setdefault(name, {})[stack] = found
+        return found
+
+    def is_short_name(self, name: str, stack: str) -> bool:
+        """Whether it is `db` or `tasks.db`, and the stack has a service `STACK_db` here."""
+        for short in (name, name.removeprefix(_TASKS)):
+            full = f"{stack.lower()}_{short}"
+            services = (self._members[i][0] for i, _ in self._of_services.get(full, ()))
+            if any(one.stack == stack and one.name.lower() == full for one in services):
+                return True
+        return False
+
+    def pointer(self, address: str) -> str | None:
+        """The name of an address: a VIP's service, or the first name of a task."""
+        owners = self._pointers.get(address)
+        return f"{owners[max(owners)][1]}.{self.network.name}" if owners else None
+
+    def _collect(self, name: str, stack: str) -> tuple[str, ...] | None:
+        for index in (self._of_services, self._of_tasks):
+            found = [
+                addresses if owner[1] or addresses else self._task_addresses(owner[0])
+                for owner, (addresses, _) in sorted(index.get(name, {}).items())
+                if stack in ("", self._members[owner[0]][0].stack)
+            ]
+            if found:
+                return tuple(dict.fromkeys(address for some in found for address in some))
+        return None
+
+    def _task_addresses(self, service_id: ServiceID) -> Iterator[str]:
+        backends = self._members[service_id][1].backends
+        return (address for backend in backends for address in backend.addresses)
+
+    def _note_service(self, membership: Membership, *, is_there: bool) -> None:
+        service, part = membership
+        owner, vips = (service.id, _ITSELF), self.network.virtual_ips(part)
+        titles = [title.lower() for title in (service.name, *part.aliases)]
+        of_tasks = [_TASKS + title for title in titles]
+        itself = {owner: (vips, service.name)}
+        self._of_services.note(titles, itself, is_there=is_there)
+        self._of_services.note(of_tasks, {owner: ((), "")}, is_there=is_there)
+        self._pointers.note(vips, itself, is_there=is_there)
+        self._forget((*titles, *of_tasks))
+
+    def _note_tasks(
+        self, service_id: ServiceID, backends: Iterable[Backend], *, is_there: bool
+    ) -> None:
+        for backend in backends:
+            if names := [name.lower() for name in backend.names]:
+                one = {(service_id, backend.task_id): (backend.addresses, backend.names[0])}
+                self._of_tasks.note(names, one, is_there=is_there)
+                self._pointers.note(backend.addresses, one, is_there=is_there)
+                self._forget(names)
+
+    def _forget(self, names: Iterable[str]) -> None:
+        for name in names:
+            self._answers.pop(name, None)
