@@ -8,7 +8,9 @@ needs root.  The leader, the engine and the other nodes are stand-ins.  `--conta
 this node's containers in the networks.  No client connects, so no conntrack entry needs deleting.
 
 The figures are medians of the process's CPU time, from a change until `--pause` milliseconds later.
-After a pause the CPU's caches are cold.  The periodic comparisons and probes are switched off.
+"In loop" is the part in the event loop; the rest is in the threads that write to the kernel.  The bytes
+are those of the longest text for nftables.  After a pause the CPU's caches are cold.  The periodic
+comparisons and probes are switched off.
 """
 
 import asyncio
@@ -21,6 +23,7 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator, Awaitable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
+from random import Random
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -84,11 +87,16 @@ class Cluster:
     def __init__(self, options: SimpleNamespace, networks: Sequence[NetworkID]) -> None:
         self.services, self.tasks, self.nodes = options.services, options.tasks, options.nodes
         self.networks = networks
+        self.all_tasks = self.services * self.tasks
         self.here = range(0, options.containers * self.nodes, self.nodes)
 
     def node_of(self, task: int) -> NodeID:
         """Where a task runs."""
-        return HERE if task in self.here else NodeID(f"n{1 + task % (self.nodes - 1)}")
+        is_here = task in self.here or task == self.all_tasks + 2
+        return HERE if is_here else NodeID(f"n{1 + task % (self.nodes - 1)}")
+
+    def _service_of(self, task: int) -> ServiceID:
+        return ServiceID(f"s{min(task // self.tasks, self.services)}")
 
     def parts(self) -> Iterator[Part]:
         """The whole data plane."""
@@ -112,9 +120,10 @@ class Cluster:
                 yield EndpointPart(network_id=i, node_id=node_id, endpoint=own)
         for service in range(self.services):
             yield from self.service(service, is_there=True)
-        for task in range(self.services * self.tasks):
-            yield from self.endpoints(task, is_there=True)
+        for task in range(self.all_tasks):
             yield from self.backends(task, is_there=True)
+        for task in range(self.all_tasks + 2):  # two for `Rows.small_service`
+            yield from self.endpoints(task, is_there=True)
 
     def service(self, number: int, *, is_there: bool) -> Iterator[Part]:
         """A service is created or removed."""
@@ -139,7 +148,7 @@ class Cluster:
     def backends(self, number: int, *, is_there: bool) -> Iterator[Part]:
         """A task begins to serve, or ceases to."""
         task_id, node_id = TaskID(f"t{number}"), self.node_of(number)
-        service_id = ServiceID(f"s{number // self.tasks}")
+        service_id = self._service_of(number)
         for i in self.networks:
             own, names = address(i, number), (f"{service_id}.{number}",)
             one = Backend(addresses=own, node_id=node_id, task_id=task_id, names=names)
@@ -150,18 +159,18 @@ class Cluster:
                 backend=one if is_there else None,
             )
 
-    def container(self, number: int, pid: int) -> SimpleNamespace:
+    def container(self, number: int, pid: int, *, is_serving: bool = True) -> SimpleNamespace:
         """What the agent knows of a task that runs here."""
         task = SimpleNamespace(
             id=f"t{number}",
-            service_id=f"s{number // self.tasks}",
+            service_id=self._service_of(number),
             attachments=[
                 SimpleNamespace(network_id=i, addresses=address(i, number)) for i in self.networks
             ],
         )
         spec = SimpleNamespace(task_template=SimpleNamespace(container_spec=None), ports=())
         return SimpleNamespace(
-            task=task, spec=spec, container_id=f"c{number}", pid=pid, is_serving=True
+            task=task, spec=spec, container_id=f"c{number}", pid=pid, is_serving=is_serving
         )
 
 
@@ -223,6 +232,7 @@ class Node:
 
     def __init__(self) -> None:
         self.kernel = Kernel()
+        self._containers: tuple[SimpleNamespace, ...] = ()
         self._changes: asyncio.Queue[bytes] = asyncio.Queue()
         ports: Any = SimpleNamespace(
             kernel=self.kernel,
@@ -247,13 +257,18 @@ class Node:
         """Pack a change of the leader; it arrives when the result is awaited."""
         return self._changes.put(pack(PlaneChange(parts=parts, **more)))
 
+    async def run(self, *more: SimpleNamespace) -> None:
+        """The agent reports the containers of `start`, and these."""
+        self.planes.on_local(cast("Any", (*self._containers, *more)))
+
     async def start(self, cluster: Cluster, pids: Collection[int]) -> None:
         """Returns when all is written."""
         await self.kernel.ip(
             ["link set lo up", "link add eth0 up type bridge", "addr add 172.16.0.1/16 dev eth0"]
         )
         self.planes.on_session("leader", cast("Any", SimpleNamespace(session_id="1")))
-        self.planes.on_local(cast("Any", tuple(map(cluster.container, cluster.here, pids))))
+        self._containers = tuple(map(cluster.container, cluster.here, pids))
+        await self.run()
         await self.send(*cluster.parts(), is_complete=True, node_id=HERE)
         while await _cpu_ms(asyncio.sleep(0), 2.5) > 1:
             pass
@@ -268,53 +283,82 @@ async def _cpu_ms(change: Awaitable[object], pause_s: float) -> float:
     return (time.process_time() - began) * 1e3
 
 
-async def measure(
-    cluster: Cluster, pids: Collection[int], changes: int, pause_s: float
-) -> tuple[Mapping[str, float], int]:
-    """CPU milliseconds for each kind of change, and the longest text for nftables."""
-    node, taken = Node(), defaultdict[str, list[float]](list)
+class Rows:
+    """Sends changes to a node, and notes their CPU time and their longest text for nftables."""
 
-    async def row(what: str, change: Awaitable[object], wait_s: float = pause_s) -> None:
-        taken[what].append(await _cpu_ms(change, wait_s))
+    def __init__(self, node: Node, cluster: Cluster, pause_s: float) -> None:
+        self._node, self._cluster, self._pause_s = node, cluster, pause_s
+        self.ms = defaultdict[str, list[float]](list)
+        #: the part of it in the loop's thread
+        self.loop_ms = defaultdict[str, list[float]](list)
+        self.longest = defaultdict[str, int](int)
 
+    async def _row(
+        self, what: str, change: Awaitable[object], *, is_gathered: bool = False
+    ) -> None:
+        self._node.kernel.longest, began = 0, time.thread_time()
+        self.ms[what].append(await _cpu_ms(change, self._pause_s + GATHER_S * is_gathered))
+        self.loop_ms[what].append((time.thread_time() - began) * 1e3)
+        self.longest[what] = max(self.longest[what], self._node.kernel.longest)
+
+    async def replace(self, task: int, *, is_crash: bool) -> None:
+        """A task of another node ends, and starts again."""
+        row, send, cluster = self._row, self._node.send, self._cluster
+        peer: Any = SimpleNamespace(node_id=cluster.node_of(task))
+        withdrawal = pack(Withdrawn(task_ids=(TaskID(f"t{task}"),)))
+        withdraw = partial(self._node.planes.withdrawn, peer, withdrawal)
+        backends, endpoints = partial(cluster.backends, task), partial(cluster.endpoints, task)
+        if is_crash:
+            await row("crash: its node withdraws the task", withdraw())
+            gone = send(*backends(is_there=False), *endpoints(is_there=False))
+            await row("crash: the leader removes it", gone)
+        else:
+            await row("stop: the task ceases to serve", send(*backends(is_there=False)))
+            await row("stop: its node withdraws it", withdraw())
+            await row("stop: it loses its addresses", send(*endpoints(is_there=False)))
+        await row("start: a task gets its addresses", send(*endpoints(is_there=True)))
+        await row("start: it begins to serve", send(*backends(is_there=True)), is_gathered=True)
+
+    async def small_service(self) -> None:
+        """One more service is created, has up to two tasks, and is removed."""
+        row, send, cluster = self._row, self._node.send, self._cluster
+        service, number = partial(cluster.service, cluster.services), cluster.all_tasks
+        first, second = (partial(cluster.backends, number + n) for n in (0, 1))
+        await row("service: it is created", send(*service(is_there=True)), is_gathered=True)
+        await row("service: its first task serves", send(*first(is_there=True)))
+        await row("service: its second serves", send(*second(is_there=True)), is_gathered=True)
+        await row("service: its second stops", send(*second(is_there=False)))
+        await row("service: its last task stops", send(*first(is_there=False)))
+        await row("service: it is removed", send(*service(is_there=False)), is_gathered=True)
+
+    async def local_task(self) -> None:
+        """One more container runs on this node, and ends before it serves."""
+        row, node, number = self._row, self._node, self._cluster.all_tasks + 2
+        endpoints = partial(self._cluster.endpoints, number)
+        await row("here: a task gets its addresses", node.send(*endpoints(is_there=True)))
+        with namespace() as pid:
+            container = self._cluster.container(number, pid, is_serving=False)
+            await row("here: its container gets its table", node.run(container), is_gathered=True)
+            await _cpu_ms(asyncio.sleep(0), GATHER_S)
+            await row("here: its container ends", node.run())
+        await _cpu_ms(asyncio.sleep(0), GATHER_S)
+        await row("here: it loses its addresses", node.send(*endpoints(is_there=False)))
+
+
+async def measure(cluster: Cluster, pids: Collection[int], changes: int, pause_s: float) -> Rows:
+    """Each kind of change, several times."""
+    node = Node()
+    rows = Rows(node, cluster, pause_s)
     async with beside(node.planes.run()):
         await node.start(cluster, pids)
-        node.kernel.longest = 0
-        for change in range(changes):
-            task = cluster.tasks * (change % cluster.services) + 1 + change % (cluster.tasks - 1)
-            peer: Any = SimpleNamespace(node_id=cluster.node_of(task))
-            withdraw = partial(
-                node.planes.withdrawn, peer, pack(Withdrawn(task_ids=(TaskID(f"t{task}"),)))
-            )
-            backends, endpoints = partial(cluster.backends, task), partial(cluster.endpoints, task)
-            if change % 2:
-                await row("crash: its node withdraws the task", withdraw())
-                gone = node.send(*backends(is_there=False), *endpoints(is_there=False))
-                await row("crash: the leader removes it", gone)
-            else:
-                await row("stop: the task ceases to serve", node.send(*backends(is_there=False)))
-                await row("stop: its node withdraws it", withdraw())
-                await row("stop: it loses its addresses", node.send(*endpoints(is_there=False)))
-            await row("start: a task gets its addresses", node.send(*endpoints(is_there=True)))
-            serves = node.send(*backends(is_there=True))
-            await row("start: it begins to serve", serves, GATHER_S + pause_s)
-        service, first = (
-            partial(cluster.service, cluster.services),
-            cluster.services * cluster.tasks,
-        )
-        await _cpu_ms(node.send(*cluster.endpoints(first, is_there=True)), pause_s)
+        others = [task for task in range(cluster.all_tasks) if cluster.node_of(task) != HERE]
+        for change, task in enumerate(Random(0).sample(others, changes)):
+            await rows.replace(task, is_crash=bool(change % 2))
         for _ in range(changes // 2):
-            await row(
-                "service: it is created", node.send(*service(is_there=True)), GATHER_S + pause_s
-            )
-            for what, is_there in (("first task serves", True), ("last task stops", False)):
-                await row(
-                    f"service: its {what}", node.send(*cluster.backends(first, is_there=is_there))
-                )
-            await row(
-                "service: it is removed", node.send(*service(is_there=False)), GATHER_S + pause_s
-            )
-    return {what: statistics.median(ms) for what, ms in taken.items()}, node.kernel.longest
+            await rows.small_service()
+        for _ in range(changes // 4):
+            await rows.local_task()
+    return rows
 
 
 @contextlib.contextmanager
@@ -345,11 +389,11 @@ def main() -> None:
         with host(), contextlib.ExitStack() as stack:
             pids = [stack.enter_context(namespace()) for _ in range(options.containers)]
             cluster = Cluster(options, networks)
-            rows, longest = uvloop.run(measure(cluster, pids, options.changes, options.pause / 1e3))
-        print(title, flush=True)
-        for what, ms in rows.items():
-            print(f"  {what:36} {ms:7.2f} ms")
-        print(f"  {'longest text for nftables':36} {longest:7} bytes")
+            rows = uvloop.run(measure(cluster, pids, options.changes, options.pause / 1e3))
+        print(f"{title:41}  ms in loop    bytes", flush=True)
+        for what, ms in rows.ms.items():
+            whole, in_loop = map(statistics.median, (ms, rows.loop_ms[what]))
+            print(f"  {what:36} {whole:7.1f} {in_loop:7.1f} {rows.longest[what]:8}")
 
 
 if __name__ == "__main__":

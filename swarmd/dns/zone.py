@@ -21,7 +21,7 @@ from swarmd.dns.names import NetworkNames
 from swarmd.dns.packets import NOERROR, NOTHING, REFUSED, Answer
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.ids import NetworkID, TaskID
-from swarmd.model.planechanges import changed_memberships, has_same_networks, is_same_nearby
+from swarmd.model.planechanges import TasksHere, changed_memberships, has_same_networks, tasks_here
 
 #: Where names of IPv4 addresses are asked for (RFC 1035, §3.5).
 _REVERSE = ".in-addr.arpa"
@@ -66,19 +66,22 @@ class Zones:
 
     def __init__(self) -> None:
         self._plane = DataPlane()
+        self._here: TasksHere = {}
         self._zone = NO_ZONE
 
     def of(self, plane: DataPlane) -> Zone:
         """The zone of a node."""
         before, askers, networks = self._plane, self._zone.askers, self._zone.networks
-        if not has_same_networks(before, plane):
+        is_same = has_same_networks(before, plane)
+        if not is_same:
             networks = _networks(plane, networks)
         for (service_id, network_id), _, now in changed_memberships(before, plane):
             if network_id in networks:
                 networks[network_id].set(service_id, now)
-        if not is_same_nearby(before, plane):
-            askers = _askers(plane)
-        self._plane, self._zone = plane, Zone(askers, networks)
+        here = tasks_here(self._here, before, plane)
+        if not is_same or here is not self._here:
+            askers = _askers(plane, here)
+        self._plane, self._here, self._zone = plane, here, Zone(askers, networks)
         return self._zone
 
 
@@ -93,15 +96,14 @@ def _networks(
     }
 
 
-def _askers(plane: DataPlane) -> dict[str, Asker]:
+def _askers(plane: DataPlane, here: TasksHere) -> dict[str, Asker]:
     """The tasks of this node, by address."""
     scopes: dict[TaskID, list[NetworkID]] = {}
     outward: set[TaskID] = set()
     addresses: dict[str, TaskID] = {}
     stacks: dict[TaskID, str] = {}
     for network in plane.networks:
-        here = [e for e in network.endpoints if e.node_id == plane.node_id and e.task_id]
-        for endpoint in here:
+        for endpoint in here[network.id]:
             scope = scopes.setdefault(endpoint.task_id, [])
             if not network.is_ingress:
                 scope.append(network.id)

@@ -2,7 +2,8 @@
 
 marks      swarmd's packet marks and names (pure)
 balance    a chain that spreads new connections (pure)
-published  the published ports, their backends and their chains (pure)
+published  the published ports and their backends (pure)
+entering   the rules by which connections to them enter (pure)
 reserve    reserves published ports and detects conflicts with local programs
 rules      the host's routing mesh as nftables tables (pure)
 routes     the route changes that the mesh needs (pure)

@@ -174,6 +174,8 @@ def _balancing(chain: str, addresses: Collection[str], port: int, slots: Slots) 
     if slots.places:
         return slots.statements(chain, port)
     first = next(iter(addresses))
+    if len(addresses) == 1:
+        return (_to_one(first, port),)
     suffix = f" . {port}" if port else ""
     picks = ", ".join(f"{i} : {address}{suffix}" for i, address in enumerate(addresses))
     kind = f"{family_of(first).keyword} addr . port " if port else ""

@@ -20,12 +20,14 @@ scales to zero, first packets are counted and dropped instead, so that the clien
 
 import ipaddress
 from bisect import bisect_left
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
 
+import msgspec
 from msgspec.structs import replace
 
 from swarmd.ingress.balance import ipv4, to_ports
+from swarmd.ingress.entering import entrances, unserved
 from swarmd.ingress.marks import (
     COUNTER_PREFIX,
     MARK,
@@ -39,15 +41,13 @@ from swarmd.ingress.published import (
     NO_PORTS,
     NONE_TAKEN,
     Port,
-    PortChains,
     Published,
     Taken,
     Way,
-    chain_name,
 )
-from swarmd.lib.layered import changed_keys, edited
-from swarmd.lib.ruleset import Chain, Counter, Set, Table, hook
-from swarmd.model.dataplane import NO_TASK, DataPlane, PlaneNetwork
+from swarmd.lib.layered import Members, changed_keys, edited
+from swarmd.lib.ruleset import Chain, Counter, Part, Set, Table, hook
+from swarmd.model.dataplane import NO_TASK, DataPlane, Endpoint, PlaneNetwork, PlanePort
 from swarmd.model.devices import (
     BRIDGE_PREFIX,
     RESOLVER_PORT,
@@ -56,22 +56,56 @@ from swarmd.model.devices import (
     vxlan_name,
 )
 from swarmd.model.ids import ServiceID
-from swarmd.model.planechanges import is_same_nearby
+from swarmd.model.planechanges import TasksHere, is_same_but_tasks, tasks_here
+
+
+class _Led(msgspec.Struct, frozen=True):
+    """The IPv4 table, and the ports that it has."""
+
+    table: Table
+    ports: Published = NO_PORTS
+    taken: Taken = NONE_TAKEN
+    jumps: Members[str] = Members()
+    #: how many ports each service publishes; it keeps its counter while it has one, served or not
+    services: Mapping[ServiceID, int] = {}
+
+    def following(self, ports: Published, taken: Taken) -> "_Led":
+        """The same with other ports."""
+        old, new = ports.changes(self.ports, taken, self.taken)
+        jumps = self.jumps.edited(map(_jump, old), map(_jump, new))
+        counts = self._counts(ports)
+        left = {service_id: count for service_id, count in counts.items() if count}
+        gone: list[Part] = [*_leading(old), *map(_counter, counts)]
+        come: list[Part] = [*_leading(new), *map(_counter, left)]
+        come.append(Set("ports", "type inet_proto . inet_service : verdict", jumps))
+        if ports.refused != self.ports.refused:
+            gone += unserved(self.ports.refused)
+            come += unserved(ports.refused)
+        table = self.table.having(come, instead_of=gone)
+        return _Led(table, ports, taken, jumps, edited(self.services, counts, left))
+
+    def _counts(self, ports: Published) -> dict[ServiceID, int]:
+        """The new number of ports of each service that has a changed one."""
+        counts: dict[ServiceID, int] = {}
+        for port in changed_keys(self.ports.ways, ports.ways):
+            for way, step in ((self.ports.ways.get(port), -1), (ports.ways.get(port), 1)):
+                if way is not None:
+                    i = way.service_id
+                    counts[i] = counts.get(i, self.services.get(i, 0)) + step
+        return counts
 
 
 class HostRules:
     """Builds this host's tables for each new data plane, reusing unchanged parts."""
 
     def __init__(self) -> None:
-        self._ports = NO_PORTS
+        #: as of the last tables
+        self._plane = DataPlane()
+        self._here: TasksHere = {}
         self._inside: frozenset[Port] = frozenset()
         self._left: frozenset[int] = frozenset()
-        self._frame = _frame(DataPlane(), self._inside, self._left)
-        self._chains = PortChains(_leading)
-        #: the last IPv4 table
-        self._routed = self._frame[0]
-        #: the number of ports that each service publishes
-        self._services: Mapping[ServiceID, int] = {}
+        self._frame = _frame(self._plane, self._inside, self._left)
+        self._led = _Led(self._frame[0])
 
     def of(
         self, ports: Published, taken: Taken = NONE_TAKEN, left: frozenset[int] = frozenset()
@@ -80,52 +114,59 @@ class HostRules:
 
         `left` has the VXLAN ids of networks that the plane lacks, but whose bridges still exist.
         """
+        plane, frame, table = ports.plane, self._frame, self._led.table
         is_same = (taken.inside, left) == (self._inside, self._left)
-        if not (is_same and is_same_nearby(self._ports.plane, ports.plane)):
-            before, self._frame = self._frame, _frame(ports.plane, taken.inside, left)
-            self._routed = self._routed.having(self._frame[0].parts, instead_of=before[0].parts)
-        self._ports, self._inside, self._left = ports, taken.inside, left
-        routed, bridged = self._frame
-        if bridged.is_empty:  # the node is not in the ingress network
-            self._chains, self._routed, self._services = PortChains(_leading), routed, {}
-            return routed, bridged
-        self._count(self._chains.ways, ports.ways)
-        self._chains, self._routed = self._chains.following(
-            self._routed, ports.ways, taken.everywhere
-        )
-        return self._routed, bridged
+        if not (is_same and is_same_but_tasks(self._plane, plane)):
+            frame = _frame(plane, taken.inside, left)
+            table = table.having(frame[0].parts, instead_of=self._frame[0].parts)
+        here, (routed, bridged) = tasks_here(self._here, self._plane, plane), frame
+        if plane.ingress is None or bridged.is_empty:  # the node is not in the ingress network
+            self._led = _Led(routed)
+        else:
+            if frame is not self._frame or here is not self._here:
+                table = table.having([_local(here[plane.ingress.id])])
+            self._led = replace(self._led, table=table).following(ports, taken)
+        self._plane, self._here, self._frame = plane, here, frame
+        self._inside, self._left = taken.inside, left
+        return self._led.table, bridged
 
-    def _count(self, before: Mapping[Port, Way], now: Mapping[Port, Way]) -> None:
-        """A service keeps its counter as long as it publishes a port, served or not."""
-        counts: dict[ServiceID, int] = {}
-        for port in changed_keys(before, now):
-            for way, step in ((before.get(port), -1), (now.get(port), 1)):
-                if way is not None:
-                    i = way.service_id
-                    counts[i] = counts.get(i, self._services.get(i, 0)) + step
-        left = {i: count for i, count in counts.items() if count}
-        self._services = edited(self._services, counts, left)
-        self._routed = self._routed.having(map(_counter, left), instead_of=map(_counter, counts))
+
+def _local(endpoints: Iterable[Endpoint]) -> Set:
+    """The addresses of this node's tasks in the ingress network."""
+    addresses = (address for endpoint in endpoints for address in endpoint.addresses)
+    return Set("local", "type ipv4_addr", frozenset(ipv4(addresses)))
 
 
 def _counter(service_id: ServiceID) -> Counter:
     return Counter(COUNTER_PREFIX + service_id)
 
 
-def _leading(way: Way) -> tuple[Chain | Set, ...]:
-    # Only the first packet of a connection passes a NAT chain.
-    port, targets = way.port, way.targets
-    name, count = chain_name(port), f'counter name "{_counter(way.service_id).name}"'
-    if not targets.addresses:
-        return (Chain(name, (count, "drop")),)
-    rules = to_ports(name, port.protocol, targets.addresses, port.target_port, targets.slots).rules
-    return Chain(name, (count, *rules)), *targets.slots.maps(name)
+def _chain_name(port: PlanePort) -> str:
+    return f"{port.protocol}_{port.published_port}"
+
+
+def _jump(way: Way) -> str:
+    return f"{way.port.protocol} . {way.port.published_port} : goto {_chain_name(way.port)}"
+
+
+def _leading(ways: Iterable[Way]) -> Iterator[Chain | Set]:
+    """The chain of each served port, and the map of its slots."""
+    for way in ways:
+        port, addresses, slots = way.port, way.targets.addresses, way.targets.slots
+        # Only the first packet of a connection passes a NAT chain.
+        name, count = _chain_name(port), f'counter name "{_counter(way.service_id).name}"'
+        if addresses:
+            rules = to_ports(name, port.protocol, addresses, port.target_port, slots).rules
+            yield Chain(name, (count, *rules))
+            yield from slots.maps(name)
+        else:
+            yield Chain(name, (count, "drop"))
 
 
 def _frame(
     plane: DataPlane, inside: Collection[Port], left: Collection[int]
 ) -> tuple[Table, Table]:
-    """All that depends neither on services nor on the tasks of other nodes."""
+    """All that depends neither on services nor on tasks."""
     routed, bridged = Table(f"ip {TABLE}"), Table(f"bridge {TABLE}")
     if plane.networks or left:
         routed = routed.having([*_guards(plane, sorted(left)), *_questions(plane)])
@@ -214,17 +255,10 @@ def _questions(plane: DataPlane) -> Iterator[Chain]:
 
 
 def _sets(plane: DataPlane, ingress: PlaneNetwork) -> Iterator[Set]:
-    """Tasks on this node, and the mark of each other node by the MAC address of its bridge."""
-    here = (
-        address
-        for endpoint in ingress.endpoints
-        if endpoint.task_id != NO_TASK and endpoint.node_id == plane.node_id
-        for address in ipv4(endpoint.addresses)
-    )
+    """The mark and the zone of each other node, by the MAC address of its bridge."""
     peers = _peers(plane, ingress)
     marks = (f"{mac} : {mark:#x}" for mac, mark in peers.items())
     zones = (f"{mac} : {node_zone(mark)}" for mac, mark in peers.items())
-    yield Set("local", "type ipv4_addr", frozenset(here))
     yield Set("nodes", "type ether_addr : mark", frozenset(marks))
     yield Set("zones", "typeof ether saddr : ct original zone", frozenset(zones))
 
@@ -239,24 +273,12 @@ def _peers(plane: DataPlane, ingress: PlaneNetwork) -> dict[str, int]:
     }
 
 
-def entrances(loopback: str, inside: Collection[tuple[str, int]]) -> Iterator[Chain]:
-    """The base chains that send new connections through the map of `PortChains`.
-
-    On `loopback`, the ports of `inside` are left to local programs.
-    """
-    rule = "fib daddr type local meta l4proto . th dport vmap @ports"
-    programs = ", ".join(f"{protocol} . {number}" for protocol, number in sorted(inside))
-    spared = [f"{loopback} meta l4proto . th dport {{ {programs} }} accept"] if inside else []
-    # Before the engine's own rules at -100.
-    yield Chain("arriving", (rule,), hook("nat", "prerouting", -110))
-    yield Chain("leaving", (*spared, rule), hook("nat", "output", -110))
-
-
 def _translation(
     plane: DataPlane, ingress: PlaneNetwork, inside: Collection[tuple[str, int]]
 ) -> Iterator[Chain]:
     # The relay asks for clients from elsewhere.
-    yield from entrances(f"ip daddr 127.0.0.0/8 ip daddr != {RELAY_ENTRY}", inside)
+    loopback = f"ip daddr 127.0.0.0/8 ip daddr != {RELAY_ENTRY}"
+    yield from entrances(["meta l4proto . th dport vmap @ports"], loopback, inside)
     (entry,) = ipv4(ingress.node_addresses(plane.node_id))
     out = f'ct status dnat oifname "{bridge_name(ingress.vni)}"'
     sources = f"ip saddr {{ {', '.join(_cluster_sources(plane))} }}", "fib saddr type local"

@@ -4,12 +4,13 @@ Clients are redirected to this node's relay (`relay`).  A port that has no backe
 program uses, is left to the host, as in `rules`.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
+from swarmd.ingress.entering import entrances, unserved
 from swarmd.ingress.marks import RELAY_NET, RELAY_PORT, TABLE, relay_address
-from swarmd.ingress.published import PortChains, Published, Taken, Way, chain_name
-from swarmd.ingress.rules import entrances
-from swarmd.lib.ruleset import Chain, Table, hook
+from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Published, Taken, Way
+from swarmd.lib.layered import Members
+from swarmd.lib.ruleset import Chain, Set, Table, hook
 
 IP6TABLES = ("ip6tables", "-w", "5")
 #: The command whose output is read here.
@@ -24,31 +25,42 @@ _JUMP = f"-d {RELAY_NET} ! -i lo -j {CHAIN}"
 WAY = f"route replace local {RELAY_NET} dev lo"
 NO_WAY = ("ip", "route", "del", "local", RELAY_NET, "dev", "lo")
 NO_TABLE = Table(f"ip6 {TABLE}")
+_RELAYED = ("tcp", "udp")
 
 
 class SixRules:
-    """Builds the IPv6 table for each change of the published ports, reusing unchanged parts."""
+    """Builds the IPv6 table for each change of the published ports.
+
+    A port is one element of a map, so it changes no rule.
+    """
 
     def __init__(self) -> None:
-        self._chains, self._table = PortChains(_to_relay), NO_TABLE
+        self._ports, self._taken = NO_PORTS, NONE_TAKEN
+        self._elements = dict.fromkeys(_RELAYED, Members[str]())
 
     def of(self, ports: Published, taken: Taken) -> Table:
         """The wanted table; empty if no port is published."""
+        old, new = ports.changes(self._ports, taken, self._taken)
+        self._ports, self._taken = ports, taken
+        self._elements = {
+            protocol: known.edited(_to_relay(old, protocol), _to_relay(new, protocol))
+            for protocol, known in self._elements.items()
+        }
         if not ports.ways:
-            self._chains, self._table = PortChains(_to_relay), NO_TABLE
             return NO_TABLE
+        kind = "type inet_service : ipv6_addr"
+        maps = (Set(f"relay_{p}", kind, elements) for p, elements in self._elements.items())
+        statements = [f"dnat to {p} dport map @relay_{p}:{RELAY_PORT}" for p in _RELAYED]
+        leading = entrances(statements, "ip6 daddr ::1", taken.inside)
         # Only who was led there arrives at the relay.
         outside = f'iifname != "lo" ip6 daddr {RELAY_NET} drop'
         guard = Chain("guard_relay", (outside,), hook("filter", "prerouting", -300))
-        table = self._table.having([guard, *entrances("ip6 daddr ::1", taken.inside)])
-        self._chains, self._table = self._chains.following(table, ports.ways, taken.everywhere)
-        return self._table
+        return NO_TABLE.having([guard, *unserved(ports.refused), *maps, *leading])
 
 
-def _to_relay(way: Way) -> list[Chain]:
-    protocol, number = way.port.protocol, way.port.published_port
-    rule = f"meta l4proto {protocol} dnat to [{relay_address(number)}]:{RELAY_PORT}"
-    return [Chain(chain_name(way.port), (rule,))] if protocol in ("tcp", "udp") else []
+def _to_relay(ways: Iterable[Way], protocol: str) -> Iterator[str]:
+    numbers = (way.port.published_port for way in ways if way.port.protocol == protocol)
+    return (f"{number} : {relay_address(number)}" for number in numbers)
 
 
 def firewall_changes(listed: str, *, is_wanted: bool) -> list[tuple[str, ...]]:

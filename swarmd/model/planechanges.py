@@ -4,14 +4,15 @@ A plane shares what did not change with the plane before it, so records are comp
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import filterfalse
 from typing import Any, Generic, TypeVar
 
 import msgspec
 from msgspec.structs import replace
 
 from swarmd.lib.layered import edited
-from swarmd.model.dataplane import DataPlane, PlaneNetwork, PlaneService, ServiceNetwork
+from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork, PlaneService, ServiceNetwork
 from swarmd.model.ids import NetworkID, ServiceID
 
 T = TypeVar("T")
@@ -43,7 +44,9 @@ def note_difference(old: tuple[T, ...], new: tuple[T, ...], difference: Differen
         _known.appendleft((old, new, difference))
 
 
-def _compared(old: Sequence[T], new: Sequence[T]) -> Difference[T]:
+def _compared(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
+    if not (old and new):
+        return old, new
     left: list[T] = []
     right: list[T] = []
     here = there = 0
@@ -57,7 +60,7 @@ def _compared(old: Sequence[T], new: Sequence[T]) -> Difference[T]:
     return _but(left, right), _but(right, left)
 
 
-def _in_step(then: Sequence[T], now: Sequence[T]) -> tuple[Sequence[T], Sequence[T]]:
+def _in_step(then: tuple[T, ...], now: tuple[T, ...]) -> Difference[T]:
     """Both up to the last record that they share, so that what follows is in step again."""
     ends = {id(record): end for end, record in enumerate(now, 1)}
     for end in range(len(then), 0, -1):
@@ -83,16 +86,33 @@ def moved_tasks(old: PlaneNetwork, new: PlaneNetwork) -> tuple[PlaneNetwork, Pla
     return replace(old, endpoints=gone), replace(new, endpoints=come)
 
 
-def is_same_nearby(old: DataPlane, new: DataPlane) -> bool:
-    """Whether nothing differs but services, and tasks of other nodes."""
+def is_same_but_tasks(old: DataPlane, new: DataPlane) -> bool:
+    """Whether nothing differs but services and tasks."""
     if len(old.networks) != len(new.networks):
         return False
     if replace(old, networks=(), services=()) != replace(new, networks=(), services=()):
         return False
-    return all(
-        moved is not None and all(e.node_id != new.node_id for one in moved for e in one.endpoints)
-        for moved in map(moved_tasks, old.networks, new.networks)
-    )
+    return all(a is b or moved_tasks(a, b) for a, b in zip(old.networks, new.networks, strict=True))
+
+
+#: The endpoints of this node's tasks in each network.
+TasksHere = Mapping[NetworkID, tuple[Endpoint, ...]]
+
+
+def tasks_here(known: TasksHere, old: DataPlane, new: DataPlane) -> TasksHere:
+    """Those of `new`, given those of `old`; the same object if they are equal."""
+    before = {n.id: n.endpoints for n in old.networks} if old.node_id == new.node_id else {}
+    found = {}
+    for network in new.networks:
+        gone, come = (
+            [one for one in some if one.task_id and one.node_id == new.node_id]
+            for some in differing(before.get(network.id, ()), network.endpoints)
+        )
+        kept = known[network.id] if network.id in before else ()
+        found[network.id] = (
+            (*filterfalse(set(gone).__contains__, kept), *come) if gone or come else kept
+        )
+    return known if found == known else found
 
 
 def has_same_networks(old: DataPlane, new: DataPlane) -> bool:

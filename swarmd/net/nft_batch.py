@@ -113,7 +113,9 @@ def _element(name: str, text: str) -> bytes:
     key, _, value = text.partition(" : ")
     if name.startswith("slots_"):
         return _data(1, struct.pack("=I", int(key))) + (_data(2, _value(value)) if value else b"")
-    if name not in ("ports", "served", "vips", "virtual"):
+    if name.startswith("relay_"):
+        return _data(1, struct.pack("!H", int(key))) + (_data(2, _value(value)) if value else b"")
+    if name not in ("local", "ports", "served", "vips", "virtual"):
         raise ValueError(name)
     goto = _verdict(2, {1: _GOTO, 2: _groups(_TO_CHAIN, value)[0]}) if value else b""
     return _data(1, _value(key)) + goto

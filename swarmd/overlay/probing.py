@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from swarmd.lib.bell import Bell
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.ids import NodeID
-from swarmd.model.planechanges import is_same_nearby
+from swarmd.model.planechanges import is_same_but_tasks
 from swarmd.overlay.ways import Ways, addresses_of
 
 log = logging.getLogger(__name__)
@@ -76,7 +76,7 @@ class WayLoop:
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane."""
         before, self._plane = self._plane, plane
-        if not is_same_nearby(before, plane):
+        if not is_same_but_tasks(before, plane):
             self._follow()
 
     def live(self, node_id: NodeID, *, is_alive: bool) -> None:

@@ -19,6 +19,7 @@ from swarmd.sim.world import Machine
 _PUBLISHED = re.compile(r"tcp \. (\d+) : goto (\w+)")
 _VIRTUAL = re.compile(r"([\d.]+) : goto (\w+)")
 _BACKEND = re.compile(r"\d+ : ([\d.]+)(?: \. (\d+))?[, ]")
+_ONLY = re.compile(r"dnat to ([\d.]+)(?::(\d+))?$")
 _DRAW = re.compile(r"mod (\d+) map @(\w+)(?::(\d+))?")
 #: id, flags (recursion desired), one question
 _QUESTION = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0)
@@ -53,9 +54,8 @@ def _chain(text: str, name: str) -> list[Backend]:
                 slots = re.findall(rf"(?m) {draw[2]} (\d+) : ([\d.]+)$", text)
                 drawn = (address for slot, address in slots if int(slot) < int(draw[1]))
                 return sorted(Backend(address, int(draw[3] or 0)) for address in drawn)
-            return sorted(
-                Backend(address, int(port or 0)) for address, port in _BACKEND.findall(line)
-            )
+            found = _BACKEND.findall(line) or _ONLY.findall(line)
+            return sorted(Backend(address, int(port or 0)) for address, port in found)
     return []
 
 

@@ -102,9 +102,18 @@ def with_another_service(*, wakes):
     return replace(plane(), services=(*plane().services, other))
 
 
+def without_endpoints(task_id):
+    networks = (
+        replace(one, endpoints=tuple(e for e in one.endpoints if e.task_id != task_id))
+        for one in plane().networks
+    )
+    return replace(plane(), networks=tuple(networks))
+
+
 IDLE = without_tasks(plane(), {WEB_1, WEB_2})
 MANY6 = [f"fd00::{number:x}" for number in range(1, 30)]
 CHANGES = {
+    "a task on this node": between(without_endpoints(WEB_1), plane()),
     "a first task": between(IDLE, plane()),
     "a last task": between(plane(), IDLE),
     "a new service": between(plane(), with_another_service(wakes=False)),

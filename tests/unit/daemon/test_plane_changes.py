@@ -129,8 +129,9 @@ def test_names_are_the_same(seed):
     names += (form.format(n) for form in ("t{}", "10.1.1.{}") for n in range(0, TASKS, 3))
     zones, known = Zones(), set()
     for plane in planes(random.Random(seed)):
-        found = answers(zones.of(plane), names)
-        assert found == answers(Zones().of(plane), names)
+        zone, anew = zones.of(plane), Zones().of(plane)
+        found = answers(zone, names)
+        assert (zone.askers, found) == (anew.askers, answers(anew, names))
         known.update(one.answer.addresses for one, _ in found)
     assert len(known) > 100
 
@@ -143,8 +144,10 @@ def meaning(ruleset):
             lines.add(slot.groups())
         elif listed := re.fullmatch(r"add rule (\S+ \S+) (\w+) .*numgen .*\{(.+)\}", line):
             lines.update((*listed.group(1, 2), one) for one in re.findall(r": (10[\d.]+)", line))
+        elif fixed := re.fullmatch(r"add rule (\S+ \S+) (\w+) .*dnat to (10[\d.]+).*", line):
+            lines.update((fixed.groups(), line.replace(fixed[3], "a backend")))
         elif "slots_" not in line:
-            lines.add(re.sub(r"dnat to 10[\d.]+", "dnat to a backend", line))
+            lines.add(line)
     return lines
 
 

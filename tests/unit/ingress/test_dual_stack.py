@@ -37,7 +37,6 @@ async def test_a_removed_backend_refills_one_chain_without_the_library() -> None
     *_, text = await written(Sender(), dual_stack(), *others)
     assert [line for line in text.splitlines() if " ip6 swarmd " in line] == [
         "flush chain ip6 swarmd vip_fd00__c8",
-        "add rule ip6 swarmd vip_fd00__c8 dnat to numgen inc mod 1 map { 0 : fd00::65 }",
         "add rule ip6 swarmd vip_fd00__c8 dnat to fd00::65",
     ]
     assert "delete element ip6 swarmd_flows served { fd00::c8 . fd00::66 }" in text

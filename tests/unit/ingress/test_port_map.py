@@ -9,7 +9,7 @@ from swarmd.model.settings import PORT_MAP, check_settings, port_map
 
 def test_mapped_ports_come_before_all_others() -> None:
     mapped = port_map({PORT_MAP: "80:8080, 80:53/udp"})
-    assert to_addresses("vip", ["10.0.0.1"], mapped).rules[1::2] == (
+    assert to_addresses("vip", ["10.0.0.1", "10.0.0.2"], mapped).rules[1::2] == (
         "tcp dport 80 dnat to 10.0.0.1:8080",
         "udp dport 80 dnat to 10.0.0.1:53",
         "dnat to 10.0.0.1",

@@ -63,7 +63,6 @@ def test_a_backend_that_leaves_changes_the_chain_of_its_port_and_nothing_else() 
         "flush chain ip swarmd tcp_8080",
         "add rule ip swarmd tcp_8080",
         "add rule ip swarmd tcp_8080",
-        "add rule ip swarmd tcp_8080",
     ]
 
 

@@ -26,10 +26,10 @@ def six_rules(wanted, taken):
 def test_clients_are_led_to_the_relay_whatever_becomes_of_tasks() -> None:
     """A change of backends changes nothing here."""
     text = six_rules(plane(), NONE)
-    (rule,) = lines(text, "add rule ip6 swarmd tcp_8080")
-    assert rule.endswith("l4proto tcp dnat to [fd73:7761:7236::1f90]:7954")
-    assert lines(text, "add element ip6 swarmd ports { tcp . 8080 : goto tcp_8080 }")
-    assert len(lines(text, "fib daddr type local meta l4proto . th dport vmap @ports")) == 2
+    assert lines(text, "add element") == [
+        "add element ip6 swarmd relay_tcp { 8080 : fd73:7761:7236::1f90 }"
+    ]
+    assert len(lines(text, "fib daddr type local dnat to tcp dport map @relay_tcp:7954")) == 2
     assert six_rules(without_tasks(plane(), {WEB_1}), NONE) == text
 
 
@@ -45,20 +45,20 @@ def test_a_port_without_backends_is_refused_by_the_host() -> None:
     udp = PlanePort(protocol="udp", published_port=8125, target_port=8125)
     both = msgspec.structs.replace(service, ports=(*service.ports, udp))
     wanted = msgspec.structs.replace(plane(), services=(both,))
-    assert len(lines(six_rules(wanted, NONE), "dnat")) == 2
+    assert len(lines(six_rules(wanted, NONE), "add element")) == 2
     text = six_rules(without_tasks(wanted, {WEB_1, WEB_2}), NONE)
-    assert not lines(text, "dnat")
+    assert not lines(text, "add element")
     refused = "fib daddr type local udp dport { 8125 } notrack"
     assert len(lines(text, "add rule ip6", refused)) == 2
 
 
 def test_a_port_that_a_program_has_is_left_to_it() -> None:
     """On all addresses, or on ::1 alone."""
-    assert not lines(six_rules(plane(), Taken(everywhere=WEB)), "dnat")
+    assert not lines(six_rules(plane(), Taken(everywhere=WEB)), "add element")
     text = six_rules(plane(), Taken(inside=WEB))
-    first, second = lines(text, "add rule ip6 swarmd leaving ")
+    first, second, _ = lines(text, "add rule ip6 swarmd leaving ")
     assert first.endswith("ip6 daddr ::1 meta l4proto . th dport { tcp . 8080 } accept")
-    assert second.endswith("vmap @ports")
+    assert second.endswith("map @relay_tcp:7954")
 
 
 def test_the_firewall_asks_the_administrators_rules_before_it_accepts() -> None:

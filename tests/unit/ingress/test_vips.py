@@ -71,7 +71,6 @@ async def test_a_backend_that_leaves_is_taken_out_of_one_chain() -> None:
     chains = [line for line in text.splitlines() if " ip swarmd " in line]
     assert chains == [
         "flush chain ip swarmd vip_10_0_1_200",
-        "add rule ip swarmd vip_10_0_1_200 dnat to numgen inc mod 1 map { 0 : 10.0.1.101 }",
         "add rule ip swarmd vip_10_0_1_200 dnat to 10.0.1.101",
     ]
 
