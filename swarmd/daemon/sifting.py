@@ -1,7 +1,6 @@
 """A core that leaves backends out of the leader's data plane, at a cost that follows the changes.
 
-Their endpoints stay: they get no new connections, and a node that turns out to be alive is
-reachable at once.
+The endpoints of these backends stay, so a node that turns out to be alive is reachable at once.
 """
 
 import enum
@@ -16,6 +15,8 @@ from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.planechanges import changed_memberships, differing
 
 _ID, _TASK_ID = attrgetter("id"), attrgetter("task_id")
+#: To search for one backend costs as much as to read this many.
+_SEARCH_COST = 50
 _Where = tuple[ServiceID, NetworkID]
 
 
@@ -110,9 +111,10 @@ def _sifted(part: ServiceNetwork, faults: Mapping[Backend, Fault]) -> ServiceNet
 def _without(part: ServiceNetwork, unwanted: Collection[Backend]) -> ServiceNetwork:
     if not unwanted:
         return part
+    if len(unwanted) * _SEARCH_COST > len(part.backends):
+        ids = set(map(_TASK_ID, unwanted))
+        return replace(part, backends=tuple(b for b in part.backends if b.task_id not in ids))
     backends = list(part.backends)
     for backend in unwanted:
-        # The leader's are sorted, so this reads only a few.
-        place = bisect_left(backends, backend.task_id, key=_TASK_ID)
-        del backends[place if backends[place : place + 1] == [backend] else backends.index(backend)]
+        del backends[backends.index(backend, bisect_left(backends, backend.task_id, key=_TASK_ID))]
     return replace(part, backends=tuple(backends))

@@ -43,7 +43,7 @@ class Waking:
         self._plane = plane
         if gone != come:
             kept = {i: count for i, count in self._reported.items() if i in come or i not in gone}
-            self._reported = dict.fromkeys(come) | kept
+            self._reported = {**come, **kept}
             self._bell.ring()
 
     async def run(self) -> None:
@@ -68,10 +68,10 @@ class Waking:
                 self._reported[service_id] = count
 
 
-def _at_zero(plane: DataPlane) -> list[ServiceID]:
-    return [
-        service.id
+def _at_zero(plane: DataPlane) -> dict[ServiceID, None]:
+    return {
+        service.id: None
         for service in plane.services
         if (any(port.wakes for port in service.ports) or any(n.wakes for n in service.networks))
         and not any(part.backends for part in service.networks)
-    ]
+    }

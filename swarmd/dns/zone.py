@@ -72,6 +72,8 @@ class Zones:
     def of(self, plane: DataPlane) -> Zone:
         """The zone of a node."""
         before, askers, networks = self._plane, self._zone.askers, self._zone.networks
+        # The records are changed in place, so after an exception the next call must start anew.
+        self._plane, self._zone = DataPlane(), NO_ZONE
         is_same = has_same_networks(before, plane)
         if not is_same:
             networks = _networks(plane, networks)

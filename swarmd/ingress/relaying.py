@@ -120,7 +120,7 @@ class RelayLoop:
             if await self._kernel.output(*_LISTENING):
                 await self._kernel.output(*_program(), "--end")
             await self._kernel.run(*six.NO_WAY)
-        self._is_up, self._has_started = False, False
+        self._is_up, self._has_started, self._rules = False, False, six.SixRules()
 
     async def _start(self) -> None:
         """The first of this swarmd takes the place of one that may be of another version."""

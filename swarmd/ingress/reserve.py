@@ -54,11 +54,11 @@ class Reservations:
 
     def __init__(self, kernel: Kernel, *, is_ipv6: bool = False) -> None:
         self._kernel, self._is_ipv6 = kernel, is_ipv6
-        #: the arguments of the last `take`
+        #: the published and the excluded ports as of the last `take`
         self._is_served: Mapping[Port, bool] = {}
         self._excluded: frozenset[Port] = frozenset()
-        #: each wanted port is in one of these
         self._held: dict[Port, HeldPort] = {}
+        #: wanted, but not held
         self._missing: dict[Port, None] = {}
         #: who has a port that should be ours
         self._taken: dict[Port, Listener] = {}

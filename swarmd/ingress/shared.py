@@ -89,7 +89,7 @@ class Sharing(msgspec.Struct, frozen=True):
     def following(
         self, networks: Mapping[NetworkID, Mapping[str, Way]], family: Family
     ) -> "Sharing":
-        """The rules for the same networks with other VIPs."""
+        """The rules for the same networks with other VIPs.  Their subnets must not overlap."""
         gone: dict[str, Way] = {}
         come: dict[str, Way] = {}
         for network_id, now in networks.items():

@@ -99,6 +99,14 @@ class _Own(msgspec.Struct, frozen=True):
     is_guarded: bool
 
 
+class _Changed(msgspec.Struct, frozen=True):
+    """Where the services of two planes differ."""
+
+    networks: set[NetworkID]
+    #: services with other published ports
+    republished: set[ServiceID]
+
+
 class ContainerRules:
     """Builds the containers' tables for one data plane, once per set of networks.
 
@@ -113,8 +121,7 @@ class ContainerRules:
         self._earlier_vips = before.vips if before else {}
         self._earlier = before.sharing if before else {}
         self._earlier_own = before.own if before else {}
-        #: services with other published ports than before; None = the networks differ
-        self._republished = _republished(before.plane, plane) if before else None
+        self._changed = _changed(before.plane, plane) if before else None
         self._dual_stack = frozenset(network.id for network in plane.networks if network.has_ipv6)
 
     def of(self, task: LocalTask) -> ContainerTable:
@@ -133,9 +140,9 @@ class ContainerRules:
         )
 
     def _own(self, task: LocalTask) -> _Own:
-        known, republished = self._earlier_own.get(task.task_id), self._republished
+        known, changed = self._earlier_own.get(task.task_id), self._changed
         # The rules of a container with `resolver` have the names of backends.
-        is_stale = republished is None or task.service_id in republished or task.resolver
+        is_stale = changed is None or task.service_id in changed.republished or task.resolver
         if known and known.task == task and not is_stale:
             return known
         anew = _own_rules(self.plane, task)
@@ -152,15 +159,22 @@ class ContainerRules:
     def _vips_in(self, network_id: NetworkID, family: Family) -> Vips:
         key = network_id, family
         if key not in self.vips:
-            self.vips[key] = following(self._earlier_vips.get(key, NO_VIPS), self.plane, *key)
+            known = self._earlier_vips.get(key)
+            if known and self._changed and network_id not in self._changed.networks:
+                self.vips[key] = msgspec.structs.replace(known, plane=self.plane)
+            else:
+                self.vips[key] = following(known or NO_VIPS, self.plane, *key)
         return self.vips[key]
 
 
-def _republished(old: DataPlane, new: DataPlane) -> set[ServiceID] | None:
+def _changed(old: DataPlane, new: DataPlane) -> _Changed | None:
+    """None if the networks themselves differ."""
     if not has_same_networks(old, new):
         return None
-    gone, come = ({(s.id, s.ports) for s in one.services} for one in changed_services(old, new))
-    return {service_id for service_id, _ in gone ^ come}
+    gone, come = (one.services for one in changed_services(old, new))
+    ports = {(one.id, one.ports) for one in gone} ^ {(one.id, one.ports) for one in come}
+    networks = {part.network_id for one in (*gone, *come) for part in one.networks}
+    return _Changed(networks, {service_id for service_id, _ in ports})
 
 
 def _own_rules(plane: DataPlane, task: LocalTask) -> _Own:

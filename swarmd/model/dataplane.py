@@ -121,6 +121,7 @@ class ServiceNetwork(Record, frozen=True, kw_only=True):
     aliases: tuple[str, ...] = ()
     #: IPv4 only, see `PlaneNetwork.virtual_ips`; empty: names resolve to the tasks (mode dnsrr)
     virtual_ips: tuple[str, ...] = ()
+    #: in the order of their task ids
     backends: tuple[Backend, ...] = ()
     #: the clients' nodes count the traffic to the virtual addresses, for the autoscaler
     is_counted: bool = False

@@ -40,7 +40,10 @@ def differing(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
 
 def note_difference(old: tuple[T, ...], new: tuple[T, ...], difference: Difference[T]) -> None:
     """Spare `differing` the comparison, which reads all records."""
-    if len(new) > _STRIDE:
+    # The step before would keep removed records alive.
+    for place in reversed([place for place, (_, now, _) in enumerate(_known) if now is old]):
+        del _known[place]
+    if old and len(new) > _STRIDE:
         _known.appendleft((old, new, difference))
 
 

@@ -1,5 +1,6 @@
 """A node runs no more Python for a change in a large swarm than in a small one."""
 
+import gc
 import sys
 from types import SimpleNamespace
 
@@ -11,6 +12,7 @@ from swarmd.daemon.serving import Serving
 from swarmd.dns.zone import Zones
 from swarmd.ingress.vip import ContainerRules
 from swarmd.lib.ruleset import changes
+from swarmd.model.dataplane import ServiceNetwork
 from swarmd.model.planeparts import PlaneChange, PlaneMirror
 from tests.planes import HostTables
 
@@ -82,3 +84,14 @@ def test_a_change_costs_the_same_among_4000_tasks(services, tasks):
     for what, (count, text) in costs(services, tasks).items():
         assert count < 1.5 * small[what][0], what
         assert len(text) < 2000, what
+
+
+def test_removed_services_leave_no_records_behind():
+    def records():
+        return sum(isinstance(one, ServiceNetwork) for one in gc.get_objects())
+
+    cluster = Cluster(SimpleNamespace(services=200, tasks=2, nodes=10, containers=1), (INGRESS,))
+    before, node = records(), Node(cluster)
+    for number in range(cluster.services):
+        node.take(cluster.service(number, is_there=False))
+    assert records() - before < 10

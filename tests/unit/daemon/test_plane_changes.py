@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
+from swarmd.daemon import sifting
 from swarmd.daemon.serving import Serving
 from swarmd.dns.zone import Zones
 from swarmd.ingress.published import Taken
@@ -204,7 +205,9 @@ def test_the_same_routes_are_added_and_deleted(seed):
         before = plane
 
 
-def test_the_same_tasks_serve(seed):
+@pytest.mark.parametrize("search_cost", [1, 50])
+def test_the_same_tasks_serve(seed, search_cost, monkeypatch):
+    monkeypatch.setattr(sifting, "_SEARCH_COST", search_cost)
     draw, serving = random.Random(seed), Serving("n0")
     here, dead, withdrawn, unreached = set(), set(), set(), set()
     serving.serve(here)

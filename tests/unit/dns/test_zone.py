@@ -8,6 +8,7 @@ from swarmd.dns.zone import Found, Zone, Zones, resolve, reverse, turned
 from swarmd.model.dataplane import Backend, DataPlane, PlaneService, ServiceNetwork
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from tests.planes import NODES, STACK, plane, without, without_tasks
+from tests.unit.ingress.test_dual_stack import dual_stack
 
 CLIENT = "10.0.1.113"
 WEB_1 = "10.0.1.101"
@@ -213,3 +214,14 @@ def test_a_host_name_that_looks_like_an_address_leaves_that_address_its_name() -
     with_it = msgspec.structs.replace(without_it, services=(odd, *without_it.services))
     for wanted in (without_it, with_it, without_it):
         assert answers(zones.of(wanted), NAMES) == answers(Zones().of(wanted), NAMES)
+
+
+def test_a_plane_that_could_not_be_read_leaves_no_names_behind() -> None:
+    (web,) = dual_stack().services
+    parts = tuple(msgspec.structs.replace(n, virtual_ips=("x",)) for n in web.networks)
+    broken = msgspec.structs.replace(web, id=ServiceID("broken"), networks=parts)
+    zones, empty = Zones(), msgspec.structs.replace(dual_stack(), services=())
+    zones.of(empty)
+    with pytest.raises(ValueError, match="'x'"):
+        zones.of(msgspec.structs.replace(empty, services=(web, broken)))
+    assert resolve(zones.of(empty), CLIENT, "web") == Found(REFUSED)
