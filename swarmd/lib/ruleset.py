@@ -116,6 +116,17 @@ def changes(before: Table | None, wanted: Table) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
+def with_old_sets(before: Table | None, wanted: Table) -> Table:
+    """A step towards `wanted` that keeps the sets which it lacks, and what these may jump to.
+
+    A packet that is still in an old rule would find a deleted set empty.
+    """
+    if before is None or wanted.is_empty or before.sets.keys() <= wanted.sets.keys():
+        return wanted
+    unhooked = (part for part in before.parts if not (isinstance(part, Chain) and part.hook))
+    return Table(wanted.name).having([*unhooked, *wanted.parts])
+
+
 def replacement(wanted: Table) -> str:
     """The transaction that deletes and recreates a table, in any state.  It can lose a packet."""
     return removal(wanted.name) + changes(Table(wanted.name), wanted)

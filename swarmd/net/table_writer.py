@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
-from swarmd.lib.ruleset import Table, changes, read_table, replacement
+from swarmd.lib.ruleset import Table, changes, read_table, replacement, with_old_sets
 from swarmd.ports import Kernel
 
 log = logging.getLogger(__name__)
@@ -40,12 +40,14 @@ class TableWriter:
         self._written = {table.name: table for table in wanted}
 
     async def _repair(self, wanted: Sequence[Table], also: str) -> None:
-        text = ""
-        for table in wanted:
-            listed = await list_table(self._kernel, table.name, pid=self._pid)
-            text += changes(read_table(table.name, listed), table)
+        listed = [
+            read_table(table.name, await list_table(self._kernel, table.name, pid=self._pid))
+            for table in wanted
+        ]
+        between = list(map(with_old_sets, listed, wanted))
+        reason = await self._refusal("".join(map(changes, listed, between)) + also)
         # The hook of a chain and the type of a set cannot change.
-        if reason := await self._refusal(text + also):
+        if reason := reason or await self._refusal("".join(map(changes, between, wanted))):
             await self._kernel.nft("".join(map(replacement, wanted)) + also, pid=self._pid)
             log.info("replaced nftables tables that could not be changed", extra={"reason": reason})
 

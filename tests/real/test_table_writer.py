@@ -10,7 +10,7 @@ import pytest
 from swarmd.ingress.lingering import leading_rules, listed_backends
 from swarmd.ingress.listed import listed_tables
 from swarmd.ingress.vip import ContainerRules
-from swarmd.lib.ruleset import Chain, Table, hook
+from swarmd.lib.ruleset import Chain, Set, Table, hook
 from swarmd.model.dataplane import DataPlane
 from swarmd.net.kernel import LinuxKernel
 from swarmd.net.table_writer import TableWriter
@@ -26,11 +26,15 @@ class Namespace(LinuxKernel):
 
     def __init__(self, pid):
         super().__init__()
-        self.pid, self.accepted = pid, ""
+        self.pid, self.transactions = pid, []
 
     async def nft(self, text, *, pid=0):
         await super().nft(text, pid=pid)
-        self.accepted += text
+        self.transactions.append(text)
+
+    @property
+    def accepted(self):
+        return "".join(self.transactions)
 
     def writer(self):
         return TableWriter(self, pid=self.pid)
@@ -118,6 +122,22 @@ async def test_base_chains_of_an_older_version_are_removed_in_place(inside):
     assert await inside.handles() == handles
 
 
+async def test_a_map_of_an_older_version_is_deleted_only_after_its_rules_are_gone(inside):
+    """A packet in the old rule would miss in a map that the same transaction deletes."""
+    table = HostTables().ipv6(plane())
+    ports = Set("ports", "type inet_service : verdict", frozenset({"8080 : goto old"}))
+    entrance = msgspec.structs.replace(table.chains["arriving"], rules=("tcp dport vmap @ports",))
+    await inside.writer().write([table.having([ports, Chain("old", ("accept",)), entrance])])
+    await inside.writer().write([table])
+    _, rules, deletions = inside.transactions
+    assert "flush chain ip6 swarmd arriving" in rules
+    assert "delete" not in rules
+    assert deletions.splitlines()[1:] == [
+        "delete map ip6 swarmd ports",
+        "delete chain ip6 swarmd old",
+    ]
+
+
 async def test_a_deleted_table_comes_back_whole_with_the_next_change(inside):
     writer, table = inside.writer(), Table("ip swarmd").having([Chain("first", ("accept",))])
     await writer.write([table])
@@ -189,7 +209,7 @@ async def test_a_stray_udp_backend_is_noticed_and_removed_without_a_flush(inside
         await inside.nft(leading_rules(listed, ways, 7, are_ports=True), pid=inside.pid)
         return await listed_tables(inside, [], pid=inside.pid)
 
-    right, inside.accepted = await write(), ""
+    right, inside.transactions = await write(), []
     await inside.by_hand("add element ip swarmd_flows served { 53 . 192.0.2.1 }")
     assert await listed_tables(inside, [], pid=inside.pid) != right
     assert await write() == right
