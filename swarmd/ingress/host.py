@@ -14,6 +14,7 @@ from swarmd.ingress import firewall
 from swarmd.ingress.entrances import Entrances
 from swarmd.ingress.hairpin import BridgePorts, read_ports
 from swarmd.ingress.lingering import (
+    Outlasting,
     Ways,
     has_lost,
     lead_silent,
@@ -88,6 +89,7 @@ class HostMesh:
         self._routed: DataPlane | None = None
         self._tables = HostRules()
         self._entrances = Entrances()
+        self._outlasting = Outlasting()
         self._rules = _Rules()
         self._writer = TableWriter(kernel)
         #: VXLAN ids of the last plane's networks; None = there was none yet
@@ -114,9 +116,9 @@ class HostMesh:
         return self._reservations.lacks_ports
 
     @property
-    def tables(self) -> tuple[Table, ...]:
-        """The tables that were last written."""
-        return self._rules.tables
+    def rules(self) -> _Rules:
+        """What was last written to nftables."""
+        return self._rules
 
     def can_have_more(self) -> bool:
         """Whether a published port that another program used is free now."""
@@ -134,7 +136,7 @@ class HostMesh:
         Raises OSError.
         """
         self._follow_ports(plane)
-        ways = self.ports.datagrams
+        ways = self._outlasting.ways(self.ports.datagrams, now) if plane.ingress else {}
         is_same_zone = self._rules.ways is not None and not has_lost(self._rules.ways, ways)
         zone = self._rules.zone if is_same_zone else next_zone(self._rules.zone, now)
         self.taken = await self._reservations.take(self.ports)
@@ -168,7 +170,8 @@ class HostMesh:
         by_counter: dict[str, list[str]] = {}
         for address in backends:
             by_counter.setdefault(self._counters.pop(address, ""), []).append(address)
-        self._entrances.keep_only(self.tables[0].counters if self.tables else ())
+        tables = self._rules.tables
+        self._entrances.keep_only(tables[0].counters if tables else ())
         used = by_counter.pop("", [])
         for name, addresses in by_counter.items():
             if self._entrances.is_used(name, await self._kernel.counter(TABLE, name), now):

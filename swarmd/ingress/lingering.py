@@ -63,6 +63,28 @@ def has_same_goals(before: Ways, now: Ways) -> bool:
     return all(goal in before and goal in now for goal in changed_keys(before, now))
 
 
+class Outlasting:
+    """Keeps the last UDP ports, without backends, while the kernel may remember their flows.
+
+    Without the table of flows, these would still go to their old backends.
+    """
+
+    def __init__(self) -> None:
+        self._last: Ways = {}
+        #: None = they are still published
+        self._until: Seconds | None = None
+
+    def ways(self, published: Ways, now: Seconds) -> Ways:
+        """The ways for the table of flows."""
+        if published:
+            self._last, self._until = published, None
+        elif self._until is None:
+            self._last, self._until = dict.fromkeys(self._last, _NOBODY), now + 2 * _MARGIN_S
+        elif now >= self._until:
+            self._last = {}
+        return self._last
+
+
 def next_zone(zone: int, now: Seconds) -> int:
     """A conntrack zone that differs from all that the kernel may still remember.
 

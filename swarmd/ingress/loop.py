@@ -171,7 +171,7 @@ class MeshLoop:
             if is_look:
                 self._host.forget(rules_too=is_touched)
             found = await self._listed() if is_touched and is_known else None
-            tables = self._host.tables
+            rules = self._host.rules
             is_whole = await self._host.write(plane, asyncio.get_running_loop().time())
             self._settled.end(number)
             self.relaying.follow(self._host.ports, self._host.taken, is_look=is_look)
@@ -179,8 +179,8 @@ class MeshLoop:
                 await self._host.open_firewall(plane)
             elif has_new_ports:
                 await self._host.make_hairpins(plane)
-            # The wanted rules also change when a bridge goes, or a program frees a port.
-            if found is not None and tables == self._host.tables and found != await self._listed():
+            # The wanted rules also change when a bridge goes, a program frees a port, or UDP flows expire.
+            if found is not None and rules == self._host.rules and found != await self._listed():
                 self._host.mended.append("the rules of published ports")
         except OSError as error:
             log.warning(

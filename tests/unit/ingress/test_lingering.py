@@ -63,6 +63,26 @@ async def test_a_zone_is_new_when_a_backend_leaves_and_after_a_start() -> None:
     assert recorder.written[-1][1].endswith(": 1000 }\n")
 
 
+async def test_flows_leave_the_last_udp_port_s_backends_and_their_table_goes_when_they_expire():
+    recorder = Recorder()
+    mesh = HostMesh(kernel(recorder))
+    await mesh.write(with_udp(), 7.0)
+    for now in (8.0, 300.0):
+        await mesh.write(plane(), now)
+        assert "udp dport { 8053 } jump judge" in recorder.tables[0]
+        assert "add element ip swarmd_flows served" not in recorder.tables[0]
+    await mesh.write(plane(), 400.0)
+    assert "swarmd_flows" not in recorder.tables[0]
+
+
+async def test_a_node_that_leaves_deletes_the_table_of_flows_at_once():
+    recorder = Recorder()
+    mesh = HostMesh(kernel(recorder))
+    await mesh.write(with_udp(), 7.0)
+    await mesh.remove()
+    assert "swarmd_flows" not in recorder.tables[0]
+
+
 class OneHasSpoken:
     """Conntrack lists three sockets; one of them is in another zone by now."""
 
