@@ -231,6 +231,8 @@ class Agent:
                         "could not write the tasks' state to the disk, trying again", extra=extra
                     )
                 is_refused = True
+                worker.not_saved()
+                self._bell.ring()
                 await asyncio.sleep(_DISK_AGAIN_S)
                 self._save_bell.ring()
                 continue

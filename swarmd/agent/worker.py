@@ -7,7 +7,8 @@ has at most one action in flight; an event during that action causes another ins
 Invariants.  A container is removed only if it carries this cluster's label and a complete set, in
 this session or on disk, did not name its task.  A container is made or started only when the disk
 knows of the task, and of the decision to start it: whatever set is found on disk is never older
-than the containers it is compared with.  A task's status never goes back.
+than the containers it is compared with.  A task's status never goes back.  The end of a task that
+has not run is reported only when the disk knows of it, or a restart could still run the task.
 """
 
 import heapq
@@ -39,7 +40,7 @@ from swarmd.model.assignment import Assignments, StatusUpdate
 from swarmd.model.ids import TaskID
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import is_mutable
-from swarmd.model.task import Task, TaskState
+from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Container, Timestamp
 from swarmd.wire.container import CLUSTER_LABEL
 
@@ -75,6 +76,8 @@ class Worker:
         self._touched: dict[TaskID, int] = {}
         #: tasks whose next action waits for the disk
         self._unsaved: dict[TaskID, None] = {}
+        #: tasks whose end is reported once the disk has this revision
+        self._unreported: dict[TaskID, int] = {}
         self.outbox = Outbox(patience)
         self._presence = Presence()
         #: tasks whose containers nobody has looked at since this process began
@@ -130,7 +133,7 @@ class Worker:
     def _report_again(self, task_id: TaskID, now: Timestamp) -> None:
         """A manager that sends everything may have missed what was reported to another."""
         local = self._tasks[task_id]
-        if local.memory.status != local.task.status:
+        if local.memory.status != local.task.status and task_id not in self._unreported:
             self.outbox.put(task_id, local.memory.status, now)
 
     def _hurry(self, task_id: TaskID) -> None:
@@ -149,6 +152,7 @@ class Worker:
             self._tasks[task_id], is_condemned=True, retry_at=0
         )
         self.outbox.forget(task_id)
+        self._unreported.pop(task_id, None)
         self._touch(task_id)
 
     def _give_credentials(self, task_id: TaskID) -> None:
@@ -266,6 +270,7 @@ class Worker:
         """Return the work that is due by `now`.  Each order is returned exactly once."""
         while self._wakes and self._wakes[0][0] <= now:
             self._due[heapq.heappop(self._wakes)[1]] = None
+        self._report_saved(now)
         due, self._due = self._due, {}
         orders, cancelled = self._orders_of_strays(), []
         for task_id in due:
@@ -288,6 +293,12 @@ class Worker:
             reached=reached,
             has_leftovers=has_leftovers,
         )
+
+    def _report_saved(self, now: Timestamp) -> None:
+        for task_id, revision in list(self._unreported.items()):
+            if revision <= self._saved_revision:
+                del self._unreported[task_id]
+                self.outbox.put(task_id, self._tasks[task_id].memory.status, now)
 
     def _advance(self, local: Local, now: Timestamp) -> list[Order]:
         """Take a task as far as it goes without waiting."""
@@ -336,8 +347,7 @@ class Worker:
             local = msgspec.structs.replace(local, memory=memory)
             self._has_leftovers = self._has_leftovers or status.state.is_terminal
             if not local.is_condemned:
-                more_start = status.state is TaskState.RUNNING and self._is_starting_any()
-                self.outbox.put(task_id, status, now, more_start=more_start)
+                self._report(task_id, before.memory.status, status, now)
                 self._reached.append(StatusUpdate(task_id=task_id, status=status))
         self._tasks[task_id] = local
         self._presence.show(local)
@@ -346,6 +356,16 @@ class Worker:
         if local.memory != before.memory:
             self._touch(task_id)
         return local
+
+    def _report(
+        self, task_id: TaskID, before: TaskStatus, status: TaskStatus, now: Timestamp
+    ) -> None:
+        has_run = before.state.rank >= TaskState.RUNNING.rank
+        if task_id in self._unreported or (status.state.is_terminal and not has_run):
+            self._unreported.setdefault(task_id, self._revision + 1)
+        else:
+            more_start = status.state is TaskState.RUNNING and self._is_starting_any()
+            self.outbox.put(task_id, status, now, more_start=more_start)
 
     def _is_starting_any(self) -> bool:
         return any(isinstance(action, Create | Start) for action in self._in_flight.values())
@@ -366,8 +386,10 @@ class Worker:
 
     @property
     def is_save_urgent(self) -> bool:
-        """Whether an action is waiting for the state to be saved."""
-        return bool(self._unsaved)
+        """Whether an action or a report is waiting for the state to be saved."""
+        return (
+            bool(self._unsaved) or max(self._unreported.values(), default=0) > self._saved_revision
+        )
 
     @property
     def is_dirty(self) -> bool:
@@ -384,6 +406,10 @@ class Worker:
         self._saved_revision = max(self._saved_revision, revision)
         self._due.update(self._unsaved)
         self._unsaved = {}
+
+    def not_saved(self) -> None:
+        """The disk refused.  Reports go out anyway, or the leader could not move these tasks."""
+        self._unreported = dict.fromkeys(self._unreported, 0)
 
     def _restore(self, saved: Saved) -> None:
         assignments = saved.assignments

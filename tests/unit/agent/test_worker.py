@@ -171,6 +171,40 @@ def test_a_container_is_not_started_before_the_disk_knows_of_the_decision() -> N
     assert worker.tick(T0).orders == (Order(key="t1", action=Start(container_id="c1")),)
 
 
+def stopped_before_its_start() -> Worker:
+    """The disk still says that the task is to run."""
+    worker = worker_with(task(1))
+    worker.saved(worker.snapshot()[0])
+    worker.assign(change(2, task(1, TaskState.SHUTDOWN)), T0)
+    worker.tick(T0)
+    return worker
+
+
+def reported(worker: Worker) -> list[TaskState]:
+    worker.tick(T0)
+    return [update.status.state for update in worker.outbox.take(9)]
+
+
+def test_a_task_that_was_reported_as_shut_down_does_not_start_after_a_crash() -> None:
+    """The leader gives its place to another, so a job would run twice at once."""
+    worker, machine = stopped_before_its_start(), Machine(IMAGE)
+    worker.assign(complete(task(1, TaskState.SHUTDOWN)), T0)
+    assert (reported(worker), worker.is_save_urgent) == ([], True)
+    revision, saved = worker.snapshot()
+    worker.saved(revision)
+    assert (reported(worker), worker.is_save_urgent) == ([TaskState.SHUTDOWN], False)
+    restarted = Worker(RULES, patience=SECOND, saved=saved)
+    restarted.engine_found()
+    settle(restarted, machine)
+    assert not machine.containers
+
+
+def test_a_full_disk_does_not_hold_back_the_end_of_a_task() -> None:
+    worker = stopped_before_its_start()
+    worker.not_saved()
+    assert reported(worker) == [TaskState.SHUTDOWN]
+
+
 def test_credentials_may_come_without_their_tasks() -> None:
     """The user logged in to the registry and updated the service with its credentials only."""
     worker = worker_with(task(1), auth="old")
