@@ -16,6 +16,7 @@ comparisons and probes are switched off.
 import asyncio
 import contextlib
 import json
+import resource
 import statistics
 import subprocess
 import time
@@ -276,11 +277,17 @@ class Node:
             raise SystemExit("\n".join(self.planes.warnings))
 
 
+def _cpu_s() -> float:
+    """With that of `nft`, which runs as a process where many ports are published."""
+    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return time.process_time() + children.ru_utime + children.ru_stime
+
+
 async def _cpu_ms(change: Awaitable[object], pause_s: float) -> float:
-    began = time.process_time()
+    began = _cpu_s()
     await change
     await asyncio.sleep(pause_s)
-    return (time.process_time() - began) * 1e3
+    return (_cpu_s() - began) * 1e3
 
 
 class Rows:
