@@ -57,7 +57,7 @@ def test_tasks_and_containers_of_all_hosts_reach_one_another_by_ipv6(swarm: Real
     swarm.eventually("the table is repaired", lambda: "ip6 swarmd\n" in nft("list tables"))
     swarm.eventually("it works again", partial(is_balanced, 3, "late"))
     swarm.docker(1, "service", "update", "-d", "--constraint-add", "node.id==none", "web")
-    swarm.eventually("no backend is left", lambda: "elements" not in nft("list table ip6 swarmd"))
+    swarm.eventually("no backend is left", lambda: "dnat" not in nft("list table ip6 swarmd"))
     with pytest.raises(DockerError, match="refused"):
         swarm.docker(3, "exec", "late", *ask)
     swarm.docker(3, "network", "disconnect", "six", "late")
