@@ -15,7 +15,7 @@ from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.planechanges import changed_memberships, differing
 
 _ID, _TASK_ID = attrgetter("id"), attrgetter("task_id")
-#: To search for one backend costs as much as to read this many.
+#: An estimate of how many backends can be read in the time of a search for one.
 _SEARCH_COST = 50
 _Where = tuple[ServiceID, NetworkID]
 

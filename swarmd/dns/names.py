@@ -9,13 +9,13 @@ Source: moby libnetwork/network.go, agent.go (which names an endpoint has).
 
 from collections.abc import Iterable, Iterator
 
-from swarmd.model.dataplane import Backend, PlaneNetwork
+from swarmd.model.dataplane import NO_TASK, Backend, PlaneNetwork
 from swarmd.model.ids import ServiceID, TaskID
 from swarmd.model.planechanges import Membership, differing
 
-#: A service's task, or with an empty task id the service → its addresses, and their name.
+#: A service's task, or with `NO_TASK` the service → its addresses, and their name.
 _Owners = dict[tuple[ServiceID, TaskID], tuple[tuple[str, ...], str]]
-_TASKS, _ITSELF = "tasks.", TaskID("")
+_TASKS = "tasks."
 
 
 class _Index(dict[str, _Owners]):
@@ -101,7 +101,7 @@ class NetworkNames:
 
     def _note_service(self, membership: Membership, *, is_there: bool) -> None:
         service, part = membership
-        owner, vips = (service.id, _ITSELF), self.network.virtual_ips(part)
+        owner, vips = (service.id, NO_TASK), self.network.virtual_ips(part)
         titles = [title.lower() for title in (service.name, *part.aliases)]
         of_tasks = [_TASKS + title for title in titles]
         itself = {owner: (vips, service.name)}

@@ -6,7 +6,7 @@ from swarmd.ingress.published import Port
 from swarmd.lib.ruleset import Chain, hook
 
 
-def entrances(
+def entry_chains(
     statements: Sequence[str], loopback: str, inside: Collection[Port]
 ) -> Iterator[Chain]:
     """The base chains that apply `statements` to new connections to the host's addresses.

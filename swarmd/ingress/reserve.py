@@ -68,15 +68,7 @@ class Reservations:
 
         Raises OSError.
         """
-        changed = changed_keys(self._is_served, ports.is_served)
-        for port in (*changed, *sorted(self._excluded ^ excluding)):
-            if port in excluding or not _is_wanted(port, ports.is_served):
-                self._missing.pop(port, None)
-                if port in self._held:
-                    self._held.pop(port).close()
-            elif port not in self._held:
-                self._missing[port] = None
-        self._is_served, self._excluded = ports.is_served, excluding
+        self._follow(ports, excluding)
         taken, inside = {}, set()
         for port in list(self._missing):
             if not (others := await self._hold(port, ports.plane)):
@@ -115,6 +107,18 @@ class Reservations:
         for held in self._held.values():
             held.close()
         self._held, self._missing, self._is_served = {}, {}, {}
+
+    def _follow(self, ports: Published, excluding: frozenset[Port]) -> None:
+        """Release the ports that are no longer wanted, and note those that are missing."""
+        changed = changed_keys(self._is_served, ports.is_served)
+        for port in (*changed, *sorted(self._excluded ^ excluding)):
+            if port in excluding or not _is_wanted(port, ports.is_served):
+                self._missing.pop(port, None)
+                if port in self._held:
+                    self._held.pop(port).close()
+            elif port not in self._held:
+                self._missing[port] = None
+        self._is_served, self._excluded = ports.is_served, excluding
 
     async def _hold(self, port: Port, plane: DataPlane) -> Sequence[Listener]:
         """Who has the port."""

@@ -27,7 +27,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.ingress.balance import ipv4, to_ports
-from swarmd.ingress.entering import entrances, unserved
+from swarmd.ingress.entering import entry_chains, unserved
 from swarmd.ingress.marks import (
     COUNTER_PREFIX,
     MARK,
@@ -278,7 +278,7 @@ def _translation(
 ) -> Iterator[Chain]:
     # The relay asks for clients from elsewhere.
     loopback = f"ip daddr 127.0.0.0/8 ip daddr != {RELAY_ENTRY}"
-    yield from entrances(["meta l4proto . th dport vmap @ports"], loopback, inside)
+    yield from entry_chains(["meta l4proto . th dport vmap @ports"], loopback, inside)
     (entry,) = ipv4(ingress.node_addresses(plane.node_id))
     out = f'ct status dnat oifname "{bridge_name(ingress.vni)}"'
     sources = f"ip saddr {{ {', '.join(_cluster_sources(plane))} }}", "fib saddr type local"

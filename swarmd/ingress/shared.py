@@ -112,13 +112,15 @@ def no_sharing(family: Family) -> Sharing:
 def _sources(
     network_id: NetworkID, family: Family, plane: DataPlane
 ) -> Iterator[tuple[str, _Source]]:
-    for network in (one for one in plane.networks if one.id == network_id):
-        for service in plane.services:
-            if part := service.in_network(network_id):
-                vips = part.virtual_ips if family is IPV4 else network.virtual_ips(part)
-                for vip in family.among(vips):
-                    counts = () if network.is_ingress else sent_to(vip, service.id, part)
-                    yield vip, (part, tuple(counts))
+    network = next((one for one in plane.networks if one.id == network_id), None)
+    if network is None:
+        return
+    for service in plane.services:
+        if part := service.in_network(network_id):
+            vips = part.virtual_ips if family is IPV4 else network.virtual_ips(part)
+            for vip in family.among(vips):
+                counts = () if network.is_ingress else sent_to(vip, service.id, part)
+                yield vip, (part, tuple(counts))
 
 
 def _way(vip: str, source: _Source, before: Way | None) -> Way:

@@ -6,7 +6,7 @@ program uses, is left to the host, as in `rules`.
 
 from collections.abc import Collection, Iterable, Iterator
 
-from swarmd.ingress.entering import entrances, unserved
+from swarmd.ingress.entering import entry_chains, unserved
 from swarmd.ingress.marks import RELAY_NET, RELAY_PORT, TABLE, relay_address
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Published, Taken, Way
 from swarmd.lib.layered import Members
@@ -51,7 +51,7 @@ class SixRules:
         kind = "type inet_service : ipv6_addr"
         maps = (Set(f"relay_{p}", kind, elements) for p, elements in self._elements.items())
         statements = [f"dnat to {p} dport map @relay_{p}:{RELAY_PORT}" for p in _RELAYED]
-        leading = entrances(statements, "ip6 daddr ::1", taken.inside)
+        leading = entry_chains(statements, "ip6 daddr ::1", taken.inside)
         # Only who was led there arrives at the relay.
         outside = f'iifname != "lo" ip6 daddr {RELAY_NET} drop'
         guard = Chain("guard_relay", (outside,), hook("filter", "prerouting", -300))

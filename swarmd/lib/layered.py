@@ -20,7 +20,7 @@ V = TypeVar("V")
 PLAIN_SIZE = 2048
 #: Beyond this many changes, a copy merges them into a new base.
 LAYER_SIZE = 256
-#: Up to this size, `changed_keys` is as quick without a layer.
+#: Up to this size, `edited` makes a plain copy, which `changed_keys` reads whole.
 COMPARED_SIZE = 32
 _ABSENT = object()
 
@@ -46,10 +46,10 @@ def edited(table: Mapping[K, V], gone: Iterable[K], come: Mapping[K, V]) -> Mapp
         return table
     if isinstance(table, Layered):
         copy = table.copy()
+    elif isinstance(table, dict) and len(table) > COMPARED_SIZE:
+        copy = Layered(table)
     else:
-        copy = (
-            Layered(table) if isinstance(table, dict) and len(table) > COMPARED_SIZE else {**table}
-        )
+        copy = dict(table)
     for key in deleted:
         copy.pop(key, None)
     copy.update(changed)

@@ -1,4 +1,4 @@
-"""A node runs no more Python for a change in a large swarm than in a small one."""
+"""A node runs about as much Python for a change in a large swarm as in a small one."""
 
 import gc
 import sys
