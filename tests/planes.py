@@ -139,8 +139,8 @@ def keeping(plane: DataPlane, kept: Callable[[ServiceNetwork], tuple[Backend, ..
 class HostTables:
     """The tables of a host that follows its planes."""
 
-    def __init__(self):
-        self._ports, self._rules, self._six = NO_PORTS, HostRules(), SixRules()
+    def __init__(self, found=None):
+        self._ports, self._rules, self._six = NO_PORTS, HostRules(found), SixRules()
 
     def of(self, plane, taken=NONE_TAKEN):
         """Those for IPv4 and for bridges."""

@@ -37,11 +37,11 @@ from swarmd.ingress.routes import (
 )
 from swarmd.ingress.rules import HostRules
 from swarmd.lib.layered import changed_keys
-from swarmd.lib.ruleset import Table
+from swarmd.lib.ruleset import Table, read_table
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import BRIDGE_PREFIX, bridge_name
 from swarmd.model.network import VNIS
-from swarmd.net.table_writer import TableWriter
+from swarmd.net.table_writer import TableWriter, list_table
 from swarmd.ports import Kernel, Seconds
 
 log = logging.getLogger(__name__)
@@ -87,7 +87,8 @@ class HostMesh:
         self.taken = NONE_TAKEN
         #: the plane whose routes are there; None = not known
         self._routed: DataPlane | None = None
-        self._tables = HostRules()
+        #: None = the table of an earlier run has not been read yet
+        self._tables: HostRules | None = None
         self._entrances = Entrances()
         self._outlasting = Outlasting()
         self._rules = _Rules()
@@ -142,6 +143,9 @@ class HostMesh:
         self.taken = await self._reservations.take(self.ports)
         await self._find_left(plane)
         guarded = frozenset(network.vni for network in plane.networks if network.is_guarded)
+        if self._tables is None:
+            name = f"ip {TABLE}"
+            self._tables = HostRules(read_table(name, await list_table(self._kernel, name)))
         rules = _Rules(self._tables.of(self.ports, self.taken, self._left), ways, zone, guarded)
         known, self._routed = self._routed, None
         if known is None:

@@ -96,9 +96,13 @@ class _Led(msgspec.Struct, frozen=True):
 
 
 class HostRules:
-    """Builds this host's tables for each new data plane, reusing unchanged parts."""
+    """Builds this host's tables for each new data plane, reusing unchanged parts.
 
-    def __init__(self) -> None:
+    `found` is the IPv4 table that an earlier run of swarmd left in the kernel.
+    """
+
+    def __init__(self, found: Table | None = None) -> None:
+        self._unzoned = _unzoned_in(found)
         #: as of the last tables
         self._plane = DataPlane()
         self._here: TasksHere = {}
@@ -124,17 +128,25 @@ class HostRules:
             self._led = _Led(routed)
         else:
             if frame is not self._frame or here is not self._here:
-                table = table.having([_local(here[plane.ingress.id])])
+                local = _addresses(here[plane.ingress.id])
+                self._unzoned &= local
+                tasks = (("local", local), ("unzoned", self._unzoned))
+                table = table.having(Set(name, "type ipv4_addr", one) for name, one in tasks)
             self._led = replace(self._led, table=table).following(ports, taken)
         self._plane, self._here, self._frame = plane, here, frame
         self._inside, self._left = taken.inside, left
         return self._led.table, bridged
 
 
-def _local(endpoints: Iterable[Endpoint]) -> Set:
-    """The addresses of this node's tasks in the ingress network."""
-    addresses = (address for endpoint in endpoints for address in endpoint.addresses)
-    return Set("local", "type ipv4_addr", frozenset(ipv4(addresses)))
+def _addresses(endpoints: Iterable[Endpoint]) -> frozenset[str]:
+    return frozenset(ipv4(address for endpoint in endpoints for address in endpoint.addresses))
+
+
+def _unzoned_in(table: Table | None) -> frozenset[str]:
+    """The addresses of the tasks whose connections this table gives no zone (`_zoning`)."""
+    sets = table.sets if table else {}
+    tasks = sets.get("unzoned" if "zones" in sets else "local")
+    return frozenset(tasks.elements if tasks else ())
 
 
 def _counter(service_id: ServiceID) -> Counter:
@@ -339,8 +351,12 @@ def _zoning(ingress: PlaneNetwork) -> str:
 
     A client may use one source port for connections through several nodes, as load balancers do.
     To the task they would be one.  With zones, the kernel gives the later one another port.
+
+    A task that ran under a version without zones gets none for as long as it runs.  In a zone, the
+    packets of its open connections would get another port too, and the task would reset them.
     """
-    return f"{_from_outside(ingress)} ct original zone set ether saddr map @zones"
+    zone = "ct original zone set ether saddr map @zones"
+    return f"{_from_outside(ingress)} ip daddr != @unzoned {zone}"
 
 
 def _way_back(ingress: PlaneNetwork) -> Iterator[Chain]:

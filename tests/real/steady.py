@@ -68,9 +68,7 @@ def virtual_ips(swarm: RealSwarm) -> list[str]:
 @contextmanager
 def asking(swarm: RealSwarm) -> Iterator[list[Way]]:
     """Clients ask meanwhile, outside and beside the witness; then the list has what came of it."""
-    (witness,) = swarm.running(WITNESS)
-    pid = swarm.docker(witness.place, "inspect", "-f", "{{.State.Pid}}", witness.container_id)
-    inside = ("nsenter", "-t", pid.strip(), "-n", "--")
+    host, inside = _beside_witness(swarm)
     swarm.add_ipv6()
     addresses = [address(number) for address in (swarm.ip, swarm.ipv6) for number in swarm.numbers]
     published = [str(PORT), *addresses]
@@ -78,7 +76,7 @@ def asking(swarm: RealSwarm) -> Iterator[list[Way]]:
     virtual = [*inside, *program, str(_INSIDE), *virtual_ips(swarm)]
     with (
         _clients(swarm, f"{swarm.lab.prefix}4", [*program, *published]) as outside,
-        _clients(swarm, swarm.host(witness.place), virtual) as beside,
+        _clients(swarm, host, virtual) as beside,
         _results(outside, beside) as found,
     ):
         yield found
@@ -90,6 +88,27 @@ def reusing_ports(swarm: RealSwarm, number: int) -> Iterator[list[Way]]:
     argv = [*_python("reusing_client.py"), str(PORT), swarm.ip(number)]
     with _clients(swarm, f"{swarm.lab.prefix}4", argv) as client, _results(client) as found:
         yield found
+
+
+@contextmanager
+def holding(swarm: RealSwarm, published: int, target: int) -> Iterator[list[Way]]:
+    """Like `asking`, with clients that keep their connections to the service's echo server open."""
+    host, inside = _beside_witness(swarm)
+    program = _python("holding_client.py")
+    nodes = [*program, str(published), *map(swarm.ip, swarm.numbers)]
+    with (
+        _clients(swarm, f"{swarm.lab.prefix}4", nodes) as outside,
+        _clients(swarm, host, [*inside, *program, str(target), *virtual_ips(swarm)]) as beside,
+        _results(outside, beside) as found,
+    ):
+        yield found
+
+
+def _beside_witness(swarm: RealSwarm) -> tuple[str, list[str]]:
+    """The witness's host, and the command that enters its network namespace there."""
+    (witness,) = swarm.running(WITNESS)
+    pid = swarm.docker(witness.place, "inspect", "-f", "{{.State.Pid}}", witness.container_id)
+    return swarm.host(witness.place), ["nsenter", "-t", pid.strip(), "-n", "--"]
 
 
 def _python(program: str) -> list[str]:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.real import steady
 from tests.real.swarm import SLEEP, WEB, DockerError, RealSwarm
 from tests.real.versions import FIRST, PREVIOUS, SOURCE, unpacked, upgraded_from
 
@@ -18,6 +19,7 @@ pytestmark = pytest.mark.real
 
 CREATE = ("service", "create", "--detach", "--name")
 SERVE = ("busybox", "sh", "-c", WEB)
+ECHO_AND_SERVE = ("busybox", "sh", "-c", f"nc -ll -p 81 -e cat & {WEB}")
 TOO_OLD = "swarmd too old on 1 node"
 STACK = """
 services:
@@ -69,14 +71,18 @@ def test_hosts_are_upgraded_one_after_another_and_no_container_notices(
 @pytest.mark.parametrize("swarm", upgraded_from(), indirect=True, ids=lambda folder: folder.name)
 def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> None:
     old = swarm.daemons[1].source
-    swarm.docker(1, *CREATE, "kept", "--replicas", "3", "--publish", "8080:80", *SERVE)
-    before = swarm.settled("kept", 3)
-    with _under_load(swarm):
+    swarm.docker(1, "network", "create", "--driver", "overlay", steady.NETWORK)
+    options = ("--replicas=3", f"--network={steady.NETWORK}", "-p=8080:80", "-p=8081:81")
+    swarm.docker(1, *CREATE, steady.SERVICE, *options, *ECHO_AND_SERVE)
+    before = swarm.settled(steady.SERVICE, 3)
+    steady.create_witness(swarm, 2)
+    with _under_load(swarm), steady.holding(swarm, 8081, 81) as held:
         for step, (number, to) in enumerate([(2, None), (2, old), (2, None), (1, None), (3, None)]):
             _upgrade(swarm, number, to=to)
             swarm.awaited("a service is made", partial(_create, swarm, 2, f"step{step}"))
             swarm.settled(f"step{step}", 1)
-    assert swarm.settled("kept", 3) == before
+    assert [way.lost for way in held] == [()] * 4
+    assert swarm.settled(steady.SERVICE, 3) == before
 
 
 @contextmanager
