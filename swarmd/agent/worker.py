@@ -8,7 +8,8 @@ Invariants.  A container is removed only if it carries this cluster's label and 
 this session or on disk, did not name its task.  A container is made or started only when the disk
 knows of the task, and of the decision to start it: whatever set is found on disk is never older
 than the containers it is compared with.  A task's status never goes back.  The end of a task that
-has not run is reported only when the disk knows of it, or a restart could still run the task.
+has not run is reported only when the disk knows of it, or a restart could still run the task.  The
+exception is a disk that refuses (`Worker.not_saved`).
 """
 
 import heapq
