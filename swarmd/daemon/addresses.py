@@ -5,7 +5,7 @@ Pure: the machine's interfaces are given.  Source: moby daemon/cluster/listen_ad
 
 import ipaddress
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from types import MappingProxyType
 
@@ -13,14 +13,11 @@ import msgspec
 
 from swarmd.defaults import LISTEN_ADDRESS, NODE_PORT
 from swarmd.errors import BadRequestError, InvalidArgumentError
-from swarmd.lib.decoding import json_list
 from swarmd.model.devices import GOSSIP_PORT
 from swarmd.model.node import Node
 from swarmd.net.addresses import join_address, split_address
-from swarmd.ports import Address, Network
+from swarmd.ports import Address, Link, Network
 
-#: What `interfaces` reads.
-LOOK = ("ip", "-j", "-d", "address", "show")
 #: Interfaces on which nobody reaches a node: the loopback's, and bridges of containers and machines.
 _INWARD = re.compile(
     r"lo|docker0|docker_gwbridge|br-[0-9a-f]{12}|swb\d+|veth.*|(virbr|lxcbr|lxdbr|podman|cni)\d+"
@@ -52,26 +49,18 @@ class Addresses(msgspec.Struct, frozen=True, kw_only=True):
     data_path: str = ""
 
 
-class _LinkInfo(msgspec.Struct, frozen=True):
-    info_kind: str = ""
+def interfaces(links: Iterable[Link]) -> Interfaces:
+    """The interfaces that are up, with their lasting addresses."""
+    return {
+        link.name: lasting
+        for link in links
+        if link.is_up and (lasting := [a for a in link.addresses if a not in link.temporary])
+    }
 
 
-class _Link(msgspec.Struct):
-    ifname: str
-    flags: list[str] = []
-    addr_info: list[dict[str, object]] = []
-    linkinfo: _LinkInfo = _LinkInfo()
-
-
-def interfaces(ip_json: bytes) -> Interfaces:
-    """Parse the output of `LOOK` into the interfaces that are up, with their addresses."""
-    return {link.ifname: addresses for link, addresses in _up(ip_json)}
-
-
-def cards(ip_json: bytes) -> Interfaces:
+def cards(links: Iterable[Link]) -> Interfaces:
     """Like `interfaces`, but without virtual ones such as bridges, tunnels and VPNs."""
-    found = _up(ip_json)
-    return {link.ifname: addresses for link, addresses in found if not link.linkinfo.info_kind}
+    return interfaces(link for link in links if not link.kind)
 
 
 def on_the_way(remotes: Sequence[str], network: Network) -> Interfaces:
@@ -83,14 +72,6 @@ def on_the_way(remotes: Sequence[str], network: Network) -> Interfaces:
             if source and not ipaddress.ip_address(source).is_loopback:
                 return {"": [source]}
     return {}
-
-
-def _up(ip_json: bytes) -> Iterator[tuple[_Link, list[str]]]:
-    for link in json_list(ip_json, _Link):
-        # A temporary address (RFC 8981) is another one tomorrow.
-        lasting = [address for address in link.addr_info if not address.get("temporary")]
-        if lasting and "UP" in link.flags:
-            yield link, [str(address.get("local")) for address in lasting]
 
 
 def manager_address(text: str) -> Address:

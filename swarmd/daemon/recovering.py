@@ -6,7 +6,7 @@ disk, the recovery cannot be undone: a daemon that stops midway resumes it (`man
 
 import asyncio
 
-from swarmd.daemon.addresses import LOOK, interfaces, resolve
+from swarmd.daemon.addresses import interfaces, resolve
 from swarmd.daemon.anew import alone
 from swarmd.daemon.identity import Identity
 from swarmd.daemon.life import READY_S, Life
@@ -95,7 +95,7 @@ async def _placed(identity: Identity, request: InitRequest, ports: Ports) -> Ide
     is_listen_given = request.listen_addr not in ("", LISTEN_ADDRESS)
     if not is_listen_given and not request.advertise_addr:
         return identity
-    system = interfaces((await ports.kernel.output(*LOOK)).encode())
+    system = interfaces(await ports.kernel.list_links())
     listen, advertise = resolve(
         request.listen_addr if is_listen_given else identity.listen_address,
         request.advertise_addr or identity.advertise_address,

@@ -10,7 +10,6 @@ import logging
 from collections.abc import Callable
 
 from swarmd.daemon.addresses import (
-    LOOK,
     Addresses,
     cards,
     gossip_address,
@@ -119,8 +118,8 @@ async def prepare(
         raise UnavailableError(f"the node needs its engine: {error}") from error
     if is_in_swarm_mode(info):
         raise BadRequestError(SWARM_MODE)
-    shown = (await ports.kernel.output(*LOOK)).encode()
-    system, first = interfaces(shown), cards(shown)
+    links = await ports.kernel.list_links()
+    system, first = interfaces(links), cards(links)
     if isinstance(asked, JoinRequest):
         first = on_the_way(asked.remote_addrs, ports.network) or first
     listen, advertise = resolve(

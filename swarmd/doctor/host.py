@@ -22,7 +22,6 @@ _ELSEWHERE = {
 PACKAGES = {
     "ip": "iproute2",
     "bridge": "iproute2",
-    "ss": "iproute2",
     "nft": "nftables",
     "iptables": "iptables",
     "conntrack": "conntrack",

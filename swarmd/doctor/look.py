@@ -21,7 +21,6 @@ from swarmd.doctor.host import PACKAGES, ports
 from swarmd.doctor.limits import limits
 from swarmd.doctor.nftables import read_drops
 from swarmd.errors import EngineError
-from swarmd.ingress.reserve import listeners
 from swarmd.model.cluster import DEFAULT_ADDR_POOL
 from swarmd.model.devices import BRIDGE_PREFIX, TUNNEL
 from swarmd.overlay.carry import look_at_host
@@ -153,7 +152,7 @@ async def _is_flushed(kernel: Kernel) -> bool:
 async def _subnets(kernel: Kernel) -> Sequence[str]:
     try:
         return host_subnets(await look_at_host(kernel, ()))
-    except (OSError, ValueError):
+    except OSError:
         return ()
 
 
@@ -217,10 +216,9 @@ async def _taken(kernel: Kernel, overlay_port: int | None) -> tuple[Taken, ...]:
     found = []
     for port in ports() if overlay_port is None else (f"{overlay_port}/udp",):
         number, _, protocol = port.partition("/")
-        listed = await _said(kernel, "ss", "-Hlnp", f"-{protocol[0]}", f"sport = :{number}")
+        users = await kernel.port_users(protocol, int(number))
         # The kernel's own VXLAN port is nobody's program.
-        users = (str(one) for one in listeners(listed, ()) if "(pid" in one.program)
-        found += [Taken(port, user) for user in users][:1]
+        found += [Taken(port, str(u)) for u in users if u.program and ":" not in u.address][:1]
     return tuple(found)
 
 

@@ -6,7 +6,7 @@ transaction, plus routes if remote tasks changed.  If another program may have c
 """
 
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 import msgspec
 
@@ -27,14 +27,7 @@ from swarmd.ingress.lingering import (
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
 from swarmd.ingress.reserve import Reservations
-from swarmd.ingress.routes import (
-    ROUTES,
-    RULES,
-    moved_work,
-    nobody_lines,
-    read_routes,
-    route_work,
-)
+from swarmd.ingress.routes import moved_work, nobody_lines, own_routes, route_work
 from swarmd.ingress.rules import HostRules
 from swarmd.lib.layered import changed_keys
 from swarmd.lib.ruleset import Table, read_table
@@ -42,21 +35,14 @@ from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import BRIDGE_PREFIX, bridge_name
 from swarmd.model.network import VNIS
 from swarmd.net.table_writer import TableWriter, list_table
-from swarmd.ports import Kernel, Seconds
+from swarmd.ports import Kernel, Link, Seconds
 
 log = logging.getLogger(__name__)
 
-_BRIDGES = ("ip", "-j", "address", "show", "type", "bridge")
 
-
-class _Bridge(msgspec.Struct, frozen=True):
-    #: iproute2 prints an empty object for each link that its filter leaves out
-    ifname: str = ""
-
-
-def _read_vnis(listed: str) -> frozenset[int]:
-    """The VXLAN ids of swarmd's bridges in the output of `_BRIDGES`."""
-    names = (one.ifname for one in msgspec.json.decode(listed, type=list[_Bridge]))
+def _vnis(links: Iterable[Link]) -> frozenset[int]:
+    """The VXLAN ids of swarmd's bridges."""
+    names = (link.name for link in links if link.kind == "bridge")
     numbers = (n.removeprefix(BRIDGE_PREFIX) for n in names if n.startswith(BRIDGE_PREFIX))
     return frozenset(int(n) for n in numbers if n.isdecimal() and int(n) < VNIS.stop)
 
@@ -223,13 +209,11 @@ class HostMesh:
         """A removed network needs its guards until its last container has stopped."""
         vnis = frozenset(network.vni for network in plane.networks)
         if self._vnis is None or self._vnis - vnis or (self._left and self._routed is None):
-            self._left = _read_vnis(await self._kernel.output(*_BRIDGES))
+            self._left = _vnis(await self._kernel.list_links())
         self._vnis, self._left = vnis, self._left - vnis
 
     async def _write_all(self, plane: DataPlane, rules: _Rules) -> bool:
-        observed = read_routes(
-            await self._kernel.output(*ROUTES), await self._kernel.output(*RULES)
-        )
+        observed = own_routes(await self._kernel.list_routes(), await self._kernel.list_rules())
         ports = await self._ingress_ports(plane)
         if not ports.has_tunnel:
             await self._write_rules(rules)

@@ -17,7 +17,6 @@ from swarmd.ports import Kernel
 
 log = logging.getLogger(__name__)
 
-_LISTENING = ("ss", "-6", "-H", "-l", "-n", "-t", f"sport = :{RELAY_PORT}")
 #: Where systemd runs, it would end what swarmd has started when that is restarted.
 _APART = (
     *("systemd-run", "--quiet", "--collect", "--service-type=forking"),
@@ -117,18 +116,22 @@ class RelayLoop:
         if self._kernel.has_ipv6():
             await self._writer.write([six.NO_TABLE])
             await self._open_firewall(is_wanted=False)
-            if await self._kernel.output(*_LISTENING):
+            if await self._is_listening():
                 await self._kernel.output(*_program(), "--end")
             await self._kernel.run(*six.NO_WAY)
         self._is_up, self._has_started, self._rules = False, False, six.SixRules()
 
     async def _start(self) -> None:
         """The first of this swarmd takes the place of one that may be of another version."""
-        if self._has_started and await self._kernel.output(*_LISTENING):
+        if self._has_started and await self._is_listening():
             return
         is_systemd = not await self._kernel.run("test", "-d", "/run/systemd/system")
         await self._kernel.output(*(_APART if is_systemd else ()), *_program())
         self._has_started = True
+
+    async def _is_listening(self) -> bool:
+        users = await self._kernel.port_users("tcp", RELAY_PORT)
+        return any(user.address == "*" or ":" in user.address for user in users)
 
     async def _open_firewall(self, *, is_wanted: bool) -> None:
         try:

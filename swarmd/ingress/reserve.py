@@ -15,38 +15,15 @@ rules forward them.
 
 import ipaddress
 import logging
-import re
 from collections.abc import Collection, Mapping, Sequence
-
-import msgspec
 
 from swarmd.ingress.published import Port, Published, Taken
 from swarmd.lib.layered import changed_keys
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import RESOLVER_PORT
-from swarmd.ports import HeldPort, Kernel
+from swarmd.ports import HeldPort, Kernel, PortUser
 
 log = logging.getLogger(__name__)
-
-#: Protocols of which a port can be held; SCTP is not worth a socket.
-_KINDS = {"tcp": "-t", "udp": "-u"}
-_USER = re.compile(r'users:\(\("([^"]+)",pid=(\d+)')
-
-
-class Listener(msgspec.Struct, frozen=True):
-    """A program's socket at a port that is published."""
-
-    address: str
-    #: "nginx (pid 812)"
-    program: str = "a program"
-
-    def __str__(self) -> str:
-        return f"{self.program} on {self.address}"
-
-    @property
-    def is_inside(self) -> bool:
-        """Whether the socket is bound to a loopback address."""
-        return self.address != "*" and ipaddress.ip_address(self.address).is_loopback
 
 
 class Reservations:
@@ -61,7 +38,7 @@ class Reservations:
         #: wanted, but not held
         self._missing: dict[Port, None] = {}
         #: who has a port that should be ours
-        self._taken: dict[Port, Listener] = {}
+        self._taken: dict[Port, PortUser] = {}
 
     async def take(self, ports: Published, *, excluding: frozenset[Port] = frozenset()) -> Taken:
         """Reserve exactly the published ports, and return those that other programs use.
@@ -73,7 +50,7 @@ class Reservations:
         for port in list(self._missing):
             if not (others := await self._hold(port, ports.plane)):
                 continue
-            outside = [other for other in others if not other.is_inside]
+            outside = [other for other in others if not _is_inside(other)]
             if outside:
                 taken[port] = outside[0]
             else:
@@ -120,15 +97,15 @@ class Reservations:
                 self._missing[port] = None
         self._is_served, self._excluded = ports.is_served, excluding
 
-    async def _hold(self, port: Port, plane: DataPlane) -> Sequence[Listener]:
+    async def _hold(self, port: Port, plane: DataPlane) -> Sequence[PortUser]:
         """Who has the port."""
         try:
             self._held[port] = self._kernel.hold_port(*port, is_ipv6=self._is_ipv6)
         except OSError as error:
             # A connection of ours to somewhere may come from this port: that is nobody's service.
-            listed = await self._kernel.output(*_list_command(port))
+            users = await self._kernel.port_users(*port)
             own = [a for n in plane.networks for a in n.node_addresses(plane.node_id)]
-            others = listeners(listed, own, is_ipv6=self._is_ipv6)
+            others = [user for user in users if _is_rival(user, own, is_ipv6=self._is_ipv6)]
             if not others:
                 log.debug(
                     "could not reserve a published port", extra={"port": port, "reason": str(error)}
@@ -137,7 +114,7 @@ class Reservations:
         del self._missing[port]
         return ()
 
-    def _say(self, taken: dict[Port, Listener]) -> None:
+    def _say(self, taken: dict[Port, PortUser]) -> None:
         for (protocol, number), user in taken.items():
             if self._taken.get((protocol, number)) != user:
                 log.warning(
@@ -148,24 +125,16 @@ class Reservations:
             log.info("published port is free again", extra={"port": f"{number}/{protocol}"})
 
 
-def listeners(listed: str, own: Collection[str], *, is_ipv6: bool = False) -> Sequence[Listener]:
-    """Parse the output of `ss`: the listeners of one address family, and dual-stack ones.
+def _is_rival(user: PortUser, own: Collection[str], *, is_ipv6: bool) -> bool:
+    """Whether a socket gets clients of this address family.
 
     `own` are this node's addresses in cluster networks, which only containers reach.
     """
-    found = []
-    for line in listed.splitlines():
-        words = line.split()
-        if len(words) < 4:
-            continue
-        address = words[3].rpartition(":")[0].partition("%")[0]
-        is_other = address != "*" and address.startswith("[") != is_ipv6
-        address = address.strip("[]")
-        if is_other or address in own:
-            continue
-        user = _USER.search(line)
-        found.append(Listener(address, f"{user[1]} (pid {user[2]})") if user else Listener(address))
-    return found
+    return user.address == "*" or ((":" in user.address) == is_ipv6 and user.address not in own)
+
+
+def _is_inside(user: PortUser) -> bool:
+    return user.address != "*" and ipaddress.ip_address(user.address).is_loopback
 
 
 def _is_wanted(port: Port, is_served: Mapping[Port, bool]) -> bool:
@@ -174,8 +143,3 @@ def _is_wanted(port: Port, is_served: Mapping[Port, bool]) -> bool:
     if port not in is_served or number == RESOLVER_PORT:
         return False
     return protocol == "tcp" or (protocol == "udp" and is_served[port])
-
-
-def _list_command(port: Port) -> tuple[str, ...]:
-    protocol, number = port
-    return ("ss", "-H", "-l", "-n", "-p", _KINDS[protocol], f"sport = :{number}")

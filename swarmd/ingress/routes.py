@@ -4,7 +4,7 @@ Forward: a task elsewhere is reached through its node's bridge, so that its host
 and can mark it.  Back: marked answers take a table of their own, whatever the client's address.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
@@ -19,17 +19,12 @@ from swarmd.ingress.marks import (
     ROUTE_TABLE,
     RULE_PREFERENCE,
 )
-from swarmd.lib.decoding import json_list
 from swarmd.model.dataplane import NO_TASK, DataPlane, Endpoint
 from swarmd.model.devices import BRIDGE_PREFIX, bridge_name, vxlan_name
 from swarmd.model.planechanges import moved_tasks
-
-#: The commands whose output is read here.
-ROUTES = ("ip", "-j", "-4", "route", "show", "table", "all", "proto", str(ROUTE_PROTOCOL))
-RULES = ("ip", "-j", "-4", "rule", "show")
+from swarmd.ports import MAIN_TABLE, Route, RoutingRule
 
 _RULE = f"pref {RULE_PREFERENCE} fwmark {MARK:#x}/{MARK_MASK:#x} lookup {ROUTE_TABLE}"
-_BACK = str(ROUTE_TABLE)
 
 
 class Way(msgspec.Struct, frozen=True):
@@ -42,23 +37,21 @@ class Way(msgspec.Struct, frozen=True):
 class Routes(msgspec.Struct, frozen=True):
     """The mesh's routes, and whether its routing rule exists."""
 
-    #: (table, destination) → way; the main table's name is empty
-    ways: Mapping[tuple[str, str], Way]
+    #: (table, destination) → way
+    ways: Mapping[tuple[int, str], Way]
     has_rule: bool
 
 
-def read_routes(routes: str, rules: str) -> Routes:
-    """Parse the routes and rules that `ip` lists.  Raises ValueError for an unexpected format."""
-    decoded = json_list(routes, _Route)
-    preferences = json_list(rules, _Rule)
+def own_routes(routes: Iterable[Route], rules: Collection[RoutingRule]) -> Routes:
+    """The mesh's part of the host's routes and rules."""
     return Routes(
         # Whoever else uses our protocol's number has nothing to do with our bridges.
         ways={
-            (route.table, route.dst): Way(route.gateway, route.dev)
-            for route in decoded
-            if route.dev.startswith(BRIDGE_PREFIX)
+            (route.table, route.destination): Way(route.gateway, route.device)
+            for route in routes
+            if route.protocol == ROUTE_PROTOCOL and route.device.startswith(BRIDGE_PREFIX)
         },
-        has_rule=any(rule == _WANTED_RULE for rule in preferences),
+        has_rule=RoutingRule(RULE_PREFERENCE, MARK, MARK_MASK, ROUTE_TABLE) in rules,
     )
 
 
@@ -91,7 +84,7 @@ def route_work(plane: DataPlane, observed: Routes) -> RouteWork:
     before = []
     for (table, destination), way in wanted.items():
         if observed.ways.get((table, destination)) != way:
-            onlink = "onlink " if table == _BACK else ""
+            onlink = "onlink " if table == ROUTE_TABLE else ""
             before.append(
                 f"route replace {destination} via {way.gateway} dev {way.device} "
                 f"{onlink}{_table(table)}proto {ROUTE_PROTOCOL}"
@@ -134,24 +127,7 @@ def nobody_lines(plane: DataPlane) -> Nobody:
     return Nobody((neighbour,), (f"fdb replace {BACK_MAC} dev {port} master static",))
 
 
-class _Route(msgspec.Struct, frozen=True):
-    dst: str = ""
-    gateway: str = ""
-    dev: str = ""
-    table: str = ""
-
-
-class _Rule(msgspec.Struct, frozen=True):
-    priority: int = 0
-    fwmark: str = ""
-    fwmask: str = ""
-    table: str = ""
-
-
-_WANTED_RULE = _Rule(RULE_PREFERENCE, f"{MARK:#x}", f"{MARK_MASK:#x}", _BACK)
-
-
-def _wanted(plane: DataPlane) -> Iterator[tuple[tuple[str, str], Way]]:
+def _wanted(plane: DataPlane) -> Iterator[tuple[tuple[int, str], Way]]:
     ingress = plane.ingress
     if ingress is None or not ipv4(ingress.node_addresses(plane.node_id)):
         return
@@ -163,9 +139,9 @@ def _wanted(plane: DataPlane) -> Iterator[tuple[tuple[str, str], Way]]:
     for endpoint in ingress.endpoints:
         if endpoint.task_id != NO_TASK and gateways.get(endpoint.node_id):
             for address in ipv4(endpoint.addresses):
-                yield ("", address), Way(gateways[endpoint.node_id][0], bridge)
-    yield (_BACK, "default"), Way(BACK_ADDRESS, bridge)
+                yield (MAIN_TABLE, address), Way(gateways[endpoint.node_id][0], bridge)
+    yield (ROUTE_TABLE, "default"), Way(BACK_ADDRESS, bridge)
 
 
-def _table(table: str) -> str:
-    return f"table {table} " if table else ""
+def _table(table: int) -> str:
+    return "" if table == MAIN_TABLE else f"table {table} "

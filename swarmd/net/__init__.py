@@ -21,6 +21,8 @@
     nft_sockets sockets to nftables in each network namespace
     conntrack   deletes the closed connections of removed backends
     rtnetlink   neighbours, forwarding entries and routes, without ip and bridge
+    listings    links, routes, rules and entries, as the kernel lists them
+    listening   the programs that listen at a port
     table_writer  changes tables of nftables without losing a packet
     netlink     kernel notifications of deleted links and changed firewall rules
     memory_files  the MemoryFiles port: folders that no disk ever holds

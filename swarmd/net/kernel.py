@@ -1,8 +1,8 @@
 """The Kernel port of production: netlink, libnftables, and `ip`, `bridge` and `iptables`.
 
-What a task's start or end changes is written without a process, which would cost about 20 ms.  The
-rest runs in child processes.  At most a few run at once, each is bounded in time, and each is killed
-with the call that waits for it.
+Links, routes and entries are read without a process, and so is written what a task's start or end
+changes: a process would cost about 20 ms.  The rest runs in child processes.  At most a few run at
+once, each is bounded in time, and each is killed with the call that waits for it.
 """
 
 import asyncio
@@ -19,7 +19,9 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
+from swarmd.net import listings
 from swarmd.net.conntrack import forget_closed
+from swarmd.net.listening import port_users
 from swarmd.net.netlink import (
     ChainName,
     hairpin_modes,
@@ -28,11 +30,11 @@ from swarmd.net.netlink import (
     nft_counters,
     rules_touched,
 )
-from swarmd.net.nft_sockets import NftSockets, check_elsewhere, namespace_of
+from swarmd.net.nft_sockets import NftSockets, check_elsewhere, inside, namespace_of
 from swarmd.net.nftables import CrowdedError, Nftables
 from swarmd.net.rtnetlink import parse_lines, send_requests
 from swarmd.net.thread import CallThread
-from swarmd.ports import Seconds
+from swarmd.ports import Entry, Link, PortUser, Route, RoutingRule, Seconds
 
 T = TypeVar("T")
 
@@ -52,11 +54,18 @@ class LinuxKernel:
         # A caller that gave up reads the kernel again, and a late write would undo its repair.
         self._nft_thread = CallThread("nftables", skips_cancelled=True)
         self._link_thread = CallThread("rtnetlink", skips_cancelled=True)
+        # A long listing must not delay the entries of a task that starts.
+        self._list_thread = CallThread("listings", skips_cancelled=True)
         self._conntrack_thread = CallThread("conntrack", skips_cancelled=True)
         #: backends that wait for `forget_closed`, and the lock of the call that runs
         self._unswept: set[str] = set()
         self._sweeping = asyncio.Lock()
-        for thread in (self._nft_thread, self._link_thread, self._conntrack_thread):
+        for thread in (
+            self._nft_thread,
+            self._link_thread,
+            self._list_thread,
+            self._conntrack_thread,
+        ):
             weakref.finalize(self, thread.stop)
         self._sockets = NftSockets()
         #: None: not installed, and `nft` is called
@@ -137,6 +146,30 @@ class LinuxKernel:
             await self.ip(neighbours)
             await self.bridge(forwarding)
 
+    async def list_links(self, *, pid: int = 0) -> Sequence[Link]:
+        """As `Kernel.list_links`."""
+        return await self._listed(listings.links, pid)
+
+    async def list_routes(self, *, pid: int = 0) -> Sequence[Route]:
+        """As `Kernel.list_routes`."""
+        return await self._listed(listings.routes, pid)
+
+    async def list_rules(self) -> Sequence[RoutingRule]:
+        """As `Kernel.list_rules`."""
+        return await self._listed(listings.rules)
+
+    async def list_neighbours(self) -> Sequence[Entry]:
+        """As `Kernel.list_neighbours`."""
+        return await self._listed(listings.neighbours)
+
+    async def list_forwarding(self) -> Sequence[Entry]:
+        """As `Kernel.list_forwarding`."""
+        return await self._listed(listings.forwarding)
+
+    async def port_users(self, protocol: str, port: int) -> Sequence[PortUser]:
+        """As `Kernel.port_users`."""
+        return await self._listed(partial(port_users, protocol, port))
+
     async def hairpin_modes(self, bridge: str) -> Mapping[str, bool]:
         """As `Kernel.hairpin_modes`, by rtnetlink and without a child process."""
         return await self._by_rtnetlink(partial(hairpin_modes, bridge))
@@ -209,11 +242,14 @@ class LinuxKernel:
         if broken:
             raise OSError(f"{tool}: not run, as it is not one line: {broken[0]!r}")
 
-    async def _by_rtnetlink(self, call: Callable[[], T]) -> T:
+    async def _listed(self, listing: Callable[[], T], pid: int = 0) -> T:
+        return await self._by_rtnetlink(partial(_list_in, pid, listing), self._list_thread)
+
+    async def _by_rtnetlink(self, call: Callable[[], T], thread: CallThread | None = None) -> T:
         """In a thread, because the kernel's lock of all links may be held for long."""
         try:
             async with asyncio.timeout(self._command_s):
-                return await self._link_thread.run(call)
+                return await (thread or self._link_thread).run(call)
         except TimeoutError as error:
             raise TimeoutError(f"rtnetlink: timed out after {self._command_s} s") from error
 
@@ -300,6 +336,11 @@ class _Command:
 def _is_one_command(line: str) -> bool:
     """Whether a batch reads `line` as one command: a backslash at its end would join the next."""
     return "\n" not in line and not line.endswith("\\")
+
+
+def _list_in(pid: int, listing: Callable[[], T]) -> T:
+    with namespace_of(pid) as namespace, inside(namespace):
+        return listing()
 
 
 def _transact(nftables: Nftables, text: str, pid: int) -> None:

@@ -25,12 +25,14 @@ _ERROR = 2
 CREATE = 0x400
 NESTED = 0x8000
 #: linux/if_link.h: messages of links, and the attributes that lead to a bridge port's hairpin mode.
-_NEWLINK, _GETLINK = 16, 18
+_GETLINK = 18
 _MASTER, _LINK_INFO, _PORT_DATA = 10, 18, 5
 PORT_INFO, HAIRPIN = NESTED | 12, 4
-#: linux/if_addr.h and linux/netlink.h: an address, the question for all of them, the end of an answer.
-_NEWADDR, _GETADDR, _DONE = 20, 22, 3
+#: linux/if_addr.h and linux/netlink.h: the question for all addresses, the end of an answer.
+_GETADDR, _DONE = 22, 3
 _REQUEST, _REQUEST_ALL = 0x1, 0x301
+#: The flag of a listing that changed while it was read, and how often one is read.
+_INTERRUPTED, _READINGS = 0x10, 5
 _IFADDR_BYTES = 8
 _ADDRESS, _LOCAL = 1, 2
 #: linux/netfilter/nfnetlink.h: the group of nftables, and its subsystem in a message's type.
@@ -70,7 +72,7 @@ def own_addresses() -> frozenset[ipaddress.IPv4Address | ipaddress.IPv6Address]:
     """The current addresses of this machine's interfaces.  Raises OSError."""
     found: set[ipaddress.IPv4Address | ipaddress.IPv6Address] = set()
     query = bytes(_IFADDR_BYTES)
-    for body in _route_dump(_GETADDR, query, _NEWADDR, "the host's addresses"):
+    for body in route_dump(_GETADDR, query, "the host's addresses"):
         attributes = body[_IFADDR_BYTES:]
         # At both ends of a link the address is the other's, if this side's is told as well.
         raw = attribute(attributes, _LOCAL) or attribute(attributes, _ADDRESS)
@@ -124,7 +126,7 @@ def hairpin_modes(bridge: str) -> dict[str, bool]:
     """The ports of a bridge, and whether each is in hairpin mode.  Raises OSError."""
     query = bytes(_IFINFO_BYTES) + packed(_MASTER, struct.pack("=i", socket.if_nametoindex(bridge)))
     found = {}
-    for body in _route_dump(_GETLINK, query, _NEWLINK, f"the ports of {bridge}"):
+    for body in route_dump(_GETLINK, query, f"the ports of {bridge}"):
         attributes = body[_IFINFO_BYTES:]
         port = attribute(attribute(attributes, _LINK_INFO), _PORT_DATA)
         found[_text(attributes, _IFNAME)] = any(attribute(port, HAIRPIN))
@@ -154,9 +156,33 @@ def refusals(kernel: socket.socket) -> Iterator[int]:
         yield -struct.unpack_from("=i", body)[0] if kind == _ERROR else errno.EPROTO
 
 
-def _route_dump(request: int, query: bytes, answer: int, what: str) -> Iterator[bytes]:
+def route_dump(request: int, query: bytes, what: str) -> list[bytes]:
+    """The body of each message in a listing of rtnetlink.  Raises OSError.
+
+    A listing that changed meanwhile may lack entries, so it is read again, a few times at most.
+    """
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as asked:
-        yield from dump(asked, request, query, answer, what)
+        for _ in range(_READINGS):
+            asked.send(message(request, _REQUEST_ALL, query))
+            bodies, flags = _listing(asked, what)
+            if not flags & _INTERRUPTED:
+                break
+    return bodies
+
+
+def _listing(asked: socket.socket, what: str) -> tuple[list[bytes], int]:
+    """The bodies of an answer, and all flags that its messages have."""
+    bodies: list[bytes] = []
+    seen = 0
+    while True:
+        for kind, flags, body in _flagged(asked.recv(_BUFFER_BYTES)):
+            seen |= flags
+            if kind not in (_DONE, _ERROR):
+                bodies.append(body)
+            elif (number := -struct.unpack_from("=i", body)[0]) > 0:
+                raise OSError(number, f"could not get {what}: {os.strerror(number)}")
+            else:
+                return bodies, seen
 
 
 def dump(
@@ -258,12 +284,17 @@ def touched(data: bytes, gone: set[str]) -> Iterator[ChainName]:
 
 def _messages(data: bytes) -> Iterator[tuple[int, bytes]]:
     """(type, body) of each."""
+    return ((kind, body) for kind, _, body in _flagged(data))
+
+
+def _flagged(data: bytes) -> Iterator[tuple[int, int, bytes]]:
+    """(type, flags, body) of each message."""
     start = 0
     while start + _HEADER.size <= len(data):
-        length, kind, *_ = _HEADER.unpack_from(data, start)
+        length, kind, flags, _, _ = _HEADER.unpack_from(data, start)
         if length < _HEADER.size:
             return
-        yield kind, data[start + _HEADER.size : start + length]
+        yield kind, flags, data[start + _HEADER.size : start + length]
         start += _aligned(length)
 
 
@@ -283,6 +314,19 @@ def attribute(attributes: bytes, wanted: int) -> bytes:
             return attributes[start + _ATTRIBUTE.size : start + length]
         start += _aligned(length)
     return b""
+
+
+def attributes_of(data: bytes, start: int = 0) -> dict[int, bytes]:
+    """The value of each attribute from `start` on, by its kind."""
+    found = {}
+    last = len(data) - _ATTRIBUTE.size
+    while start <= last:
+        length, kind = _ATTRIBUTE.unpack_from(data, start)
+        if length < _ATTRIBUTE.size:
+            break
+        found[kind & ~NESTED] = data[start + _ATTRIBUTE.size : start + length]
+        start += (length + _ALIGN - 1) & -_ALIGN
+    return found
 
 
 def packed(kind: int, value: bytes) -> bytes:

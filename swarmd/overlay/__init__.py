@@ -1,6 +1,6 @@
 """Networks between nodes: an engine bridge with one VXLAN port each.
 
-observe   parses the output of `ip` and `bridge` (pure)
+observe   what a node has of its networks (pure)
 entries   forwarding and neighbour entries of a VXLAN port (pure)
 clash     detects subnets that conflict with the host's (pure)
 reach     the host's own subnets, routes and name servers (pure)

@@ -6,7 +6,7 @@ containers are attached, and refuses a subnet that it already uses.  Other netwo
 
 import logging
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from itertools import chain
 
 import msgspec
@@ -16,17 +16,8 @@ from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import NETWORK_LABEL, NODE_LOCAL_LABEL
 from swarmd.model.ids import NetworkID
 from swarmd.model.labels import TASK_ID_LABEL
-from swarmd.overlay.ends import attach_lines, ends_command
-from swarmd.overlay.observe import (
-    FORWARDING,
-    LINKS,
-    NEIGHBOURS,
-    ROUTES,
-    Link,
-    Observed,
-    read,
-    read_routes,
-)
+from swarmd.overlay.ends import attach_lines
+from swarmd.overlay.observe import Observed, snapshot
 from swarmd.overlay.plan import NetworkWork, Removal, Work, plan
 from swarmd.overlay.reach import Host
 from swarmd.overlay.routing import write_rules
@@ -65,38 +56,21 @@ class Outcome(msgspec.Struct, frozen=True):
 
 
 async def observe(engine: Engine, kernel: Kernel) -> Observed:
-    """Read the node's networks from the engine and the kernel.
-
-    Raises EngineError or OSError, and ValueError for output that cannot be parsed.
-    """
+    """Read the node's networks from the engine and the kernel.  Raises EngineError or OSError."""
     networks = await engine.list_networks(NETWORK_LABEL)
-    return read(
+    return snapshot(
         [network for network in networks if NODE_LOCAL_LABEL not in network.labels],
-        await kernel.output(*LINKS),
-        await kernel.output(*NEIGHBOURS),
-        await kernel.output(*FORWARDING),
+        await kernel.list_links(),
+        await kernel.list_neighbours(),
+        await kernel.list_forwarding(),
     )
 
 
 async def look_at_host(kernel: Kernel, name_servers: Sequence[str]) -> Host:
-    """Read the host's links and routes, without calling the engine.
-
-    Raises OSError, and ValueError if the output of `ip` cannot be parsed.
-    """
-    links = await look_at_links(kernel)
-    return Host(
-        links=tuple(links.values()),
-        routes=read_routes(await kernel.output(*ROUTES)),
-        name_servers=name_servers,
-    )
-
-
-async def look_at_links(kernel: Kernel) -> Mapping[str, Link]:
-    """Read the host's links by name, without calling the engine.
-
-    Raises OSError, and ValueError if the output of `ip` cannot be parsed.
-    """
-    return read((), await kernel.output(*LINKS), "", "").links
+    """Read the host's links and routes, without calling the engine.  Raises OSError."""
+    # VPNs have tables of their own, which are asked before the main one.
+    links, routes = await kernel.list_links(), await kernel.list_routes()
+    return Host(links=links, routes=routes, name_servers=name_servers)
 
 
 async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
@@ -232,17 +206,17 @@ async def _create(engine: Engine, body: bytes) -> None:
 
 async def _attach_again(kernel: Kernel, networks: Sequence[NetworkWork]) -> None:
     """Ends of containers whose bridge somebody deleted."""
-    links = await look_at_links(kernel)
+    links = await kernel.list_links()
     lines: list[str] = []
     for network in networks:
         for task in network.cut_off:
             try:
-                listed = await kernel.output(*ends_command(task))
+                inner = await kernel.list_links(pid=task.pid)
             except OSError as error:
                 extra = {"task": task.task_id, "reason": str(error)}
                 log.debug("could not list a container's interfaces", extra=extra)
                 continue
-            lines += attach_lines(network.id, network.bridge, task, listed, links)
+            lines += attach_lines(network.id, network.bridge, task, inner, links)
     if lines:
         log.warning("containers attached again", extra={"lines": len(lines)})
         await kernel.ip(lines)

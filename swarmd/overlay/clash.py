@@ -10,7 +10,8 @@ from collections.abc import Iterator
 
 from swarmd.model.dataplane import DataPlane, PlaneNetwork
 from swarmd.model.devices import BRIDGE_PREFIX
-from swarmd.overlay.observe import Link, Observed
+from swarmd.overlay.observe import Observed
+from swarmd.ports import Link
 
 
 def clash(wanted: DataPlane, network: PlaneNetwork, observed: Observed) -> str:

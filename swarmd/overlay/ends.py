@@ -7,13 +7,11 @@ and reports its peer's index.
 
 from collections.abc import Iterator, Mapping, Sequence
 
-import msgspec
-
-from swarmd.lib.decoding import json_list
 from swarmd.model.dataplane import LocalTask, PlaneNetwork
 from swarmd.model.devices import bridge_name, mac_of
 from swarmd.model.ids import NetworkID
-from swarmd.overlay.observe import REBUILT_ALIAS, Link
+from swarmd.overlay.observe import REBUILT_ALIAS
+from swarmd.ports import Link
 
 
 def cut_off(
@@ -42,29 +40,16 @@ def address_lines(network: PlaneNetwork, own: Sequence[str]) -> Iterator[str]:
         yield f"addr add {address}/{subnet.partition('/')[2]} dev {bridge_name(network.vni)}"
 
 
-def ends_command(task: LocalTask) -> tuple[str, ...]:
-    """The command whose output `attach_lines` reads; it fails if the container has ended."""
-    return ("nsenter", "-t", str(task.pid), "-n", "--", "ip", "-j", "link", "show")
-
-
 def attach_lines(
-    network_id: NetworkID, bridge: str, task: LocalTask, listed: str, links: Mapping[str, Link]
+    network_id: NetworkID,
+    bridge: str,
+    task: LocalTask,
+    inner: Sequence[Link],
+    links: Sequence[Link],
 ) -> Iterator[str]:
-    """`ip` lines that reattach a task to the bridge.
-
-    Raises ValueError if `listed` has an unexpected format.
-    """
+    """`ip` lines that reattach a task to the bridge.  `inner` has the links of its container."""
     mac = mac_of(task.addresses[network_id])
-    ends = {link.index: link for link in links.values()}
-    for inner in json_list(listed, _Inner):
-        end = ends.get(inner.link_index)
-        if inner.address == mac and end is not None and end.master != bridge:
+    peers = {link.peer for link in inner if link.mac == mac}
+    for end in links:
+        if end.index in peers and end.master != bridge:
             yield f"link set {end.name} master {bridge} up"
-
-
-class _Inner(msgspec.Struct, frozen=True):
-    """An interface in a container."""
-
-    address: str = ""
-    #: of its other end
-    link_index: int = 0

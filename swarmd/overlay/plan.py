@@ -32,10 +32,10 @@ from swarmd.model.network import MTU_OPTION
 from swarmd.overlay.clash import clash
 from swarmd.overlay.ends import address_lines, cut_off, rebuilt
 from swarmd.overlay.entries import forwarding_lines, neighbour_lines
-from swarmd.overlay.observe import Link, Observed, Vxlan, way_mtu
+from swarmd.overlay.observe import REBUILT_ALIAS, Observed, way_mtu
 from swarmd.overlay.quirks import COMMON, Quirks
 from swarmd.overlay.tunnel import link_mtu
-from swarmd.ports import EngineNetwork
+from swarmd.ports import EngineNetwork, Link, Vxlan
 from swarmd.wire.bridge import BRIDGE_OPTION, GATEWAY_MODE, OPEN, BridgeNetwork, bridge_request
 
 CANNOT_ENCRYPT = f"this node cannot encrypt: {TUNNEL_REMEDY}"
@@ -138,7 +138,7 @@ def _orphans(vnis: Mapping[NetworkID, int], observed: Observed) -> Iterator[str]
     bridges |= {network.options.get(BRIDGE_OPTION, "") for network in observed.networks}
     for name, link in observed.links.items():
         is_port = name.startswith(VXLAN_PREFIX) and link.vxlan and name not in ports
-        if is_port or (link.is_rebuilt and name not in bridges):
+        if is_port or (link.alias == REBUILT_ALIAS and name not in bridges):
             yield f"link del {name}"
 
 
@@ -161,7 +161,7 @@ def _removals(wanted: Sequence[PlaneNetwork], observed: Observed) -> Iterator[Re
             engine_id=network.id,
             name=network.name,
             links=tuple(f"link del {port}" for port in ports),
-            leaves_bridge=there is not None and there.is_rebuilt,
+            leaves_bridge=there is not None and there.alias == REBUILT_ALIAS,
             is_replaced=any(_conflicts(network, other) for other in wanted),
         )
 

@@ -13,7 +13,7 @@ import msgspec
 from swarmd.model.devices import BRIDGE_PREFIX
 from swarmd.model.node import MOST_OTHER_ADDRESSES
 from swarmd.overlay.clash import link_networks
-from swarmd.overlay.observe import Link, Route
+from swarmd.ports import Link, Route
 
 _Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 #: A node tells no more; a router's table has hundreds of thousands.
@@ -54,8 +54,8 @@ def host_addresses(host: Host) -> tuple[str, ...]:
 def routed(host: Host) -> Iterator[ipaddress.IPv4Network]:
     """The destinations of the host's own routes, except the default route, and its name servers."""
     for route in host.routes:
-        if route.dst != "default" and not route.dev.startswith(BRIDGE_PREFIX):
-            network = ipaddress.IPv4Network(route.dst)
+        if route.destination != "default" and not route.device.startswith(BRIDGE_PREFIX):
+            network = ipaddress.IPv4Network(route.destination)
             # VPNs write their default route as two halves.
             if network.prefixlen > 1:
                 yield network

@@ -22,7 +22,7 @@ from swarmd.model.segments import gateways, without_segment
 from swarmd.net.table_writer import TableWriter
 from swarmd.overlay.clash import clash
 from swarmd.overlay.observe import Observed
-from swarmd.ports import Kernel, Seconds
+from swarmd.ports import MAIN_TABLE, Kernel, Route, Seconds
 
 log = logging.getLogger(__name__)
 
@@ -248,9 +248,14 @@ class RouteLoop:
         if routes.default:
             with _logging_failure(task_id):
                 # A route that the container set stays: a VPN's traffic would leave in clear text.
-                match (await self._kernel.output(*ip, "-4", "route", "show", "default")).split():
-                    case ["default", "via", gateway, *_] if gateway in routes.default.replaces:
-                        await self._kernel.feed(routes.default.line, *ip, "-batch", "-")
+                found = await self._kernel.list_routes(pid=routes.pid)
+                if _default_gateway(found) in routes.default.replaces:
+                    await self._kernel.feed(routes.default.line, *ip, "-batch", "-")
+
+
+def _default_gateway(routes: Sequence[Route]) -> str:
+    defaults = (one for one in routes if (one.table, one.destination) == (MAIN_TABLE, "default"))
+    return next((route.gateway for route in defaults), "")
 
 
 @contextlib.contextmanager

@@ -17,9 +17,9 @@ from swarmd.lib.ruleset import Chain, Table, hook, removal
 from swarmd.model.dataplane import DataPlane, PlaneNetwork, PlaneNode
 from swarmd.model.devices import TUNNEL, TUNNEL_PREFIX, tunnel_address
 from swarmd.net.table_writer import TableWriter
-from swarmd.overlay.observe import Link, way_mtu
+from swarmd.overlay.observe import way_mtu
 from swarmd.overlay.peers import Peers
-from swarmd.ports import Kernel
+from swarmd.ports import Kernel, Link
 
 log = logging.getLogger(__name__)
 
@@ -73,7 +73,7 @@ class Tunnel:
     async def begin(self) -> None:
         """Find out whether this machine can encrypt, and with which key."""
         try:
-            self._may_be_up = not await self._kernel.run("ip", "link", "show", "dev", TUNNEL)
+            self._may_be_up = any(link.name == TUNNEL for link in await self._kernel.list_links())
             if not (self._may_be_up or await self._can_make()):
                 return
             key = ""

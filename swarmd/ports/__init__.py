@@ -29,7 +29,17 @@ from swarmd.ports.engine import (
     Mount,
     Volume,
 )
-from swarmd.ports.kernel import HeldPort, Kernel
+from swarmd.ports.kernel import (
+    MAIN_TABLE,
+    Entry,
+    HeldPort,
+    Kernel,
+    Link,
+    PortUser,
+    Route,
+    RoutingRule,
+    Vxlan,
+)
 from swarmd.ports.memory_files import MemoryFile, MemoryFiles
 from swarmd.ports.meters import DiskSpace, Meters, Reading
 from swarmd.ports.network import (
@@ -46,6 +56,7 @@ from swarmd.ports.random import Random
 from swarmd.ports.signers import SINCE, Signers
 
 __all__ = [
+    "MAIN_TABLE",
     "SINCE",
     "Address",
     "CertificateFacts",
@@ -63,8 +74,10 @@ __all__ = [
     "EngineEvent",
     "EngineInfo",
     "EngineNetwork",
+    "Entry",
     "HeldPort",
     "Kernel",
+    "Link",
     "Listener",
     "LogChunk",
     "MemoryFile",
@@ -73,11 +86,15 @@ __all__ = [
     "Mount",
     "Network",
     "Peer",
+    "PortUser",
     "Prometheus",
     "Random",
     "Reading",
+    "Route",
+    "RoutingRule",
     "Seconds",
     "Signers",
     "Timestamp",
     "Volume",
+    "Vxlan",
 ]

@@ -1,7 +1,93 @@
 """The kernel's network: links, routes, rules and held ports."""
 
 from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
+
+import msgspec
+
+#: The routing table that `ip route` means by default.
+MAIN_TABLE = 254
+
+
+class Vxlan(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings of a VXLAN device; changing one requires a new device."""
+
+    vni: int = 0
+    local: str = ""
+    port: int = 0
+    learning: bool = True
+    proxy: bool = False
+    #: the only one that it sends through; empty = what the routes say
+    link: str = ""
+
+
+class Link(msgspec.Struct, frozen=True, kw_only=True):
+    """A network device."""
+
+    name: str
+    #: 0 = unknown
+    index: int = 0
+    mac: str = ""
+    mtu: int = 0
+    is_up: bool = False
+    master: str = ""
+    #: the index of a veth pair's other end
+    peer: int = 0
+    alias: str = ""
+    #: "bridge", "tun"; empty for a card's
+    kind: str = ""
+    vxlan: Vxlan | None = None
+    #: each address with its prefix length
+    subnets: tuple[str, ...] = ()
+    #: the addresses that the host replaces within days (RFC 8981)
+    temporary: tuple[str, ...] = ()
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """Its addresses, without prefix lengths."""
+        return tuple(subnet.partition("/")[0] for subnet in self.subnets)
+
+
+class Route(msgspec.Struct, frozen=True):
+    """An IPv4 route."""
+
+    #: as `ip` takes it: "10.0.0.0/8", "10.0.0.1", "default"
+    destination: str
+    device: str = ""
+    gateway: str = ""
+    table: int = MAIN_TABLE
+    #: the number of the program that wrote it
+    protocol: int = 0
+
+
+class RoutingRule(msgspec.Struct, frozen=True):
+    """An IPv4 routing rule, as far as it selects a table by a packet's mark."""
+
+    priority: int
+    mark: int
+    mask: int
+    table: int
+
+
+class Entry(NamedTuple):
+    """A neighbour entry, or a forwarding entry of a VXLAN device."""
+
+    device: str
+    mac: str
+    #: of the neighbour, or of the host that frames for `mac` are sent to
+    address: str
+
+
+class PortUser(msgspec.Struct, frozen=True):
+    """A socket that waits for clients at a port."""
+
+    #: "*" = all addresses of both families
+    address: str
+    #: "nginx (pid 812)"; empty for the kernel's own sockets
+    program: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.program or 'a program'} on {self.address}"
 
 
 class HeldPort(Protocol):
@@ -69,6 +155,30 @@ class Kernel(Protocol):
         """`ip(neighbours)`, then `bridge(forwarding)`, at less cost."""
         ...
 
+    async def list_links(self, *, pid: int = 0) -> Sequence[Link]:
+        """The links here, or in the network namespace of process `pid`."""
+        ...
+
+    async def list_routes(self, *, pid: int = 0) -> Sequence[Route]:
+        """The routes of all tables, likewise; not those of the types local, broadcast and throw."""
+        ...
+
+    async def list_rules(self) -> Sequence[RoutingRule]:
+        """The routing rules."""
+        ...
+
+    async def list_neighbours(self) -> Sequence[Entry]:
+        """The permanent neighbour entries."""
+        ...
+
+    async def list_forwarding(self) -> Sequence[Entry]:
+        """The forwarding entries that lead to another host."""
+        ...
+
+    async def port_users(self, protocol: str, port: int) -> Sequence[PortUser]:
+        """The sockets of both families that wait for clients at a TCP or UDP port."""
+        ...
+
     async def hairpin_modes(self, bridge: str) -> Mapping[str, bool]:
         """The ports of a bridge, and whether each is in hairpin mode; raises without the bridge."""
         ...
@@ -78,7 +188,7 @@ class Kernel(Protocol):
         ...
 
     async def output(self, *argv: str) -> str:
-        """Standard output of a read-only command (`ip -j link`, `nft list ...`)."""
+        """Standard output of a read-only command (`iptables -S`, `nft list ...`)."""
         ...
 
     async def feed(self, text: str, *argv: str) -> str:

@@ -1,17 +1,17 @@
 """A host's kernel as far as swarmd reads it back: links, forwarding and neighbour entries, routes.
 
-It answers `ip` and `bridge` in iproute2's JSON and refuses a line about a device that is not there,
-as the real ones do.  Of nftables it keeps the lines that made what is there; `packets` reads them.
+It obeys the lines of `ip` and `bridge`, and refuses one about a device that is not there.  Of
+nftables it keeps the lines that made what is there; `packets` reads them.
 """
 
 import asyncio
-import json
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
+
+from msgspec.structs import replace
 
 from swarmd.dns.sockets import Answer, Listening
 from swarmd.ingress.marks import MARK, MARK_MASK
-
-Row = dict[str, object]
+from swarmd.ports import MAIN_TABLE, Entry, Link, PortUser, Route, RoutingRule, Vxlan
 
 #: A command of nft → the kinds of objects that it removes.
 _REMOVED = {
@@ -31,13 +31,13 @@ class KernelState:
 
     def __init__(self, address: str) -> None:
         self._address = address
-        self.links: dict[str, Row] = {}
+        self.links: dict[str, Link] = {}
         #: (device, address) → MAC address; (device, MAC address) → node
         self.neighbours: dict[tuple[str, str], str] = {}
         self.forwarding: dict[tuple[str, str], str] = {}
-        #: (table, destination) → row
-        self.routes: dict[tuple[str, str], Row] = {}
-        self.rules: dict[str, Row] = {}
+        #: (table, destination) → route
+        self.routes: dict[tuple[int, str], Route] = {}
+        self.rules: dict[str, RoutingRule] = {}
         #: who is told of links that are deleted
         self.watchers: list[asyncio.Queue[str]] = []
         #: pid of a process in a container's namespace → its nftables; 0 = the host's
@@ -51,14 +51,16 @@ class KernelState:
         for table in (self.links, self.neighbours, self.forwarding, self.routes, self.rules):
             table.clear()
         self.tables = {0: ""}
-        info = [{"local": self._address, "prefixlen": 24, "scope": "global"}]
-        self.links["eth0"] = {"mtu": 1500, "flags": ["UP"], "addr_info": info}
+        self._put(Link(name="eth0", mtu=1500, is_up=True, subnets=(f"{self._address}/24",)))
 
     def add_bridge(self, name: str, labels: Mapping[str, str]) -> None:
         """Create a network's bridge as the engine does, with the addresses in its labels."""
         addresses = labels.get("swarmd.gateways", "").split(",")
-        facts: Row = {"mtu": 1450, "address": "02:42:de:ad:be:ef", "flags": ["UP"]}
-        self.links[name] = {**facts, "addr_info": [{"local": address} for address in addresses]}
+        bridge = Link(name=name, kind="bridge", mtu=1450, mac="02:42:de:ad:be:ef", is_up=True)
+        self._put(replace(bridge, subnets=tuple(f"{a}/32" for a in addresses if a)))
+
+    def _put(self, link: Link) -> None:
+        self.links[link.name] = link
 
     def delete_link(self, name: str) -> None:
         """Delete a device and its entries.  Raises OSError if there is none."""
@@ -66,16 +68,16 @@ class KernelState:
         del self.links[name]
         for watcher in self.watchers:
             watcher.put_nowait(name)
-        for facts in self.links.values():
-            if facts.get("master") == name:
-                del facts["master"]
+        for link in self.links.values():
+            if link.master == name:
+                self._put(replace(link, master=""))
         for table in (self.neighbours, self.forwarding):
             for key in [key for key in table if key[0] == name]:
                 del table[key]
-        for place in [place for place, row in self.routes.items() if row["dev"] == name]:
+        for place in [place for place, route in self.routes.items() if route.device == name]:
             del self.routes[place]
 
-    def link(self, name: str) -> Row:
+    def link(self, name: str) -> Link:
         """The named device.  Raises OSError if there is none."""
         if name not in self.links:
             raise OSError(f'Cannot find device "{name}"')
@@ -98,9 +100,8 @@ class KernelState:
             case "route", verb:
                 self._route(verb, words[2:])
             case "rule", "add":
-                fwmark = {"fwmark": f"{MARK:#x}", "fwmask": f"{MARK_MASK:#x}"}
-                priority, table = int(_after(words, "pref")), _after(words, "lookup")
-                self.rules[line[9:]] = {"priority": priority, "table": table, **fwmark}
+                priority, table = int(_after(words, "pref")), int(_after(words, "lookup"))
+                self.rules[line[9:]] = RoutingRule(priority, MARK, MARK_MASK, table)
             case "rule", "del":
                 self.rules.pop(line[9:], None)
             case _:
@@ -109,29 +110,28 @@ class KernelState:
     def _add_vxlan(self, name: str, words: Sequence[str]) -> None:
         if name in self.links:
             raise OSError("RTNETLINK answers: File exists")
-        data = {
-            "id": int(_after(words, "id")),
-            "local": _after(words, "local"),
-            "port": int(_after(words, "dstport")),
-            "learning": "nolearning" not in words,
-            "proxy": "proxy" in words,
-        }
-        info = {"info_kind": "vxlan", "info_data": data}
-        self.links[name] = {"mtu": int(_after(words, "mtu")), "linkinfo": info}
+        vxlan = Vxlan(
+            vni=int(_after(words, "id")),
+            local=_after(words, "local"),
+            port=int(_after(words, "dstport")),
+            learning="nolearning" not in words,
+            proxy="proxy" in words,
+        )
+        self._put(Link(name=name, kind="vxlan", mtu=int(_after(words, "mtu")), vxlan=vxlan))
 
     def _set_link(self, words: Sequence[str]) -> None:
         if words[0] == "dev":  # `bridge link set dev … hairpin on`
             self.link(words[1])
             return
-        facts = self.link(words[0])
+        link = self.link(words[0])
         match words[1:]:
             case ["address", mac]:
-                facts["address"] = mac
+                self._put(replace(link, mac=mac))
             case ["mtu", mtu]:
-                facts["mtu"] = int(mtu)
+                self._put(replace(link, mtu=int(mtu)))
             case ["master", bridge, "up"]:
                 self.link(bridge)
-                facts.update(master=bridge, flags=["UP"])
+                self._put(replace(link, master=bridge, is_up=True))
             case _:
                 raise OSError(f"link set {' '.join(words)}: not simulated; add it to sim/kernel.py")
 
@@ -148,7 +148,7 @@ class KernelState:
             table[device, key] = _after(words, "lladdr" if words[0] == "neigh" else "dst")
 
     def _route(self, verb: str, words: Sequence[str]) -> None:
-        table = _after(words, "table") if "table" in words else ""
+        table = int(_after(words, "table")) if "table" in words else MAIN_TABLE
         place = (table, words[0])
         if verb == "del":
             if self.routes.pop(place, None) is None:
@@ -156,32 +156,8 @@ class KernelState:
             return
         device = _after(words, "dev")
         self.link(device)
-        row: Row = {"dst": words[0], "gateway": _after(words, "via"), "dev": device}
-        self.routes[place] = {**row, "table": table} if table else row
-
-    # ---- listings
-
-    def listed(self, argv: Sequence[str]) -> Sequence[Row]:
-        """What a read-only `ip -j …` or `bridge -j …` shows.  Raises OSError."""
-        match argv[0], *(word for word in argv[1:] if not word.startswith("-")):
-            case "bridge", "fdb", *_:
-                return [{"ifname": d, "mac": m, "dst": n} for (d, m), n in self.forwarding.items()]
-            case "ip", "neigh", *_:
-                return [{"dev": d, "dst": a, "lladdr": m} for (d, a), m in self.neighbours.items()]
-            case "ip", "route", *_:
-                return list(self.routes.values())
-            case "ip", "rule", *_:
-                return list(self.rules.values())
-            case "ip", "link", "show", "master", bridge:
-                self.link(bridge)
-                return [row for row in self._rows() if row.get("master") == bridge]
-            case "ip", "addr" | "address", *_:
-                return self._rows()
-            case _:
-                raise OSError(f"{' '.join(argv)}: not simulated; add it to sim/kernel.py")
-
-    def _rows(self) -> list[Row]:
-        return [{"ifname": name, **facts} for name, facts in self.links.items()]
+        protocol = int(_after(words, "proto"))
+        self.routes[place] = Route(words[0], device, _after(words, "via"), table, protocol)
 
 
 def _after(words: Sequence[str], word: str) -> str:
@@ -295,10 +271,35 @@ class SimKernel:
         if refused:
             raise refused[0]
 
+    async def list_links(self, *, pid: int = 0) -> Sequence[Link]:
+        """As `Kernel.list_links`.  Those of containers are not simulated."""
+        return [] if pid else list(self._state.links.values())
+
+    async def list_routes(self, *, pid: int = 0) -> Sequence[Route]:
+        """As `Kernel.list_routes`, likewise."""
+        return [] if pid else list(self._state.routes.values())
+
+    async def list_rules(self) -> Sequence[RoutingRule]:
+        """As `Kernel.list_rules`."""
+        return list(self._state.rules.values())
+
+    async def list_neighbours(self) -> Sequence[Entry]:
+        """As `Kernel.list_neighbours`."""
+        return [Entry(d, mac, address) for (d, address), mac in self._state.neighbours.items()]
+
+    async def list_forwarding(self) -> Sequence[Entry]:
+        """As `Kernel.list_forwarding`."""
+        return [Entry(*key, node) for key, node in self._state.forwarding.items()]
+
+    async def port_users(self, protocol: str, port: int) -> Sequence[PortUser]:
+        """As `Kernel.port_users`: no other program runs here."""
+        assert protocol, port
+        return ()
+
     async def hairpin_modes(self, bridge: str) -> Mapping[str, bool]:
         """As `Kernel.hairpin_modes`.  The mode is not simulated."""
-        rows = json.loads(await self.output("ip", "-j", "link", "show", "master", bridge))
-        return {row["ifname"]: False for row in rows}
+        self._state.link(bridge)
+        return {name: False for name, link in self._state.links.items() if link.master == bridge}
 
     async def forget_closed(self, backends: Collection[str]) -> None:
         """As `Kernel.forget_closed`: connections are not tracked here."""
@@ -306,8 +307,7 @@ class SimKernel:
 
     async def output(self, *argv: str) -> str:
         """As `Kernel.output`; the firewall of the engine accepts everything."""
-        if argv[0] in ("ip", "bridge"):
-            return json.dumps(self._state.listed(argv))
+        assert argv
         return ""
 
     async def feed(self, text: str, *argv: str) -> str:

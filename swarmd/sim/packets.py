@@ -12,7 +12,7 @@ import msgspec
 
 from swarmd.model.devices import bridge_name, engine_name, vxlan_name
 from swarmd.model.network import Network
-from swarmd.ports import Container
+from swarmd.ports import MAIN_TABLE, Container
 from swarmd.sim.kernel import KernelState
 from swarmd.sim.world import Machine
 
@@ -78,10 +78,10 @@ class Wire:
         """The container that receives a packet from the host; a remote one, via its node's bridge."""
         if (here := _plugged(source, network, address)) is not None:
             return here
-        route = source.host.kernel.routes.get(("", address))
-        if route is None or route["dev"] != bridge_name(network.vni):
+        route = source.host.kernel.routes.get((MAIN_TABLE, address))
+        if route is None or route.device != bridge_name(network.vni):
             return None
-        target = self._tunnelled(source, network, str(route["gateway"]))
+        target = self._tunnelled(source, network, route.gateway)
         return None if target is None else _plugged(target, network, address)
 
     def _tunnelled(self, source: Machine, network: Network, address: str) -> Machine | None:
@@ -95,8 +95,8 @@ class Wire:
 def _has_bridge(machine: Machine, network: Network) -> bool:
     """The bridge stands, with a VXLAN port of the right number in it."""
     links, bridge = machine.host.kernel.links, bridge_name(network.vni)
-    port = links.get(vxlan_name(network.vni), {})
-    return bridge in links and port.get("master") == bridge
+    port = links.get(vxlan_name(network.vni))
+    return bridge in links and port is not None and port.master == bridge
 
 
 def _plugged(machine: Machine, network: Network, address: str) -> Container | None:

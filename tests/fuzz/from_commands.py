@@ -1,37 +1,25 @@
-"""The output of `ip`, `bridge`, `nft`, `wg` and firewalls; netlink; the engine's streams."""
+"""The output of `nft`, `wg` and firewalls; netlink; the engine's streams."""
 
 import struct
 from collections.abc import Callable
 from functools import partial
-from types import SimpleNamespace
-from typing import Any
 
-import msgspec
 from hypothesis import strategies as st
 
-from swarmd.daemon import addresses
 from swarmd.doctor import firewall
 from swarmd.doctor.look import tunnels
 from swarmd.doctor.nftables import read_drops
 from swarmd.engine.streams import LogSplitter
 from swarmd.errors import EngineError
-from swarmd.ingress import routes
 from swarmd.ingress.firewall import changes
 from swarmd.lib.ruleset import read_table
 from swarmd.model.dataplane import DataPlane
 from swarmd.net import netlink
-from swarmd.overlay import ends, observe
 from swarmd.overlay.peers import Peers
 from tests.fuzz.damage import damaged, json
 from tests.fuzz.decoder import Decoder
-from tests.fuzz.sample import sample
 from tests.unit.doctor.test_nftables import ACCEPT, NEW_STATES, PORTS, meta, port, tables
 
-_LINK = sample(observe._Link) | {
-    "flags": ["UP"],
-    "linkinfo": {"info_kind": "vxlan", "info_data": sample(observe._Vxlan)},
-}
-_TASK = SimpleNamespace(addresses={"n": ("10.0.0.2",)})
 _RULESET = tables(
     [{"vmap": NEW_STATES}],
     [meta("iif", "lo"), ACCEPT],
@@ -81,29 +69,7 @@ def _output(
     )
 
 
-def _ip(name: str, read: Callable[[str], object], item: Any) -> Decoder:
-    return _output(f"ip {name}", read, json([msgspec.json.encode([item])]), ValueError)
-
-
 DECODERS = (
-    _ip("links", lambda text: observe.read((), text, "", ""), _LINK),
-    _ip(
-        "neighbours and forwarding",
-        lambda text: observe.read((), "", text, text),
-        sample(observe._Neighbour) | sample(observe._Forward),
-    ),
-    _ip("routes", observe.read_routes, sample(observe.Route)),
-    _ip(
-        "routes and rules of the mesh",
-        lambda text: routes.read_routes(text, text),
-        sample(routes._Route) | sample(routes._Rule),
-    ),
-    _ip("addresses", lambda text: addresses.cards(text.encode()), _LINK),
-    _ip(
-        "links of a container",
-        lambda text: list(ends.attach_lines("n", "b", _TASK, text, {})),
-        sample(ends._Inner),
-    ),
     _output("nft ruleset", partial(read_drops, ports=PORTS, has_iptables=False), json([_RULESET])),
     _output(
         "nft table",
@@ -125,7 +91,11 @@ DECODERS = (
     ),
     Decoder(
         name="netlink events",
-        read=lambda data: [*netlink.deleted(data), *netlink.touched(data, set())],
+        read=lambda data: [
+            *netlink.deleted(data),
+            *netlink.touched(data, set()),
+            netlink.attributes_of(data),
+        ],
         inputs=damaged(_NETLINK),
         raises=(),
     ),

@@ -136,3 +136,54 @@ def test_a_full_conntrack_table_is_named_and_stops_no_task(formed: RealSwarm):
     assert formed.settled("web", 3) == before
     formed.eventually("its port answers", lambda: formed.answers(4, formed.ip(1), 8080))
     assert "connection tracking" not in formed.docker(1, "info", "--format", "{{.Warnings}}")
+
+
+#: As on Ubuntu 24.04 with a newer kernel, but for every listing.  It lasts until the host is reset.
+_SPOIL_LISTINGS = """
+mkdir /run/whole
+for name in ip bridge ss; do
+    program=$(readlink -f $(command -v $name))
+    cp $program /run/whole/$name
+    cat > /run/whole/$name.sh <<END
+#!/bin/sh
+case " \\$* " in *" -batch "* | *" add "* | *" del "*) exec /run/whole/$name "\\$@" ;; esac
+echo "$name \\$*" >> /run/whole/asked
+echo '[{"ifname":"swx4096",fan-map'
+kill -SEGV \\$\\$
+END
+    chmod +x /run/whole/$name.sh
+    mount --bind /run/whole/$name.sh $program
+done
+"""
+
+
+@pytest.mark.usefixtures("place")
+def test_a_host_whose_ip_crashes_in_listings_joins_and_carries_traffic(formed: RealSwarm):
+    host = formed.host(3)
+    formed.docker(3, "swarm", "leave")
+    formed.docker(1, "node", "rm", "--force", host)
+    formed.lab.run(host, ["sh", "-ec", _SPOIL_LISTINGS])
+    assert "fan-map" in formed.lab.run(host, ["ip", "-j", "-d", "address"], is_checked=False)
+    formed.join(3, formed.token("worker"))
+
+    def tasks() -> dict[int, str]:
+        return {task.place: task.container_id for task in formed.running("web")}
+
+    def names(ask) -> bool:
+        return {ask() for _ in range(9)} == {one[:12] for one in tasks().values()}
+
+    def by_name() -> str:
+        return formed.docker(3, "exec", tasks()[3], "timeout", "2", "wget", "-qO-", "web").strip()
+
+    formed.eventually("its task runs", lambda: bool(formed.containers("web", [3])))
+    formed.eventually("all tasks answer", lambda: 3 in tasks() and names(by_name))
+    formed.lab.run(host, ["sh", "-c", "ip link del $(cd /sys/class/net; ls -d swb* | head -n 1)"])
+    formed.eventually(
+        "a deleted ingress bridge is rebuilt",
+        lambda: names(lambda: formed.asked(4, formed.ip(3), 8080)),
+    )
+    formed.eventually(
+        "the doctor is content",
+        lambda: formed.daemons[3].get("/swarmd/doctor?local=1")["InLine"] == [host],
+    )
+    assert formed.lab.run(host, ["cat", "/run/whole/asked"]) == "ip -j -d address\n"

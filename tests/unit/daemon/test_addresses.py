@@ -1,6 +1,5 @@
 """Where a node listens and what it tells others, as Docker chooses it."""
 
-import json
 import re
 
 import pytest
@@ -15,6 +14,7 @@ from swarmd.daemon.addresses import (
     resolve_data_path,
 )
 from swarmd.errors import BadRequestError
+from swarmd.ports import Link
 
 BRIDGE = "br-0123456789ab"
 ONE = {"eth0": ["192.0.2.7"]}
@@ -26,18 +26,17 @@ MIXED = {"eth0": ["2001:db8::7", "192.0.2.7"]}
 
 
 def test_a_node_is_reached_at_an_interface_that_is_up_and_no_engines_bridge() -> None:
-    def link(name: str, *addresses: tuple[str, str], flags: tuple[str, ...] = ("UP",)) -> object:
-        info = [{"local": local, "scope": scope, "prefixlen": 24} for local, scope in addresses]
-        return {"ifname": name, "flags": flags, "addr_info": info}
+    def link(name: str, *addresses: str, is_up: bool = True) -> Link:
+        return Link(name=name, is_up=is_up, subnets=tuple(f"{one}/24" for one in addresses))
 
     told = [
-        link("lo", ("127.0.0.1", "host")),
-        link("eth0", ("192.0.2.7", "global"), ("169.254.7.7", "link"), ("fe80::1", "link")),
-        link("eth1", ("198.51.100.7", "global"), flags=()),
+        link("lo", "127.0.0.1"),
+        link("eth0", "192.0.2.7", "169.254.7.7", "fe80::1"),
+        link("eth1", "198.51.100.7", is_up=False),
         link("eth2"),
-        *(link(name, ("172.17.0.1", "global")) for name in ("docker0", BRIDGE, "swb4096", "veth1")),
+        *(link(name, "172.17.0.1") for name in ("docker0", BRIDGE, "swb4096", "veth1")),
     ]
-    system = interfaces(json.dumps(told).encode())
+    system = interfaces(told)
     assert resolve("", "", "", system)[1] == "192.0.2.7:2377"
     # Whoever names one of the others gets it.
     assert resolve("", "lo", "", system)[1] == "127.0.0.1:2377"
@@ -70,16 +69,10 @@ def test_a_node_is_reached_at_an_interface_that_is_up_and_no_engines_bridge() ->
 def test_a_machines_own_card_is_chosen_before_what_programs_made(
     links: dict[str, str], advertised: str
 ) -> None:
-    told = [
-        {
-            "ifname": name,
-            "flags": ["UP"],
-            "linkinfo": {"info_kind": kind} if kind else {},
-            "addr_info": [{"local": f"192.0.2.{number}"}],
-        }
+    shown = [
+        Link(name=name, is_up=True, kind=kind, subnets=(f"192.0.2.{number}/24",))
         for number, (name, kind) in enumerate(links.items(), 1)
     ]
-    shown = json.dumps(told).encode()
     assert resolve("", "", "", interfaces(shown), cards(shown))[1] == advertised
 
 
@@ -107,9 +100,8 @@ def test_a_way_that_tells_nothing_leaves_the_machines_only_address(remote: str) 
 
 
 def test_a_machine_with_ipv6_alone_advertises_the_address_that_lasts() -> None:
-    lasting, today = {"local": "2001:db8::7"}, {"local": "2001:db8::1234", "temporary": True}
-    link = {"ifname": "eth0", "flags": ["UP"], "addr_info": [today, lasting, {"local": "fe80::7"}]}
-    shown = json.dumps([link]).encode()
+    subnets = ("2001:db8::1234/64", "2001:db8::7/64", "fe80::7/64")
+    shown = [Link(name="eth0", is_up=True, subnets=subnets, temporary=("2001:db8::1234",))]
     found = resolve("", "", "", interfaces(shown), cards(shown))
     assert found == ("[::]:2377", "[2001:db8::7]:2377")
 

@@ -9,6 +9,7 @@ from swarmd.daemon.identity import Identity
 from swarmd.errors import BadRequestError, StateError, UnavailableError
 from swarmd.lib.tasks import leaves
 from swarmd.model.node import NodeDescription, NodeState, Role
+from swarmd.ports import Link
 from tests.unit.daemon.scene import INIT, Scene
 
 
@@ -138,12 +139,8 @@ def test_the_ingress_network_leaves_its_founders_host_the_subnets_of_its_links(
     scene: Scene,
 ) -> None:
     """A user's own bridge network has Docker's default; networks that come later avoid it too."""
-    info = [{"local": "10.0.3.7", "prefixlen": 16, "scope": "global"}]
-    scene.machine.host.kernel.links["br-0123456789ab"] = {
-        "mtu": 1500,
-        "flags": ["UP"],
-        "addr_info": info,
-    }
+    links = scene.machine.host.kernel.links
+    links["br0"] = Link(name="br-0123456789ab", mtu=1500, is_up=True, subnets=("10.0.3.7/16",))
 
     async def story() -> None:
         daemon = await scene.up()
@@ -156,7 +153,7 @@ def test_the_ingress_network_leaves_its_founders_host_the_subnets_of_its_links(
             return () if node is None else node.host_subnets()
 
         assert await scene.world.until(lambda: "10.0.0.0/16" in known(), 2)
-        scene.machine.host.kernel.links["br-89ab01234567"] = {"addr_info": [{"local": "10.2.0.1"}]}
+        links["br1"] = Link(name="br-89ab01234567", subnets=("10.2.0.1/32",))
         assert daemon.node is not None
         daemon.node.planes.look()
         assert await scene.world.until(lambda: "10.2.0.1/32" in known(), 2)

@@ -12,7 +12,7 @@ from swarmd.ingress.loop import MeshLoop, leave
 from swarmd.ingress.vips import VipLoop
 from swarmd.model.dataplane import DataPlane, LocalTask
 from swarmd.model.ids import ServiceID, TaskID
-from swarmd.ports import Kernel
+from swarmd.ports import Kernel, Link, PortUser
 from swarmd.sim.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, STACK, WEB_1, WEB_2, plane, without_tasks
@@ -23,6 +23,8 @@ JUMP = "-I DOCKER-USER 1 -j SWARMD-FORWARD"
 
 class Recorder:
     """Says what it is told to say, and keeps what it is told to do."""
+
+    bridges: tuple[str, ...] = ()
 
     def __init__(self) -> None:
         self.done: list[str] = []
@@ -97,6 +99,17 @@ class Recorder:
     async def forget_closed(self, backends: Collection[str]) -> None:
         raise OSError(f"refused {backends}")
 
+    async def list_links(self):
+        return [Link(name=name, kind="bridge") for name in self.bridges]
+
+    async def list_routes(self):
+        return []
+
+    list_rules = list_routes
+
+    async def port_users(self, protocol, port):
+        return [PortUser("0.0.0.0", "nginx (pid 7)")] if (protocol, port) in self.taken else []
+
     async def hairpin_modes(self, bridge: str) -> dict[str, bool]:
         if not self.has_bridge:
             raise OSError(f"no interface {bridge}")
@@ -109,10 +122,7 @@ class Recorder:
             raise OSError("iptables is not installed")
         if argv[0] == "nsenter":
             return self.datagrams
-        if argv[0] == "ss":
-            port = argv[-1].removeprefix("sport = ")
-            return f'LISTEN 0 9 0.0.0.0{port} 0.0.0.0:* users:(("nginx",pid=7,fd=6))\n'
-        return "-N DOCKER-USER" if argv[0] == "iptables" else "[]"
+        return "-N DOCKER-USER" if argv[0] == "iptables" else ""
 
     def hold_port(self, protocol: str, port: int, *, is_ipv6: bool = False) -> "Held":
         assert not is_ipv6

@@ -1,7 +1,6 @@
 """The mesh reports a repair only if another program changed its rules."""
 
 import asyncio
-import json
 
 import pytest
 from msgspec.structs import replace
@@ -20,8 +19,6 @@ class Host(Recorder):
     bridges = ("swb4096", "swb4097")
 
     async def output(self, *argv: str) -> str:
-        if argv[-2:] == ("type", "bridge"):
-            return json.dumps([{"ifname": name} for name in self.bridges])
         return str(len(self.written)) if argv[0] == "nft" else await super().output(*argv)
 
 

@@ -1,35 +1,22 @@
 """Routes and hairpins: what is missing is added, what is ours and not wanted goes."""
 
-import json
-
 from swarmd.ingress.hairpin import BridgePorts, read_ports
-from swarmd.ingress.routes import Nobody, nobody_lines, read_routes, route_work, wanted_routes
+from swarmd.ingress.routes import Nobody, nobody_lines, own_routes, route_work, wanted_routes
 from swarmd.model.dataplane import DataPlane
+from swarmd.ports import Route, RoutingRule
 from tests.planes import plane
 
-ROUTES = json.dumps(
-    [
-        {"dst": "10.0.0.102", "gateway": "10.0.0.2", "dev": "swb4096", "flags": []},
-        {
-            "dst": "default",
-            "gateway": "169.254.186.1",
-            "dev": "swb4096",
-            "table": "5200",
-            "flags": ["onlink"],
-        },
-    ]
-)
-RULES = json.dumps(
-    [
-        {"priority": 0, "src": "all", "table": "local"},
-        {"priority": 520, "fwmark": "0x5d000000", "fwmask": "0xff000000", "table": "5200"},
-    ]
-)
+ROUTES = [
+    Route("10.0.0.102", "swb4096", "10.0.0.2", protocol=93),
+    Route("default", "swb4096", "169.254.186.1", table=5200, protocol=93),
+    Route("10.0.0.0/24", "swb4096", protocol=2),
+]
+RULES = [RoutingRule(0, 0, 0, 255), RoutingRule(520, 0x5D000000, 0xFF000000, 5200)]
 NOBODY = "neigh replace 169.254.186.1 lladdr 02:42:00:00:00:fe dev swb4096 nud permanent"
 
 
 def test_a_task_elsewhere_is_reached_through_its_node() -> None:
-    work = route_work(plane(), read_routes("[]", "[]"))
+    work = route_work(plane(), own_routes([], []))
     assert work.before == (
         "route replace 10.0.0.102 via 10.0.0.2 dev swb4096 proto 93",
         "route replace default via 169.254.186.1 dev swb4096 onlink table 5200 proto 93",
@@ -42,41 +29,38 @@ def test_a_task_elsewhere_is_reached_through_its_node() -> None:
 
 
 def test_what_was_carried_out_is_what_is_wanted() -> None:
-    assert wanted_routes(plane()) == read_routes(ROUTES, RULES)
-    assert wanted_routes(DataPlane()) == read_routes("[]", "[]")
+    assert wanted_routes(plane()) == own_routes(ROUTES, RULES)
+    assert wanted_routes(DataPlane()) == own_routes([], [])
     work = route_work(plane(), wanted_routes(plane()))
     assert (work.before, work.after) == ((), ())
 
 
 def test_what_is_there_is_left_alone() -> None:
-    work = route_work(plane(), read_routes(ROUTES, RULES))
+    work = route_work(plane(), own_routes(ROUTES, RULES))
     assert (work.before, work.after) == ((), ())
 
 
 def test_a_way_goes_after_the_rules_that_led_there() -> None:
-    gone = json.loads(ROUTES)
-    gone.append({"dst": "10.0.0.103", "gateway": "10.0.0.3", "dev": "swb4096"})
-    work = route_work(plane(), read_routes(json.dumps(gone), RULES))
+    gone = [*ROUTES, Route("10.0.0.103", "swb4096", "10.0.0.3", protocol=93)]
+    work = route_work(plane(), own_routes(gone, RULES))
     assert work.after == ("route del 10.0.0.103 proto 93",)
 
 
 def test_a_task_that_moved_to_another_node_is_rerouted_without_a_gap() -> None:
-    moved = json.loads(ROUTES)
-    moved[0]["gateway"] = "10.0.0.3"
-    work = route_work(plane(), read_routes(json.dumps(moved), RULES))
+    moved = [Route("10.0.0.102", "swb4096", "10.0.0.3", protocol=93), *ROUTES[1:]]
+    work = route_work(plane(), own_routes(moved, RULES))
     assert work.before == ("route replace 10.0.0.102 via 10.0.0.2 dev swb4096 proto 93",)
     assert work.after == ()
 
 
 def test_routes_of_others_stay_whatever_their_protocol() -> None:
     """Its number is nobody's by agreement alone; a router's table must not be emptied by it."""
-    theirs = json.loads(ROUTES)
-    theirs.append({"dst": "10.50.0.0/16", "gateway": "192.0.2.9", "dev": "eth0"})
-    assert route_work(plane(), read_routes(json.dumps(theirs), RULES)).after == ()
+    theirs = [*ROUTES, Route("10.50.0.0/16", "eth0", "192.0.2.9", protocol=93)]
+    assert route_work(plane(), own_routes(theirs, RULES)).after == ()
 
 
 def test_leaving_takes_every_route_of_ours_and_the_rule() -> None:
-    work = route_work(DataPlane(), read_routes(ROUTES, RULES))
+    work = route_work(DataPlane(), own_routes(ROUTES, RULES))
     assert work.before == ()
     assert nobody_lines(DataPlane()) == Nobody()
     assert work.after == (
@@ -87,8 +71,8 @@ def test_leaving_takes_every_route_of_ours_and_the_rule() -> None:
 
 
 def test_a_rule_of_somebody_else_with_our_preference_is_not_ours() -> None:
-    foreign = json.dumps([{"priority": 520, "fwmark": "0x1", "table": "100"}])
-    assert not read_routes("", foreign).has_rule
+    foreign = [RoutingRule(520, 1, 0xFFFFFFFF, 100)]
+    assert not own_routes([], foreign).has_rule
 
 
 def test_ports_of_containers_become_hairpins_and_the_tunnel_does_not() -> None:

@@ -10,6 +10,7 @@ from swarmd.ingress.relaying import RelayLoop
 from swarmd.ingress.six import firewall_changes
 from swarmd.lib.ruleset import changes
 from swarmd.model.dataplane import DataPlane, PlanePort
+from swarmd.ports import PortUser
 from tests.beside import beside
 from tests.planes import WEB_1, WEB_2, HostTables, plane, without_tasks
 from tests.unit.ingress.test_loops import Recorder, kernel
@@ -87,9 +88,11 @@ class SixRecorder(Recorder):
         #: what keeps a relay from starting
         self.problem = ""
 
+    async def port_users(self, protocol, port):
+        is_relay = port == 7954 and self.is_relayed
+        return [PortUser("::")] if is_relay else await super().port_users(protocol, port)
+
     async def output(self, *argv: str) -> str:
-        if "sport = :7954" in argv:
-            return "LISTEN" if self.is_relayed else ""
         if "relay" in argv:
             if self.problem:
                 raise OSError(self.problem)
@@ -183,5 +186,5 @@ async def test_why_ipv6_is_not_answered_is_said_where_users_look(
         recorder.problem = ""
         recorder.taken = {("tcp", 8080)}
         await told(loop, plane(), is_look=True)
-        # As `ss` lists it, the program is on IPv4 addresses alone.
+        # The program is on IPv4 addresses alone.
         assert loop.warnings == ()

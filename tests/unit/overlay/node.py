@@ -6,10 +6,13 @@ there, an entry deleted twice.  `budget` cuts the power after so many changes.
 
 import json
 from collections.abc import Mapping, Sequence
-from typing import cast
+from typing import Any, cast
+
+from msgspec import to_builtins
+from msgspec.structs import replace
 
 from swarmd.errors import EngineError
-from swarmd.ports import Engine, EngineInfo, EngineNetwork, Kernel
+from swarmd.ports import Engine, EngineInfo, EngineNetwork, Entry, Kernel, Link, Route, Vxlan
 from swarmd.wire.bridge import BRIDGE_OPTION
 
 UNDERLAY = "192.0.2.1"
@@ -24,7 +27,7 @@ class Node:
 
     def __init__(self) -> None:
         self.networks: dict[str, EngineNetwork] = {}
-        self.links: dict[str, dict[str, object]] = {"eth0": {"mtu": 1500}}
+        self.links = {"eth0": Link(name="eth0", mtu=1500, subnets=(f"{UNDERLAY}/32",))}
         self.neighbours: dict[tuple[str, str], str] = {}
         self.forwarding: dict[tuple[str, str], str] = {}
         self.settings: dict[str, str] = {}
@@ -32,7 +35,7 @@ class Node:
         self.busy: set[str] = set()
         self.refused_subnets: set[str] = set()
         #: the host's own
-        self.routes: list[dict[str, object]] = []
+        self.routes: list[Route] = []
         #: how the engine filters
         self.has_nftables = False
         #: subnets that networks which we did not make have, with the ids of these
@@ -41,7 +44,7 @@ class Node:
         self.foreign: set[str] = set()
         self.tries = 0
         #: interfaces in the network namespace of each process
-        self.inside: dict[str, list[dict[str, object]]] = {}
+        self.inside: dict[int, list[Link]] = {}
         #: containers that are no tasks
         self.plain: list[str] = []
         self.budget = 10**6
@@ -104,9 +107,8 @@ class Node:
             labels=wish["Labels"],
             options=wish["Options"],
         )
-        addresses = [{"local": part["Gateway"]} for part in wish["IPAM"]["Config"]]
-        facts = {"mtu": 1450, "address": "02:42:de:ad:be:ef", "flags": ["UP"]}
-        self.links[bridge] = {**facts, "addr_info": addresses}
+        subnets = tuple(f"{part['Gateway']}/24" for part in wish["IPAM"]["Config"])
+        self.put(bridge, mtu=1450, mac="02:42:de:ad:be:ef", is_up=True, subnets=subnets)
         return engine_id
 
     async def list_members(self, networks: Sequence[str], without_label: str) -> Mapping[str, str]:
@@ -124,35 +126,31 @@ class Node:
         self._change(f"remove {network_id}")
         bridge = self.networks.pop(network_id).options[BRIDGE_OPTION]
         # The engine does not mind that somebody else deleted it, and leaves what it did not make.
-        if bridge in self.links and "ifalias" not in self.links[bridge]:
+        if bridge in self.links and not self.links[bridge].alias:
             self.delete_link(bridge)
 
     # -- kernel
 
-    async def output(self, *argv: str) -> str:
-        rows: list[dict[str, object]]
-        if argv[0] == "nsenter":
-            if argv[2] not in self.inside:
-                raise OSError(f"nsenter: cannot open /proc/{argv[2]}/ns/net")
-            rows = self.inside[argv[2]]
-        elif argv[0] == "bridge":
-            rows = [
-                {"ifname": device, "mac": mac, "dst": node, "flags": ["self"]}
-                for (device, mac), node in self.forwarding.items()
-            ]
-            # What the bridge itself knows of its port is none of our entries.
-            rows.append({"ifname": "swx4096", "mac": "02:42:00:00:00:fe", "master": "swb4096"})
-        elif "route" in argv:
-            rows = self.routes
-        elif "neigh" in argv:
-            rows = [
-                {"dev": device, "dst": address, "lladdr": mac, "state": ["PERMANENT"]}
-                for (device, address), mac in self.neighbours.items()
-            ]
-        else:
-            rows = [{"ifname": name, **facts} for name, facts in self.links.items()]
-            rows[0] = {**rows[0], "addr_info": [{"local": UNDERLAY}]}
-        return json.dumps(rows)
+    async def list_links(self, *, pid: int = 0) -> Sequence[Link]:
+        if pid and pid not in self.inside:
+            raise ProcessLookupError(f"process {pid} is gone")
+        return self.inside[pid] if pid else list(self.links.values())
+
+    async def list_routes(self) -> Sequence[Route]:
+        return self.routes
+
+    async def list_neighbours(self) -> Sequence[Entry]:
+        return [Entry(device, mac, address) for (device, address), mac in self.neighbours.items()]
+
+    async def list_forwarding(self) -> Sequence[Entry]:
+        return [Entry(*key, node) for key, node in self.forwarding.items()]
+
+    def put(self, name: str, **facts: Any) -> None:
+        """Add a link, or change it."""
+        self.links[name] = replace(self.links.get(name, Link(name=name)), **facts)
+
+    def _set(self, name: str, **facts: Any) -> None:
+        self.links[name] = replace(self._link(name), **facts)
 
     async def run(self, *_argv: str) -> int:
         """It cannot encrypt."""
@@ -169,14 +167,14 @@ class Node:
                     self._add_vxlan(name, int(mtu), options)
                 case ["link", "set", name, "address", mac]:
                     self._change(line)
-                    self._link(name)["address"] = mac
+                    self._set(name, mac=mac)
                 case ["link", "set", name, "mtu", mtu]:
                     self._change(line)
-                    self._link(name)["mtu"] = int(mtu)
+                    self._set(name, mtu=int(mtu))
                 case ["link", "set", name, "master", bridge, "up"]:
                     self._change(line)
                     self._link(bridge)
-                    self._link(name).update(master=bridge, flags=["UP"])
+                    self._set(name, master=bridge, is_up=True)
                 case ["neigh", "replace", address, "lladdr", mac, "dev", name, "nud", "permanent"]:
                     self._change(line)
                     self._link(name)
@@ -198,21 +196,19 @@ class Node:
             case ["link", "add", name, "type", "bridge"]:
                 self._change(line)
                 assert name not in self.links
-                self.links[name] = {"mtu": 1500, "flags": []}
+                self.put(name, mtu=1500)
             case ["addr", "add", address, "dev", name]:
                 self._change(line)
-                known = cast("list[object]", self._link(name).get("addr_info", []))
-                local = {"local": address.partition("/")[0]}
-                self._link(name)["addr_info"] = [*known, local]
+                self._set(name, subnets=(*self._link(name).subnets, address))
             case ["link", "set", name, "up"]:
                 self._change(line)
-                self._link(name)["flags"] = ["UP"]
+                self._set(name, is_up=True)
             case ["link", "set", name, "alias", alias]:
                 self._change(line)
-                self._link(name)["ifalias"] = alias
+                self._set(name, alias=alias)
             case ["link", "set", name, "mtu", mtu, "up"]:
                 self._change(line)
-                self._link(name).update(mtu=int(mtu), flags=["UP"])
+                self._set(name, mtu=int(mtu), is_up=True)
             case _:
                 raise OSError(f"ip {line}: what is that?")
 
@@ -225,8 +221,8 @@ class Node:
             match line.split():
                 case ["fdb", "replace", mac, "dev", name, "dst", node, "self", "permanent"]:
                     self._change(line)
-                    link = cast("dict[str, dict[str, str]]", self._link(name)["linkinfo"])
-                    if (":" in node) != (":" in link["info_data"]["local"]):
+                    vxlan = self._link(name).vxlan or Vxlan()
+                    if (":" in node) != (":" in vxlan.local):
                         raise OSError("Address family not supported by protocol")
                     self.forwarding[name, mac] = node
                 case ["fdb", "del", mac, "dev", name, "dst", node, "self"]:
@@ -242,16 +238,16 @@ class Node:
 
     def _add_vxlan(self, name: str, mtu: int, options: list[str]) -> None:
         assert name not in self.links
-        data = {
-            "id": int(options[options.index("id") + 1]),
-            "local": options[options.index("local") + 1],
-            "port": int(options[options.index("dstport") + 1]),
-            "learning": "nolearning" not in options,
-            "proxy": "proxy" in options,
-        }
-        self.links[name] = {"mtu": mtu, "linkinfo": {"info_kind": "vxlan", "info_data": data}}
+        vxlan = Vxlan(
+            vni=int(options[options.index("id") + 1]),
+            local=options[options.index("local") + 1],
+            port=int(options[options.index("dstport") + 1]),
+            learning="nolearning" not in options,
+            proxy="proxy" in options,
+        )
+        self.put(name, mtu=mtu, kind="vxlan", vxlan=vxlan)
 
-    def _link(self, name: str) -> dict[str, object]:
+    def _link(self, name: str) -> Link:
         if name not in self.links:
             raise OSError(f'Cannot find device "{name}"')
         return self.links[name]
@@ -260,9 +256,9 @@ class Node:
         """What the kernel does; nobody's change is counted."""
         self._link(name)
         del self.links[name]
-        for facts in self.links.values():
-            if facts.get("master") == name:
-                del facts["master"]
+        for link in self.links.values():
+            if link.master == name:
+                self._set(link.name, master="")
         self.neighbours = {k: v for k, v in self.neighbours.items() if k[0] != name}
         self.forwarding = {k: v for k, v in self.forwarding.items() if k[0] != name}
 
@@ -276,4 +272,6 @@ def snapshot(node: Node) -> str:
     """All that was changed, to compare."""
     networks = sorted((n.name, sorted(n.labels.items())) for n in node.networks.values())
     entries = sorted((*node.neighbours.items(), *node.forwarding.items()))
-    return json.dumps([networks, node.links, entries, node.settings], sort_keys=True, indent=1)
+    return json.dumps(
+        [networks, to_builtins(node.links), entries, node.settings], sort_keys=True, indent=1
+    )

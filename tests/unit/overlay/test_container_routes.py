@@ -12,10 +12,11 @@ from swarmd.model.dataplane import (
 )
 from swarmd.model.network import Segment
 from swarmd.overlay.routing import RouteLoop
+from swarmd.ports import Route
 from tests.beside import beside
 
 MOVED = "route replace default via 10.0.0.2 src 10.0.0.9"
-ENGINES = "default via 10.1.0.2 dev eth1"
+ENGINES = Route("default", "eth1", "10.1.0.2")
 SEGMENTS = tuple(
     Segment(vni=5000 + n, subnets=(f"10.{n}.0.0/24", f"fd0{n}::/64"), gateways=())
     for n in (1, 3, 5)
@@ -25,12 +26,13 @@ SEGMENTS = tuple(
 class Container:
     """`ip` in a container."""
 
-    def __init__(self, default: str, refused: str = "nothing") -> None:
+    def __init__(self, default: Route, refused: str = "nothing") -> None:
         self.default, self.refused = default, refused
         self.written: list[str] = []
 
-    async def output(self, *_argv: str) -> str:
-        return self.default
+    async def list_routes(self, *, pid: int) -> list[Route]:
+        assert pid
+        return [Route("default", "eth1", "10.1.0.2", table=7), self.default]
 
     async def feed(self, text: str, *_argv: str) -> str:
         for line in text.splitlines():
@@ -73,13 +75,13 @@ async def write(kernel: Container, segments: tuple[Segment, ...] = (), pid: int 
     ("default", "written"),
     [
         (ENGINES, [MOVED]),
-        ("default via 10.0.0.2 dev eth0 src 10.0.0.9", []),
-        ("default dev tun0 scope link", []),
-        ("default via 10.1.0.77 dev eth1", []),
-        ("", []),
+        (Route("default", "eth0", "10.0.0.2"), []),
+        (Route("default", "tun0"), []),
+        (Route("default", "eth1", "10.1.0.77"), []),
+        (Route("10.0.0.0/24", "eth0"), []),
     ],
 )
-async def test_only_the_engines_default_route_is_moved(default: str, written: list[str]) -> None:
+async def test_only_the_engines_default_route_is_moved(default: Route, written: list[str]) -> None:
     container = Container(default)
     await write(container)
     assert container.written == written

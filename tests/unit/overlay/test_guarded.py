@@ -1,7 +1,6 @@
 """An engine's rules for each endpoint slow down the host, so swarmd guards its networks itself."""
 
 import asyncio
-import json
 
 import pytest
 from msgspec.structs import replace
@@ -97,14 +96,9 @@ async def test_tasks_in_networks_that_the_engine_closes_wait_for_no_guards():
 
 
 class WithBridges(Recorder):
-    """A host that lists its bridges."""
+    """A host with bridges, not all of them swarmd's."""
 
     bridges = ("docker0", "swbackup", "swb4097")
-
-    async def output(self, *argv):
-        if argv[-2:] == ("type", "bridge"):
-            return json.dumps([{}, *({"ifname": name} for name in self.bridges)])
-        return await super().output(*argv)
 
 
 GUARD = 'guard_forward oifname "swb4097" iifname != "swb4097" goto guard_open'

@@ -136,7 +136,7 @@ async def test_a_network_made_again_waits_for_the_one_before_it_to_go() -> None:
         loop.follow_tasks([])
         assert (await attaching).endpoints[1].network == "swarmd-again"
     assert [n.name for n in node.networks.values()] == ["swarmd-ingress0", "swarmd-again"]
-    assert node.links["swx4097"]["master"] == "swb4097"
+    assert node.links["swx4097"].master == "swb4097"
 
 
 @pytest.mark.parametrize("vni", [4097, 5000])
@@ -221,7 +221,7 @@ async def test_what_the_host_has_is_told_before_there_is_a_plane_and_when_it_cha
         loop.follow(plane())
         await loop.attach(WEB_1, [INGRESS])
         assert not told.is_set()
-        node.links["docker0"] = {"addr_info": [{"local": "172.17.0.1", "prefixlen": 16}]}
+        node.put("docker0", subnets=("172.17.0.1/16",))
         loop.look()
         await told.wait()
     assert before == (f"{UNDERLAY}/32",)

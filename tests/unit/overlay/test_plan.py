@@ -11,8 +11,9 @@ from swarmd.errors import EngineError
 from swarmd.model.dataplane import DataPlane, Endpoint, LocalTask, PlaneNetwork, PlaneNode
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.overlay.carry import carry_out, leave, observe
-from swarmd.overlay.observe import Observed, Vxlan, read
+from swarmd.overlay.observe import Observed
 from swarmd.overlay.plan import Work, mended, plan
+from swarmd.ports import Link, Vxlan
 from tests.planes import INGRESS, NODES, STACK, plane
 from tests.unit.overlay.node import Node, PowerFailureError, ports, snapshot
 
@@ -29,6 +30,10 @@ async def settled(wanted: DataPlane) -> Node:
     node = Node()
     await reconcile(node, wanted)
     return node
+
+
+def observe_links(links: list[Link]) -> Observed:
+    return Observed(links={link.name: link for link in links})
 
 
 def is_idle(work: Work) -> bool:
@@ -121,7 +126,7 @@ async def test_a_bridge_that_lost_its_address_or_was_set_down_is_as_the_engine_m
     """The resolver and the way out are at that address."""
     node = await settled(plane())
     whole = snapshot(node)
-    node.links["swb4097"] |= {"addr_info": [], "flags": []}
+    node.put("swb4097", subnets=(), is_up=False)
     node.changes.clear()
     work = await reconcile(node, plane())
     assert node.changes == ["addr add 10.0.1.1/24 dev swb4097", "link set swb4097 up"]
@@ -205,14 +210,14 @@ async def _with_containers() -> Node:
     """Node 1 with one container in both networks; the engine does not remove them then."""
     node = await settled(plane())
     node.busy = {"engine1", "engine2"}
-    node.links["veth1"] = {"ifindex": 11, "master": "swb4096"}
-    node.links["veth2"] = {"ifindex": 12, "master": "swb4097"}
+    node.put("veth1", index=11, master="swb4096")
+    node.put("veth2", index=12, master="swb4097")
     # Somebody else's, that has no master either.
-    node.links["cali1"] = {"ifindex": 13}
-    node.inside["101"] = [
-        {"ifname": "lo", "address": "00:00:00:00:00:00"},
-        {"ifname": "eth0", "address": "02:42:0a:00:00:65", "link_index": 11},
-        {"ifname": "eth1", "address": "02:42:0a:00:01:65", "link_index": 12},
+    node.put("cali1", index=13)
+    node.inside[101] = [
+        Link(name="lo", mac="00:00:00:00:00:00"),
+        Link(name="eth0", mac="02:42:0a:00:00:65", peer=11),
+        Link(name="eth1", mac="02:42:0a:00:01:65", peer=12),
     ]
     node.changes.clear()
     return node
@@ -246,7 +251,7 @@ async def test_a_daemon_that_died_before_it_had_put_them_back_goes_on_from_there
         await reconcile(node, plane(), task)
     node.budget = 10
     await reconcile(node, plane(), task)
-    assert node.links["veth2"]["master"] == "swb4097"
+    assert node.links["veth2"].master == "swb4097"
     assert is_idle(await reconcile(node, plane(), task))
 
 
@@ -298,7 +303,7 @@ async def test_a_node_whose_address_in_a_network_changed_gets_the_network_anew()
     )
     moved = with_network(moved, msgspec.structs.replace(moved.networks[1], endpoints=endpoints))
     await reconcile(node, moved)
-    assert node.links["swb4097"]["address"] == "02:42:0a:00:01:4d"
+    assert node.links["swb4097"].mac == "02:42:0a:00:01:4d"
     assert len(node.networks) == 2
     assert is_idle(await reconcile(node, moved))
 
@@ -325,7 +330,7 @@ async def test_a_subnet_that_the_engine_uses_elsewhere_stops_only_its_own_networ
 async def test_a_network_with_the_subnet_of_the_hosts_own_network_is_refused() -> None:
     """A host in a cloud's 10.0.0.0/24: the bridge would take it off its network."""
     node = Node()
-    node.links["eth1"] = {"mtu": 1500, "addr_info": [{"local": "10.0.0.77", "prefixlen": 24}]}
+    node.put("eth1", mtu=1500, subnets=("10.0.0.77/24",))
     engine, kernel = ports(node)
     outcome = await carry_out(engine, kernel, plan(plane(), await observe(engine, kernel)))
     assert str(outcome.refused[INGRESS]) == (
@@ -347,14 +352,14 @@ def test_a_network_that_holds_another_nodes_address_is_refused() -> None:
 
 async def test_a_network_that_stands_already_is_not_taken_down_for_an_address_that_came() -> None:
     node = await settled(plane())
-    node.links["eth1"] = {"mtu": 1500, "addr_info": [{"local": "10.0.0.77", "prefixlen": 24}]}
+    node.put("eth1", mtu=1500, subnets=("10.0.0.77/24",))
     assert is_idle(await reconcile(node, plane()))
 
 
 async def test_leaving_removes_what_is_ours_and_nothing_else() -> None:
     node = Node()
-    node.links["vxlan9"] = {"linkinfo": {"info_kind": "vxlan", "info_data": {"id": 9}}}
-    node.links["swxyz"] = {"linkinfo": {"info_kind": "veth"}}
+    node.put("vxlan9", kind="vxlan", vxlan=Vxlan(vni=9))
+    node.put("swxyz", kind="veth")
     before = snapshot(node)
     await reconcile(node, plane())
     node.settings.clear()
@@ -370,11 +375,11 @@ async def test_leaving_says_so_while_containers_are_attached() -> None:
 
 
 def test_the_frames_are_as_long_as_the_way_carries() -> None:
-    links = json.dumps([{"ifname": "eth0", "mtu": 9000, "addr_info": [{"local": "192.0.2.1"}]}])
-    work = plan(plane(), read([], links, "[]", "[]"))
+    links = [Link(name="eth0", mtu=9000, subnets=("192.0.2.1/32",))]
+    work = plan(plane(), observe_links(links))
     assert "mtu 8950" in work.networks[0].links[1]
     smaller = with_network(plane(), msgspec.structs.replace(plane().networks[1], mtu=1300))
-    assert "mtu 1300" in plan(smaller, read([], links, "[]", "[]")).networks[1].links[1]
+    assert "mtu 1300" in plan(smaller, observe_links(links)).networks[1].links[1]
 
 
 @pytest.mark.parametrize(("card", "frames"), [(1460, 1410), (9001, 1450)])
@@ -382,19 +387,19 @@ def test_behind_a_public_address_frames_fit_the_card_and_the_way_beyond(
     card: int, frames: int
 ) -> None:
     """Google's cards carry 1460 bytes, Amazon's 9001."""
-    shown = [
-        {"ifname": "lo", "mtu": 65536, "flags": ["UP"], "addr_info": [{"local": "127.0.0.1"}]},
-        {"ifname": "ens4", "mtu": card, "flags": ["UP"], "addr_info": [{"local": "10.128.0.2"}]},
-        {"ifname": "wg0", "mtu": 1280, "flags": ["UP"], "addr_info": [{"local": "10.9.0.1"}], "linkinfo": {"info_kind": "wireguard"}},
-    ]  # fmt: skip
-    work = plan(plane(), read([], json.dumps(shown), "[]", "[]"))
+    links = [
+        Link(name="lo", mtu=65536, is_up=True, subnets=("127.0.0.1/8",)),
+        Link(name="ens4", mtu=card, is_up=True, subnets=("10.128.0.2/32",)),
+        Link(name="wg0", mtu=1280, is_up=True, subnets=("10.9.0.1/32",), kind="wireguard"),
+    ]
+    work = plan(plane(), observe_links(links))
     assert f"mtu {frames}" in work.networks[0].links[1]
 
 
 async def test_a_network_that_stands_keeps_the_length_that_its_containers_know() -> None:
     """The port tells them of a way with less room; a bridge to a port with less would be silent."""
     node = await settled(plane())
-    node.links["eth0"] = {"mtu": 1400, "addr_info": [{"local": "192.0.2.1"}], "flags": ["UP"]}
+    node.put("eth0", mtu=1400, is_up=True)
     assert is_idle(await reconcile(node, plane()))
 
 
@@ -409,10 +414,6 @@ def test_a_network_without_an_address_for_this_node_is_not_made() -> None:
     others = tuple(e for e in network.endpoints if e.node_id != NODES[0])
     without = with_network(plane(), msgspec.structs.replace(network, endpoints=others))
     assert [work.id for work in plan(without, Observed()).networks] == [INGRESS]
-
-
-def test_tools_that_list_nothing_are_understood() -> None:
-    assert read([], "[]", "", "[{}]") == Observed()
 
 
 def with_endpoint(wanted: DataPlane, address: str, *, node: int) -> DataPlane:
@@ -432,13 +433,6 @@ def only(wanted: DataPlane, network_id: str) -> DataPlane:
     networks = tuple(n for n in wanted.networks if n.id == network_id)
     assert network_id != STACK
     return msgspec.structs.replace(wanted, networks=networks)
-
-
-def test_a_tunnel_over_ipv6_is_seen_as_it_was_made() -> None:
-    data = '{"id": 4096, "local6": "2001:db8::1", "port": 4789, "learning": false, "proxy": true}'
-    links = f'[{{"ifname": "swx4096", "linkinfo": {{"info_kind": "vxlan", "info_data": {data}}}}}]'
-    (link,) = read((), links, "", "").links.values()
-    assert link.vxlan == Vxlan(vni=4096, local="2001:db8::1", port=4789, learning=False, proxy=True)
 
 
 async def test_plain_containers_run_on_when_their_node_leaves() -> None:
@@ -474,8 +468,8 @@ async def test_a_host_that_has_ipv6_off_by_default_takes_part_in_networks_with_i
 
 
 def test_a_network_with_ipv6_is_refused_where_its_packets_have_no_room() -> None:
-    links = json.dumps([{"ifname": "eth0", "mtu": 1300, "addr_info": [{"local": "192.0.2.1"}]}])
-    plain, refused = plan(with_ipv6(), read([], links, "[]", "[]")).networks
+    links = [Link(name="eth0", mtu=1300, subnets=("192.0.2.1/32",))]
+    plain, refused = plan(with_ipv6(), observe_links(links)).networks
     assert plain.refusal == ""
     assert "allows 1250" in refused.refusal
     assert refused.body == b""

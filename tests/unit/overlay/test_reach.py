@@ -2,8 +2,8 @@
 
 import pytest
 
-from swarmd.overlay.observe import Link, Route, read_routes
 from swarmd.overlay.reach import Host, hidden, host_addresses, host_subnets
+from swarmd.ports import Link, Route
 
 LINKS = (
     Link(name="lo", subnets=("127.0.0.1/8", "::1/128")),
@@ -12,27 +12,24 @@ LINKS = (
     Link(name="eth0.7", subnets=("192.0.2.9/24",)),
     Link(name="swb4096", subnets=("10.0.0.2/16",)),
 )
-#: As `ip -j -4 route show table all` says it.
-ROUTES = """[
-  {"dst": "default", "gateway": "192.0.2.1", "dev": "eth0", "flags": []},
-  {"dst": "192.0.2.0/24", "dev": "eth0", "protocol": "kernel", "scope": "link"},
-  {"dst": "10.0.0.0/16", "dev": "swb4096", "protocol": "kernel", "scope": "link"},
-  {"dst": "10.0.0.102", "gateway": "10.0.0.2", "dev": "swb4096", "protocol": "93"},
-  {"dst": "10.8.0.0/16", "gateway": "192.0.2.1", "dev": "eth0"},
-  {"dst": "10.9.0.5", "dev": "tun0", "scope": "link"},
-  {"type": "blackhole", "dst": "10.11.0.0/16"},
-  {"dst": "10.14.0.0/16", "dev": "tailscale0", "table": "52"},
-  {"type": "throw", "dst": "10.15.0.0/16", "table": "52"},
-  {"type": "local", "dst": "192.0.2.7", "dev": "eth0", "table": "local"},
-  {"dst": "0.0.0.0/1", "gateway": "10.8.0.1", "dev": "tun1"},
-  {"dst": "128.0.0.0/1", "gateway": "10.8.0.1", "dev": "tun1"}
-]"""
+ROUTES = (
+    Route("default", "eth0", "192.0.2.1"),
+    Route("192.0.2.0/24", "eth0"),
+    Route("10.0.0.0/16", "swb4096"),
+    Route("10.0.0.102", "swb4096", "10.0.0.2", protocol=93),
+    Route("10.8.0.0/16", "eth0", "192.0.2.1"),
+    Route("10.9.0.5", "tun0"),
+    Route("10.11.0.0/16"),
+    Route("10.14.0.0/16", "tailscale0", table=52),
+    Route("0.0.0.0/1", "tun1", "10.8.0.1"),
+    Route("128.0.0.0/1", "tun1", "10.8.0.1"),
+)
 
 
 def test_it_is_links_routes_and_name_servers_but_not_ours() -> None:
     host = Host(
         links=LINKS,
-        routes=read_routes(ROUTES),
+        routes=ROUTES,
         name_servers=("127.0.0.53", "10.10.0.53", "192.0.2.53", "fe80::1%eth0"),
     )
     assert host_subnets(host) == (
@@ -82,6 +79,6 @@ def test_a_router_does_not_tell_its_whole_table() -> None:
     ],
 )
 def test_what_a_network_has_taken_is_said(subnet: str, lost: str) -> None:
-    words = hidden("own", [subnet], Host(links=LINKS, routes=read_routes(ROUTES)))
+    words = hidden("own", [subnet], Host(links=LINKS, routes=ROUTES))
     assert (f"does not reach all of {lost}: network own has {subnet}" in words) == bool(lost)
     assert bool(words) == bool(lost)

@@ -6,8 +6,9 @@ from swarmd.model.dataplane import DataPlane, PlaneNetwork
 from swarmd.model.devices import ROUTED_MARK, bridge_name
 from swarmd.model.network import Segment
 from swarmd.model.segments import split
-from swarmd.overlay.observe import Link, Observed
+from swarmd.overlay.observe import Observed
 from swarmd.overlay.routing import _rule_number, refused_segments, rules
+from swarmd.ports import Link
 
 
 def test_routed_packets_leave_only_by_the_bridges_of_their_network() -> None:

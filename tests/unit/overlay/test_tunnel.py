@@ -7,11 +7,11 @@ from swarmd.lib.ruleset import changes
 from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork, PlaneNode
 from swarmd.model.devices import tunnel_address
 from swarmd.model.ids import NetworkID, NodeID
-from swarmd.overlay.observe import Link, Observed, Vxlan
+from swarmd.overlay.observe import Observed
 from swarmd.overlay.peers import STALE_S, Peers
 from swarmd.overlay.plan import CANNOT_ENCRYPT, plan
 from swarmd.overlay.tunnel import Tunnel, encrypted_vnis, link_mtu, rules
-from swarmd.ports import Kernel
+from swarmd.ports import Kernel, Link, Vxlan
 
 ONE, TWO, THREE = (NodeID(f"node{n}") for n in (1, 2, 3))
 
@@ -22,10 +22,11 @@ class Tools(Kernel):  # type: ignore[misc]  # only what a tunnel asks for
     def __init__(self, *has: str) -> None:
         self.has, self.done = has, list[str]()
 
+    async def list_links(self) -> list[Link]:
+        return [Link(name="swg0")] if "link" in self.has else []
+
     async def run(self, *argv: str) -> int:
         line = " ".join(argv)
-        if line == "ip link show dev swg0":
-            return int("link" not in self.has)
         failing = {"old probe": "ip link add swg0probe", "no accepts": "ip6tables -w -C"}
         if any(line.startswith(start) for name, start in failing.items() if name in self.has):
             return 1
@@ -168,7 +169,7 @@ async def test_nothing_of_it_stays_behind_the_last_encrypted_network() -> None:
 
 
 def test_frames_go_from_tunnel_address_to_tunnel_address_or_nowhere() -> None:
-    links = {"eth0": Link(name="eth0", mtu=1500, addresses=("192.0.2.1",))}
+    links = {"eth0": Link(name="eth0", mtu=1500, subnets=("192.0.2.1/24",))}
     (work,) = plan(a_plane("a", "b", "c"), Observed(links=links)).networks
     assert work.links[1] == (
         f"link add swx4100 mtu 1350 type vxlan id 4100 local {tunnel_address(ONE)} dstport 4789 "
@@ -190,7 +191,7 @@ async def test_a_tunnel_that_fails_keeps_encrypted_networks_waiting_and_no_other
     wanted = a_plane("a", "b", "c")
     assert await tunnel.follow(wanted, {})
     assert "another program has 51820/udp" in tunnel.problem
-    eth0 = Link(name="eth0", mtu=1500, addresses=("192.0.2.1",))
+    eth0 = Link(name="eth0", mtu=1500, subnets=("192.0.2.1/24",))
     observed = Observed(links={"eth0": eth0}, tunnel_problem=tunnel.problem)
     (work,) = plan(wanted, observed).networks
     assert (work.refusal, work.body) == (tunnel.problem, b"")
@@ -199,7 +200,7 @@ async def test_a_tunnel_that_fails_keeps_encrypted_networks_waiting_and_no_other
 
     # The link is there and half made: the rest follows when the port is free.
     tools.has = ("wg", "kernel")
-    swg0 = Link(name="swg0", mtu=1420, is_up=True, addresses=(tunnel_address(ONE),))
+    swg0 = Link(name="swg0", mtu=1420, is_up=True, subnets=(f"{tunnel_address(ONE)}/64",))
     await tunnel.follow(wanted, {"eth0": eth0, "swg0": swg0})
     assert tunnel.problem == ""
     assert any("addr replace" in line for line in tools.done[-4:])
@@ -207,7 +208,7 @@ async def test_a_tunnel_that_fails_keeps_encrypted_networks_waiting_and_no_other
 
 @pytest.mark.parametrize(
     ("parts", "is_mended"),
-    [({}, False), ({"mtu": 1400}, True), ({"addresses": ()}, True), ({"is_up": False}, True)],
+    [({}, False), ({"mtu": 1400}, True), ({"subnets": ()}, True), ({"is_up": False}, True)],
 )
 async def test_a_link_that_somebody_changed_is_set_up_again(
     parts: dict[str, object], is_mended: bool
@@ -216,14 +217,14 @@ async def test_a_link_that_somebody_changed_is_set_up_again(
     tunnel = Tunnel(tools)
     await tunnel.begin()
     right = Link(
-        name="swg0", mtu=1420, is_up=True, addresses=(tunnel_address(ONE),), kind="wireguard"
+        name="swg0", mtu=1420, is_up=True, subnets=(f"{tunnel_address(ONE)}/64",), kind="wireguard"
     )
     await tunnel.follow(a_plane("a", "b", "c"), {"swg0": msgspec.structs.replace(right, **parts)})
     assert any("addr replace" in line for line in tools.done) == is_mended
 
 
 def test_the_link_has_room_for_ipv6_whatever_the_hosts_network_has() -> None:
-    small = {"eth0": Link(name="eth0", mtu=1280, addresses=("192.0.2.1",))}
+    small = {"eth0": Link(name="eth0", mtu=1280, subnets=("192.0.2.1/24",))}
     assert link_mtu(a_plane("a", "b", "c"), small) - 70 == 1280
 
 

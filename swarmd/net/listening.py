@@ -1,0 +1,77 @@
+"""Finds the programs that listen at a port, in /proc (proc_net(5)).  Blocks."""
+
+import contextlib
+import ipaddress
+import socket
+import struct
+from collections.abc import Iterator
+from functools import lru_cache
+from pathlib import Path
+
+from swarmd.ports import PortUser
+
+#: The state of a socket that waits for clients.
+_WAITING = {"tcp": "0A", "udp": "07"}
+#: A loopback address that only a socket of all IPv4 addresses has.
+_UNUSED = "127.93.0.2"
+
+
+def port_users(protocol: str, port: int) -> list[PortUser]:
+    """As `Kernel.port_users`."""
+    found = [one for family in ("", "6") for one in _sockets(protocol, family, port)]
+    addresses = {address for address, _ in found}
+    # /proc does not say whether a socket of all IPv6 addresses serves IPv4 too.
+    is_dual = "::" in addresses and "0.0.0.0" not in addresses and _has_ipv4(protocol, port)  # noqa: S104
+    return [
+        PortUser("*" if address == "::" and is_dual else address, _program(inode))
+        for address, inode in found
+    ]
+
+
+def _sockets(protocol: str, family: str, port: int) -> Iterator[tuple[str, str]]:
+    """The address and the inode of each socket that waits at the port."""
+    table = Path("/proc/thread-self/net", protocol + family)
+    with contextlib.suppress(FileNotFoundError), table.open() as lines:  # no IPv6
+        next(lines)
+        for line in lines:
+            _, local, _, state, _, _, _, _, _, inode, *_ = line.split()
+            if state != _WAITING[protocol]:
+                if protocol == "tcp":
+                    return  # Listening sockets come first.
+            elif int(local[-4:], 16) == port:
+                yield _address(local[:-5]), inode
+
+
+def _address(digits: str) -> str:
+    """The kernel prints each four bytes as a number."""
+    words = [int(digits[start : start + 8], 16) for start in range(0, len(digits), 8)]
+    address = ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))
+    return str(getattr(address, "ipv4_mapped", None) or address)
+
+
+def _has_ipv4(protocol: str, port: int) -> bool:
+    kind = socket.SOCK_DGRAM if protocol == "udp" else socket.SOCK_STREAM
+    with socket.socket(socket.AF_INET, kind) as probe:
+        try:
+            probe.bind((_UNUSED, port))
+        except OSError:
+            return True
+    return False
+
+
+@lru_cache(maxsize=1024)
+def _program(inode: str) -> str:
+    """The name and the pid of a process that has the socket; empty for the kernel's own."""
+    wanted = f"socket:[{inode}]"
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):  # it has ended
+            if wanted in _open_files(process):
+                name = (process / "comm").read_text(errors="replace").strip()
+                return f"{name} (pid {process.name})"
+    return ""
+
+
+def _open_files(process: Path) -> Iterator[str]:
+    for descriptor in (process / "fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):  # it was closed
+            yield str(descriptor.readlink())
