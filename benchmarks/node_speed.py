@@ -242,6 +242,7 @@ class Node:
             random=SystemRandom(),
             resolver_sockets=listen,
             probe=self._probe,
+            supervise=lambda _name, run: run(),
         )
         delivery: Any = SimpleNamespace(tell=None, is_behind_nat=lambda _: False)
         self.planes = DataPlanes(ports, cast("Any", self), HERE, Upstreams, delivery, lambda: None)

@@ -64,6 +64,12 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} has a network problem"
           description: "Run `swarmd doctor`."
+      - alert: SwarmdLoopCrashes
+        expr: swarmd_crashing_loops > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A part of swarmd keeps crashing on {{ $labels.instance }}"
+          description: "`swarmd doctor` names it, and the node's log has the error."
       - alert: SwarmdCertificateExpires
         expr: swarmd_certificate_expiry_timestamp_seconds - time() < 7 * 86400 and changes(swarmd_certificate_expiry_timestamp_seconds[7d]) == 0
         for: 1h

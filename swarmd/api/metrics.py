@@ -42,6 +42,13 @@ def of_daemon(standing: Standing, expires_at: Timestamp) -> Iterator[Metric]:
         yield _single("certificate_expiry_timestamp_seconds", text, expires_at / 1e9)
 
 
+def of_crashes(counts: Mapping[str, int], standing: Standing) -> Iterator[Metric]:
+    """The crashes of the daemon's loops; `counts` has them by loop."""
+    rows = [([loop], count) for loop, count in counts.items()]
+    yield _metric("loop_crashes_total", "Internal errors that restarted a loop.", "loop", rows)
+    yield _single("crashing_loops", "Loops that keep crashing.", len(standing.crashing))
+
+
 def of_sample(sample: Sample, names: Mapping[ServiceID, str]) -> Iterator[Metric]:
     """The counters of a node and its tasks.  `names` has the services with published ports."""
     host, disk = sample.host, sample.disk

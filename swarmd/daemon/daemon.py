@@ -75,6 +75,7 @@ class Daemon:
         self, ports: Ports, settings: NodeSettings, *, default_advertise_address: str = ""
     ) -> None:
         self._ports = ports
+        self.crashes = ports.crashes
         self._default_advertise = default_advertise_address
         self.nouns = Nouns(self, self, ports.crypto)
         self.usage = UsageHandlers(self.view, self._collector)
@@ -155,6 +156,7 @@ class Daemon:
             node_address=identity.host,
             managers=identity.managers,
             warnings=node.planes.warnings,
+            crashing=self._ports.crashing(),
         )
 
     def require_manager(self) -> None:

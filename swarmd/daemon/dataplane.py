@@ -33,7 +33,6 @@ from swarmd.ingress.ipv6_nat import IPv6Nat
 from swarmd.ingress.loop import MeshLoop
 from swarmd.ingress.loop import leave as leave_mesh
 from swarmd.ingress.vips import VipLoop
-from swarmd.lib.tasks import supervise
 from swarmd.lib.upkeep import Kept, Upkeep
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork, PlaneNode
@@ -130,7 +129,6 @@ class DataPlanes:
 
     async def run(self) -> None:
         """Run the data plane's loops until cancelled.  Interfaces and rules stay in place."""
-        uniform = self._ports.random.uniform
         async with asyncio.TaskGroup() as group:
             self._group_for_plain = self._group_for_mailbox = group
             for name, run in (
@@ -146,25 +144,23 @@ class DataPlanes:
                 ("plane", self._stream.run),
                 ("withdrawals", self._withdrawals.run),
                 ("waking", self._waking.run),
-                ("links", self._watch_links),
-                ("rules", self._watch_rules),
+                ("link changes", self._watch_links),
+                ("rule changes", self._watch_rules),
             ):
-                group.create_task(supervise(name, run, uniform))
+                group.create_task(self._ports.supervise(name, run))
 
     def _run_plain(self) -> None:
         """Only on demand: most nodes have no network that plain containers may join."""
         group, self._group_for_plain = self._group_for_plain, None
         if group is not None:
-            group.create_task(
-                supervise("plain containers", self.plain.run, self._ports.random.uniform)
-            )
+            group.create_task(self._ports.supervise("plain containers", self.plain.run))
 
     def _poll_if_behind_nat(self, node_id: NodeID) -> None:
         group = self._group_for_mailbox
         if group is not None and self._delivery.is_behind_nat(self.node(node_id)):
             self._group_for_mailbox = None
             poll = partial(self._delivery.poll, self._withdraw)
-            group.create_task(supervise("mailbox", poll, self._ports.random.uniform))
+            group.create_task(self._ports.supervise("mailbox", poll))
 
     def _take(self, plane: DataPlane) -> None:
         """The leader's newest."""

@@ -69,7 +69,9 @@ class Examiner:
         seen = await look(
             ports.engine, ports.kernel, self._state_dir, planes.name_servers, overlay_port, port
         )
-        return msgspec.structs.replace(seen, kept=planes.kept, warnings=planes.warnings)
+        kept = planes.kept
+        kept = msgspec.structs.replace(kept, failures=(*ports.crashing(), *kept.failures))
+        return msgspec.structs.replace(seen, kept=kept, warnings=planes.warnings)
 
     async def examine_worker(self) -> Examined:
         """Check this host and the paths to the managers, of which a worker needs at least one."""

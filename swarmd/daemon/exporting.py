@@ -39,7 +39,9 @@ class _Exporter:
     def collect(self) -> Iterator[Metric]:
         node = self._daemon.node
         expires_at = X509Crypto().facts(node.identity.certificate).not_after if node else 0
-        yield from metrics.of_daemon(self._daemon.standing(), expires_at)
+        standing = self._daemon.standing()
+        yield from metrics.of_daemon(standing, expires_at)
+        yield from metrics.of_crashes(self._daemon.crashes.counts, standing)
         if node is None:
             return
         if sample := node.sampler.recorder.sample:

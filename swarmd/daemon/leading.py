@@ -13,7 +13,6 @@ from swarmd.daemon.stack_cleanup import clean_up
 from swarmd.daemon.summoning import Summoning
 from swarmd.dispatcher.control.loop import ControlLoop
 from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
-from swarmd.lib.tasks import supervise
 from swarmd.raft.member import RaftDriver
 from swarmd.store.store import Store
 
@@ -36,7 +35,7 @@ class Leading:
         self.summoning = Summoning(store, self.dispatcher.has_session, node.summon)
         self.autoscaling = Autoscaling(store, node.usage, ports.prometheus)
         self.pre_pulls = PrePulls(store, node.pull_on)
-        self._uniform = ports.random.uniform
+        self._supervise = ports.supervise
 
     async def run(self) -> None:
         """Run the leader's loops until cancelled, restarting any that fails."""
@@ -53,4 +52,4 @@ class Leading:
                 ("autoscaling", self.autoscaling.run),
                 ("pre-pulls", self.pre_pulls.run),
             ):
-                group.create_task(supervise(name, run, self._uniform))
+                group.create_task(self._supervise(name, run))

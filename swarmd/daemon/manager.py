@@ -30,7 +30,6 @@ from swarmd.dispatcher.nodes import left
 from swarmd.dispatcher.server import Dispatcher
 from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import NoLeaderError, NotFoundError, NotPermittedError, SwarmError
-from swarmd.lib.tasks import supervise
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Role
@@ -128,15 +127,11 @@ class Manager:
         async with asyncio.TaskGroup() as group:
             group.create_task(self.raft.run())
             group.create_task(
-                supervise(
-                    "store",
-                    lambda: self.store.run(RaftLog(self.raft)),
-                    self._ports.random.uniform,
-                )
+                self._ports.supervise("store", lambda: self.store.run(RaftLog(self.raft)))
             )
             keys = SecretKeys(self.store, self.raft)
-            group.create_task(supervise("secret keys", keys.run, self._ports.random.uniform))
-            group.create_task(supervise("leading", self._lead, self._ports.random.uniform))
+            group.create_task(self._ports.supervise("secret keys", keys.run))
+            group.create_task(self._ports.supervise("leading", self._lead))
 
     async def _lead(self) -> None:
         while True:

@@ -43,7 +43,6 @@ from swarmd.gossip.keyring import keyring
 from swarmd.gossip.loop import Gossip, GossipPorts
 from swarmd.gossip.messages import GossipMember, Status
 from swarmd.lib.bell import Bell
-from swarmd.lib.tasks import supervise
 from swarmd.model.assignment import ManagerAddress, SessionMessage
 from swarmd.model.dataplane import PlaneNode
 from swarmd.model.devices import GOSSIP_PORT
@@ -202,7 +201,7 @@ class Node:
                     ("inventory", self.inventory.run),
                     ("image pruning", self._pruner.run),
                 ):
-                    group.create_task(supervise(name, run, self._ports.random.uniform))
+                    group.create_task(self._ports.supervise(name, run))
         finally:
             self._incoming.close()
 

@@ -1,8 +1,12 @@
 """The ports that a daemon is built from."""
 
+import asyncio
+from collections.abc import Awaitable, Callable
+
 import msgspec
 
 from swarmd.dns.sockets import Listen
+from swarmd.lib.tasks import Crashes, supervise
 from swarmd.overlay.probing import Probe
 from swarmd.ports import (
     Clock,
@@ -37,3 +41,12 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     resolver_sockets: Listen
     #: whether anything comes back from a node's address in a cluster network
     probe: Probe
+    crashes: Crashes = msgspec.field(default_factory=Crashes)
+
+    async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
+        """Run a loop, and start it again whenever it crashes (`lib.tasks`)."""
+        await supervise(name, run, self.random.uniform, self.crashes)
+
+    def crashing(self) -> tuple[str, ...]:
+        """A sentence for each loop that keeps crashing."""
+        return self.crashes.repeated(asyncio.get_running_loop().time())

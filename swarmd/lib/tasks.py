@@ -14,17 +14,48 @@ counts as failed.
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Awaitable, Callable
 
 from swarmd.lib.backoff import Backoff
 
 log = logging.getLogger(__name__)
 
+#: A loop keeps crashing if it crashed so often within so many minutes.
+_OFTEN, _MINUTES = 3, 10
+
+
+class Crashes:
+    """Records the crashes of one daemon's loops.  Times are on the event loop's clock."""
+
+    def __init__(self) -> None:
+        #: by loop, since the daemon started
+        self.counts = Counter[str]()
+        #: loop → the times of its last crashes, and the type of the last exception
+        self._last: dict[str, tuple[tuple[float, ...], str]] = {}
+
+    def record(self, loop: str, error: BaseException, now: float) -> None:
+        """Count a crash.  The exception's text is only logged, since it may quote a secret."""
+        self.counts[loop] += 1
+        times, _ = self._last.get(loop, ((), ""))
+        self._last[loop] = (*times, now)[-_OFTEN:], type(leaves(error)[0]).__name__
+
+    def repeated(self, now: float) -> tuple[str, ...]:
+        """A sentence, without its full stop, for each loop that keeps crashing."""
+        return tuple(
+            f'swarmd\'s "{loop}" loop keeps crashing ({self.counts[loop]} times, last with {kind} '
+            f'{now - times[-1]:.0f} s ago): look for "internal error" in this node\'s log, and '
+            "report it as a bug"
+            for loop, (times, kind) in self._last.items()
+            if len(times) == _OFTEN and now - times[0] < _MINUTES * 60
+        )
+
 
 async def supervise(
     name: str,
     run: Callable[[], Awaitable[None]],
     uniform: Callable[[float, float], float],
+    crashes: Crashes,
     *,
     fatal: tuple[type[Exception], ...] = (),
 ) -> None:
@@ -44,6 +75,7 @@ async def supervise(
                 if isinstance(leaf, fatal):
                     raise leaf from error
             log.exception("internal error, starting this part again", extra={"loop": name})
+            crashes.record(name, error, asyncio.get_running_loop().time())
         else:
             return
         if asyncio.get_running_loop().time() - began > backoff.most_s:

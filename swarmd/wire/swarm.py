@@ -197,6 +197,8 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     managers: tuple[ManagerAddress, ...] = ()
     #: what a user of this node should know, each as the CLI prints it
     warnings: tuple[str, ...] = ()
+    #: a sentence for each of the daemon's loops that keeps crashing
+    crashing: tuple[str, ...] = ()
 
 
 def info_section(
@@ -212,7 +214,7 @@ def info_section(
         "Error": standing.error,
         "RemoteManagers": [{"NodeID": m.node_id, "Addr": m.address} for m in managers] or None,
     }
-    said = list(standing.warnings)
+    said = [*(f"WARNING: {text}" for text in standing.crashing), *standing.warnings]
     if standing.is_leaderless and not standing.error:
         said.append(NO_LEADER_WARNING)
     if standing.is_manager and cluster is not None:

@@ -1,8 +1,14 @@
-"""A node's kernel lacks a module of nftables, on simulated ports."""
+"""A node's kernel lacks a module of nftables, or a loop crashes, on simulated ports."""
+
+from types import SimpleNamespace
 
 import pytest
 
 from swarmd.api.info import SwarmInfo
+from swarmd.daemon import examining
+from swarmd.daemon.exporting import _Exporter
+from swarmd.doctor.facts import HostFacts
+from swarmd.doctor.host import findings
 from swarmd.sim.kernel import SimKernel
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
 
@@ -27,6 +33,43 @@ def test_info_warns_for_as_long_as_the_kernel_refuses_the_rules(
         assert await swarm.world.until(lambda: "WARNING" not in warnings(), WITHIN_S)
 
     monkeypatch.setattr(SimKernel, "nft", refuse)
+    swarm = Swarm()
+    try:
+        swarm.loop.run_until_complete(story())
+    finally:
+        swarm.end()
+
+
+def test_a_loop_that_keeps_crashing_shows_in_info_the_doctor_and_the_metrics(monkeypatch):
+    async def crash(*_):
+        raise ValueError("JSON is malformed")
+
+    async def look(*_):
+        return HostFacts()
+
+    def warnings() -> str:
+        return str(SwarmInfo(swarm.first.daemon).section().get("Warnings"))
+
+    async def story() -> None:
+        await swarm.found()
+        daemon, words = swarm.first.daemon, '"overlay" loop keeps crashing'
+        assert await swarm.world.until(lambda: words in warnings(), WITHIN_S)
+        examined = await daemon.node.examiner.examine(())
+        assert [one.severity for one in findings(examined.host) if words in one.text] == ["problem"]
+        metrics = {metric.name: metric.samples for metric in _Exporter(daemon).collect()}
+        (crashes,) = metrics["swarmd_loop_crashes"]
+        assert crashes.labels == {"loop": "overlay"}
+        assert crashes.value >= 3
+        assert metrics["swarmd_crashing_loops"][0].value == 1
+        assert metrics["swarmd_network_warnings"][0].value == 0
+        monkeypatch.undo()
+        assert await swarm.world.until(lambda: "WARNING" not in warnings(), 620)
+
+    monkeypatch.setattr(SimKernel, "list_neighbours", crash)
+    monkeypatch.setattr(examining, "look", look)
+    monkeypatch.setattr(
+        "swarmd.daemon.exporting.X509Crypto.facts", lambda *_: SimpleNamespace(not_after=0)
+    )
     swarm = Swarm()
     try:
         swarm.loop.run_until_complete(story())
