@@ -325,7 +325,8 @@ def is_local_volume(mount: Mount) -> bool:
 
 
 def _identity(task: Task | None) -> tuple[str, str] | None:
-    return (task.id, task.node_id) if task else None
+    """None while it waits, although a global service's task has its node by then."""
+    return (task.id, task.node_id) if task and not _waits(task) else None
 
 
 def _place(view: View, task: Task | None) -> str | None:

@@ -110,10 +110,25 @@ def test_tasks_stop_and_start_where_it_was_said(
         is_ = places(cluster, name)
         if name not in said:
             assert is_ == was
-        elif name != "s3":
+        elif name == "s3":
+            hosts = set(was.values()) - {task.before for task in said[name].tasks}
+            assert set(is_.values()) == hosts | {t.after for t in said[name].tasks if t.after}
+        else:
             changed = {task.task: task.after for task in said[name].tasks}
             expected = {task: host for task, host in {**was, **changed}.items() if host}
             assert is_ == expected
+
+
+@pytest.mark.parametrize(("replicas", "task"), [(None, "web"), (1, "web.1")])
+def test_a_waiting_task_that_gets_room_is_told_to_start(replicas: int | None, task: str) -> None:
+    """A global service's task has its node while it waits."""
+    cluster, large = Cluster(nodes=1), reserved(memory=5 * GIB)
+    for one in (spec(1, name="first", resources=large), spec(replicas, resources=large)):
+        cluster.ask(one)
+        cluster.pass_time(60)
+    assert not cluster.running("web")
+    found = told(cluster, spec(0, name="first", resources=large))
+    assert found["web"].tasks == (TaskChange(task=task, after="host-n1"),)
 
 
 def test_each_key_that_differs_is_told_and_no_other() -> None:
