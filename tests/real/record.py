@@ -7,7 +7,8 @@
 
 Three hosts with real engines run the commit's own code.  The swarm has two managers and a worker,
 labels, networks, services of both modes with several versions of their specs, one without replicas,
-tasks that ended, published ports, a snapshot and a journal that goes on behind it.
+tasks that ended, published ports, a snapshot and a journal that goes on behind it.  Recordings from
+level 7 on also have a paused update, completed jobs, and what that level added (`record_services`).
 Its keys, certificates and tokens were made for this and are of no use anywhere else.
 
 Needs root and `.engine`, as the tests beside it do; `git` knows the commit.
@@ -26,8 +27,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from swarmd.model.features import PAYLOADS_LEVEL
+from tests.real.record_services import use_services
 from tests.real.record_stack import level_of, use_stack
-from tests.real.swarm import SLEEP, RealSwarm
+from tests.real.swarm import RealSwarm
 from tests.real.versions import FIXTURES, SAID, SOURCE, STATE, WITH_STACK, unpacked
 from tools.lab.lab import EngineOptions, Lab
 
@@ -54,7 +56,7 @@ def main() -> None:
         if not (folder / SAID).exists():
             with _hosts(code, 3) as swarm:
                 swarm.form(managers=2)
-                _use(swarm)
+                use_services(swarm, level_of(code))
                 _save(swarm, _TARGETS, folder)
         if level_of(code) >= PAYLOADS_LEVEL and not (folder / WITH_STACK / SAID).exists():
             with _hosts(code, 1) as swarm:
@@ -93,43 +95,6 @@ def _copy(source: bytes, packed: tarfile.TarFile) -> None:
         for member in plain:
             member.uname = member.gname = ""
             packed.addfile(member, plain.extractfile(member))
-
-
-def _use(swarm: RealSwarm) -> None:
-    """What leaves something of every kind behind."""
-    docker, create = swarm.docker, ("service", "create", "--detach", "--name")
-    swarm.eventually("two vote", lambda: "Reachable" in docker(1, "node", "ls"))
-    docker(1, "node", "update", "--label-add", "disk=ssd", swarm.host(3))
-    docker(1, "network", "create", "--driver", "overlay", "--label", "a=b", "back")
-    here = ("--constraint", "node.labels.disk==ssd", "--env", "A=1", "--label", "team=blue")
-    web = (*here, "--network", "back", "--publish", "8080:80", "--replicas", "2")
-    docker(1, *create, "web", *web, *SLEEP)
-    swarm.settled("web", 2)
-    docker(1, "service", "update", "--detach", "--env-add", "A=2", "web")
-    swarm.eventually("it is through", lambda: _update(swarm, "web") == "completed")
-    swarm.settled("web", 2)
-    limits = ("--limit-memory", "64M", "--reserve-cpu", "0.1", "--stop-grace-period", "3s")
-    docker(1, *create, "each", "--mode", "global", *limits, *SLEEP)
-    docker(1, *create, "once", "--restart-condition", "none", "busybox", "false")
-    # A snapshot, and a journal that goes on behind it.
-    docker(1, "swarm", "update", "--snapshot-interval", "10")
-    for number in range(12):
-        docker(1, *create, f"idle{number}", "--replicas", "0", "busybox")
-    state = swarm.lab.host_folder(swarm.host(1)) / "swarmd" / "raft"
-    swarm.eventually("a snapshot is taken", (state / "snapshot").exists)
-    docker(1, "swarm", "update", "--snapshot-interval", "10000")
-    docker(1, "service", "rm", *(f"idle{number}" for number in range(1, 12)))
-    docker(1, *create, "back", "--network", "back", *SLEEP)
-    swarm.settled("back", 1)
-    docker(1, "service", "update", "--detach", "--env-add", "B=1", "back")
-    swarm.eventually("it is through", lambda: _update(swarm, "back") == "completed")
-    for name, count in (("web", 2), ("each", 3), ("back", 1), ("once", 0)):
-        swarm.settled(name, count)
-
-
-def _update(swarm: RealSwarm, name: str) -> str:
-    form = "{{if .UpdateStatus}}{{.UpdateStatus.State}}{{end}}"
-    return swarm.docker(1, "service", "inspect", "-f", form, name).strip()
 
 
 if __name__ == "__main__":

@@ -10,8 +10,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from swarmd.model.features import LOCK_LEVEL, STACKS_LEVEL
+from swarmd.model.features import LOCK_LEVEL, STACKS_LEVEL, TERMINALS_LEVEL, USER_VERSIONS_LEVEL
 from tests.real.swarm import COMMAND_S, RealSwarm
+from tools.lab.unix_http import call
 
 _STACK = """
 services:
@@ -71,6 +72,14 @@ def use_stack(swarm: RealSwarm, code: Path) -> list[str]:
     if level >= STACKS_LEVEL:
         _cli(swarm, code, "user", "create", "--password-stdin", "ada", stdin=b"only for this test")
         targets += _STACK_TARGETS
+    if level >= USER_VERSIONS_LEVEL:
+        _cli(swarm, code, "user", "update", "--role", "operate", "ada")
+    if level >= TERMINALS_LEVEL:
+        (task,) = swarm.settled("shop_web", 1)
+        terminal = f"/swarmd/tasks/{task.task_id}/terminal"
+        assert (
+            call(swarm.daemons[1].socket_path, "POST", terminal, longest_s=COMMAND_S).status == 204
+        )
     return targets
 
 

@@ -18,7 +18,7 @@ from swarmd.model.features import LOCK_LEVEL
 from swarmd.model.payload import payload_ids, unseal
 from swarmd.net.disk import FileDisk
 from tests.real.record_stack import data_of
-from tests.real.versions import FIRST, RECORDED, SAID, STATE, WITH_STACK, unpacked
+from tests.real.versions import FIRST, LATEST, RECORDED, SAID, STATE, WITH_STACK, unpacked
 from tests.unit.api_nouns.parts import Api, request
 from tests.unit.daemon.test_earlier_state import Json, Reopened, changed, identity_on, replayed
 
@@ -66,6 +66,14 @@ def test_the_agent_still_knows_the_files_of_its_task(manager: Manager) -> None:
     secret, config = payload_ids(stored.spec)
     assert view.secret(secret).spec.name == "shop_password2"
     assert view.config(config).spec.name == "shop_site2"
+
+
+@pytest.mark.parametrize("manager", [LATEST], indirect=True, ids=["level 7"])
+async def test_a_terminal_and_the_change_of_a_user_are_remembered(manager: Manager) -> None:
+    (user,) = manager.api.cluster.view().cluster.users
+    assert (user.name, user.version) == ("ada", 1)
+    events = (await manager.api.get("history"))["Events"]
+    assert [event["Action"] for event in events].count("terminal") == 1
 
 
 def test_a_locked_manager_needs_its_key(manager: Manager) -> None:

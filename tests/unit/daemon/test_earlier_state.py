@@ -13,6 +13,7 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.identity import Identity, load
 from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.node import Role
+from swarmd.model.task import TaskState
 from swarmd.net.clock import SystemClock, SystemRandom
 from swarmd.net.disk import FileDisk
 from swarmd.ports import CertificateFacts
@@ -23,7 +24,7 @@ from swarmd.raft.storage import Storage
 from swarmd.store.store import Store
 from swarmd.store.tables import Tables
 from swarmd.wire.node import ManagerStatus
-from tests.real.versions import RECORDED, SAID, STATE, unpacked
+from tests.real.versions import LATEST, RECORDED, SAID, STATE, unpacked
 from tests.unit.api_nouns.parts import Api, FakeCluster
 
 Json = Any
@@ -128,8 +129,35 @@ def test_networks_are_as_they_were(api: Api, said_then: Json) -> None:
         )
         for network in api.cluster.view().networks().values()
     }
-    assert len(now) == 2
+    assert len(now) == sum(one["Scope"] == "swarm" for one in said_then["networks"]) >= 2
     assert now.items() <= then.items()
+
+
+@pytest.mark.parametrize("version", [LATEST], indirect=True, ids=["level 7"])
+def test_updates_and_jobs_are_where_they_were(api: Api) -> None:
+    view = api.cluster.view()
+    named = {service.name: service for service in view.services().values()}
+    said = {one["Spec"]["Name"]: one for one in asyncio.run(api.get("service_list"))}
+    for name, state in (("web", "completed"), ("back", "completed"), ("paused", "paused")):
+        assert said[name]["UpdateStatus"]["State"] == state
+        assert said[name]["PreviousSpec"] != said[name]["Spec"]
+    paused = view.tasks_of(named["paused"].id).values()
+    (running,) = (task for task in paused if task.is_running)
+    assert running.spec_version != named["paused"].spec_version
+    (done,) = view.tasks_of(named["done"].id).values()
+    assert done.state is TaskState.COMPLETE
+    assert done.status.ran_for > 0
+    assert named["rescheduled"].job.rescheduled_at > 0
+    assert named["unscheduled"].job.awaits_run
+
+
+@pytest.mark.parametrize("version", [LATEST], indirect=True, ids=["level 7"])
+def test_segments_and_virtual_ipv6_addresses_are_kept(api: Api) -> None:
+    (wide,) = (one for one in api.cluster.view().networks().values() if one.spec.name == "wide")
+    assert len(wide.more_vnis) == 1
+    said = {one["Spec"]["Name"]: one for one in asyncio.run(api.get("service_list"))}
+    addresses = said["mapped"]["Endpoint"]["VirtualIPs"]
+    assert sorted(":" in one["Addr"] for one in addresses) == [False, True]
 
 
 @pytest.mark.parametrize(("name", "role"), [("manager", Role.MANAGER), ("worker", Role.WORKER)])
