@@ -120,15 +120,10 @@ async def test_nobody_listening_is_named_with_the_address() -> None:
         await TLSNetwork().connect(address, WORKER)
 
 
-async def test_a_name_that_leads_to_no_address_is_said_to_be_that(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    async def unknown(*_: object, **__: object) -> None:
-        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
-
-    monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", unknown)
-    with pytest.raises(ConnectionError, match="hots1:2377: Name or service not known"):
-        await TLSNetwork().connect("hots1:2377", WORKER)
+async def test_a_name_that_leads_to_no_address_is_said_to_be_that() -> None:
+    """No host has a space in its name, so the C library answers without asking a name server."""
+    with pytest.raises(ConnectionError, match="host 1:2377: Name or service not known"):
+        await TLSNetwork().connect("host 1:2377", WORKER)
 
 
 async def test_a_silent_server_does_not_hold_a_client(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,6 +13,8 @@ from swarmd.net.memory_files import MountedFiles, root_for
 from swarmd.net.mounts import is_memory, mount_memory, unmount
 from swarmd.ports import MemoryFile
 
+pytestmark = pytest.mark.real
+
 FILES = (
     MemoryFile(name="0", data=b"tell nobody", uid=7, gid=8, mode=0o400),
     MemoryFile(name="1", data=b""),
