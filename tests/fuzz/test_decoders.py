@@ -6,14 +6,7 @@ from hypothesis import HealthCheck, given, settings
 from tests.fuzz.decoder import Decoder, check
 from tests.fuzz.every import DECODERS
 
-#: The same inputs in each run.
-CI = settings(
-    derandomize=True,
-    max_examples=100,
-    deadline=None,
-    database=None,
-    suppress_health_check=list(HealthCheck),
-)
+CI = settings(max_examples=100, suppress_health_check=list(HealthCheck))
 
 
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda decoder: decoder.name)

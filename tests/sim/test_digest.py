@@ -13,7 +13,6 @@ def digest(seed: int, hash_seed: str) -> str:
         capture_output=True,
         text=True,
         check=True,
-        timeout=120,
     )
     return done.stdout.splitlines()[-1]
 

@@ -45,7 +45,6 @@ def test_a_seed_is_the_same_schedule_under_any_hash_seed() -> None:
             env={**os.environ, "PYTHONHASHSEED": hash_seed},
             capture_output=True,
             check=True,
-            timeout=60,
         ).stdout
         for hash_seed in ("1", "2")
     }

@@ -281,8 +281,6 @@ class Node(RuleBasedStateMachine):
 Node.TestCase.settings = settings(
     max_examples=60,
     stateful_step_count=60,
-    deadline=None,
-    derandomize=True,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],
 )
 

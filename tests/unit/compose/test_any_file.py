@@ -118,7 +118,7 @@ def test_the_file_itself_is_deployed() -> None:
     assert sorted(specs(found, "s", read_data=read_data).services) == ["s_db", "s_web"]
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=300)
 @given(strategies.sampled_from(_PATHS), _ANYTHING)
 def test_a_file_with_anything_anywhere_is_deployed_or_refused(
     path: tuple[str | int, ...], new: Json
@@ -130,7 +130,7 @@ def test_a_file_with_anything_anywhere_is_deployed_or_refused(
         render(found)
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=200)
 @given(strategies.text(alphabet="ab:-[]{}&*!|>'\"#%@`,? \n\t<0", max_size=30))
 def test_any_text_is_a_file_or_refused(text: str) -> None:
     with contextlib.suppress(ComposeError):

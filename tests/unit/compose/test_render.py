@@ -140,7 +140,7 @@ _SERVICES = strategies.dictionaries(
 )
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 @given(_SERVICES)
 def test_any_model_survives_printing(services: dict[str, object]) -> None:
     # JSON is YAML.

@@ -92,7 +92,7 @@ SPECS = st.builds(
 )
 
 
-@settings(deadline=None, max_examples=50)
+@settings(max_examples=50)
 @given(st.lists(SPECS, max_size=4), SPECS)
 def test_tasks_stop_and_start_where_it_was_said(
     there: list[ServiceSpec], coming: ServiceSpec

@@ -471,7 +471,7 @@ def test_a_node_that_joins_a_network_later_is_told_of_all_of_it() -> None:
 
 
 @given(EVENTS)
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 def test_changes_come_to_the_same_as_everything_anew(events: list[tuple[str, int, int]]) -> None:
     """Whatever happens, and however seldom a session reads."""
     cluster = Cluster()

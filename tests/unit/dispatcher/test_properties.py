@@ -132,7 +132,7 @@ def happen_to_node(cluster: Cluster, what: str, node: str) -> None:
 
 
 @given(EVENTS)
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 def test_looking_at_what_is_dirty_is_enough(events: list[tuple[str, int, int]]) -> None:
     """After every event a look at everything finds nothing that a look at the dirty left undone."""
     cluster = Cluster()
@@ -145,7 +145,7 @@ def test_looking_at_what_is_dirty_is_enough(events: list[tuple[str, int, int]]) 
 
 
 @given(EVENTS)
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=40)
 def test_in_the_end_every_service_that_fits_runs(events: list[tuple[str, int, int]]) -> None:
     """Whatever happened: heal all nodes, let time pass, and the specs are fulfilled."""
     cluster = Cluster()
@@ -183,7 +183,7 @@ def check_job(cluster: Cluster, service: Service) -> None:
 
 
 @given(EVENTS)
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=20)
 def test_the_same_state_and_time_give_the_same_plan(events: list[tuple[str, int, int]]) -> None:
     """Byte for byte, so that a plan can be explained, replayed and tried dry."""
     cluster = Cluster()

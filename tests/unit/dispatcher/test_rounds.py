@@ -171,7 +171,7 @@ def test_as_many_as_fit_are_placed_and_the_others_are_told_why() -> None:
 
 
 @given(EVENTS)
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=40)
 def test_rounds_of_one_slot_each_come_to_the_same_end(
     events: list[tuple[str, int, int]],
 ) -> None:

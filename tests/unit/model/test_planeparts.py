@@ -115,13 +115,11 @@ def told(parts: tuple[Part, ...]) -> PlaneMirror:
 
 
 @given(st.permutations(PARTS))
-@settings(deadline=None)
 def test_parts_make_the_same_plane_in_any_order(parts: list[Part]) -> None:
     assert told(tuple(parts)).take(PlaneChange()) == PLANE
 
 
 @given(st.permutations(PARTS))
-@settings(deadline=None)
 def test_what_is_taken_back_leaves_nothing(parts: list[Part]) -> None:
     mirror = told(PARTS)
     gone: list[Part] = []
@@ -168,7 +166,7 @@ def test_a_complete_plane_forgets_the_one_before() -> None:
 _SET = st.tuples(st.sampled_from(["t1", "t2", "t3"]), st.sampled_from([N1, N2, None]))
 
 
-@settings(derandomize=True, max_examples=100, deadline=None)
+@settings(max_examples=100)
 @given(st.lists(st.lists(_SET, max_size=4), max_size=5))
 def test_the_difference_that_a_mirror_notes_leads_from_one_plane_to_the_next(messages) -> None:
     mirror = PlaneMirror()

@@ -281,7 +281,7 @@ steps = st.lists(st.tuples(choice, st.integers(0, 9), st.booleans()), max_size=6
 BASE = [(number, 1, False) for number in range(2)] + [(number, 2, False) for number in range(3)]
 
 
-@settings(max_examples=120, deadline=None)
+@settings(max_examples=120)
 @given(steps)
 def test_tables_and_their_views_are_as_a_naive_model_says(
     plan: list[tuple[int, int, bool]],
@@ -306,7 +306,7 @@ def test_tables_and_their_views_are_as_a_naive_model_says(
     assert (restored.index, restored.time) == (tables.index, tables.time)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 @given(steps, steps)
 def test_a_fork_is_a_world_of_its_own(
     before: list[tuple[int, int, bool]], after: list[tuple[int, int, bool]]

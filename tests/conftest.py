@@ -1,0 +1,20 @@
+"""What holds for all tests: property tests are seeded, and a busy machine is no failure."""
+
+import pytest
+from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
+
+pytest_plugins = ["tests.time_limit"]
+
+_UNHURRIED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
+settings.register_profile("seeded", _UNHURRIED, derandomize=True, database=None)
+# `pytest --hypothesis-profile=random` draws other examples in each run.
+settings.register_profile("random", _UNHURRIED, derandomize=False)
+settings.load_profile("seeded")
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_configure() -> None:
+    """Seeded examples must not depend on which tests run: Hypothesis draws constants of imports."""
+    if settings().derandomize:
+        pytest.MonkeyPatch().setattr(providers, "is_local_module_file", lambda _path: False)
