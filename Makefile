@@ -1,12 +1,13 @@
-# `make demo` shows a swarm of three hosts on this machine; `make test` installs what it needs and runs all tests.
+# `make demo` shows a swarm of three hosts on this machine; `make test` installs what it needs and runs all tests;
+# `make check` runs the linters and the quick tests, and needs no root.
 
 PYTHON ?= python3
 VENV ?= .venv
 BIN = $(VENV)/bin
 
-.PHONY: demo demo-down package test lint seeds setup system clean
+.PHONY: demo demo-down package check test lint seeds setup system clean
 
-demo: setup
+demo: system setup
 	@$(BIN)/python -m tools.demo up
 
 # Needs nothing but Python: removing the demo must not install anything.
@@ -21,8 +22,11 @@ dist/built: $(VENV)/installed tools/package $(shell find swarmd packaging -type 
 	tools/package $(VENV) dist
 	@touch $@
 
+check: lint
+	$(BIN)/python -m tools.suite --quick
+
 # ALSO=PYTHON: also run the tests that need no engine with that Python.
-test: setup package .engine/bin/docker-compose .firewalls/fetched
+test: system setup package .engine/bin/docker-compose .firewalls/fetched
 	@tools/system test
 	$(BIN)/python -m tools.suite $(if $(ALSO),--also $(ALSO))
 
@@ -44,7 +48,8 @@ seeds: setup
 
 setup: $(VENV)/installed
 
-$(VENV)/installed: pyproject.toml requirements.lock | system
+$(VENV)/installed: pyproject.toml requirements.lock
+	@PYTHON="$(PYTHON)" tools/system python
 	@PYTHON="$(PYTHON)" tools/setup $(VENV)
 
 system:

@@ -1,12 +1,12 @@
-"""The whole test suite, its parts at once: `python -m tools.suite`, which is `make test`.
+"""The test suite, its parts at once: `python -m tools.suite` is `make test`, with `--quick` `make check`.
 
-Tests with real engines mostly wait, while unit and simulator tests only compute.  So three groups
-run in parallel: two share the tests with engines, and one computes.  That one has a lower priority,
-so that it cannot slow the others down or make them fail.
+Groups run in parallel, and the commands of a group one after another.  Two groups share the tests
+with engines.  A third runs the simulator, which only computes: at a lower priority, so that it
+cannot slow the others down.  Whichever group has finished takes a share of the unit tests.
 
-The first group's output is shown live, the others' when they finish.  An interruption is passed
-once to each part, which then removes its engines and hosts.  `pytest tests` runs the same tests one
-by one.
+The first group's output is shown live, the others' when they finish, and then the slowest tests.
+An interruption is passed once to each part, which then removes its engines and hosts.
+`pytest tests` runs the same tests one by one.
 """
 
 import argparse
@@ -18,94 +18,133 @@ import shutil
 import signal
 import sys
 import tempfile
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import IO
+from typing import IO, NamedTuple
 
 from tools.lab.linux import die_with_parent
+from tools.sharing import slowest
 
-#: Folders of the tests that have engines, each with hosts of its own; all other tests compute.
+#: Tests with engines; each folder has hosts of its own.
 _REAL, _COMPARED = "tests/real", "tests/compat"
-#: What another Python is tried with: everything that needs no engine, and some seeds.
-_OTHER = ("-m pytest -q tests/unit tests/house", "-m swarmd.sim --seeds 3")
+#: Tests that know no real time, so that they may wait for a processor as long as it takes.
+_COMPUTING = ("tests/sim", "tests/fuzz")
+_SEEDS = ("-m", "swarmd.sim", "--seeds", "3")
+_SLOWEST = 20
 #: How far what computes steps back: about a tenth of a processor that both want.
 _NICENESS = 10
 _INTERRUPTIONS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-Command = Sequence[str]
+
+
+class Command(NamedTuple):
+    """One part of the suite."""
+
+    argv: Sequence[str]
+    #: it has the lower priority
+    gives_way: bool = False
+
+
+Group = Sequence[Command]
 
 
 def main() -> int:
     """Run everything; 0 if all of it passed."""
-    parser = argparse.ArgumentParser(prog="suite", description="the whole test suite")
+    parser = argparse.ArgumentParser(prog="suite", description="the test suite")
     parser.add_argument(
-        "--also", metavar="PYTHON", help="also run the tests that need no engine with this Python"
+        "--quick", action="store_true", help="only unit tests, house tests and a few seeds"
     )
-    also = parser.parse_args().also
-    pytest = (sys.executable, "-m", "pytest")
-    # A prefix of its own for the hosts of the second row.
+    parser.add_argument(
+        "--also", metavar="PYTHON", help="also run the quick tests with this Python"
+    )
+    asked = parser.parse_args()
+    # Or each run of pytest, and each start of a daemon, compiles the same files again.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    with tempfile.TemporaryDirectory() as scratch:
+        notes = Path(scratch)
+        groups = _quick(notes) if asked.quick else _whole(notes)
+        if asked.also:
+            groups[-1].append(Command((asked.also, *_SEEDS)))
+            for group in groups:
+                group.append(_unit(notes / "also", asked.also))
+        has_passed = asyncio.run(Suite().run(groups))
+        _tell("the slowest tests, with their setup and teardown:")
+        for seconds, name in slowest(notes, _SLOWEST):
+            print(f"{seconds:7.1f} s  {name}")
+    _tell("passed" if has_passed else "FAILED")
+    return 0 if has_passed else 1
+
+
+def _quick(notes: Path) -> list[list[Command]]:
+    return [[_unit(notes)], [Command((sys.executable, *_SEEDS)), _unit(notes)]]
+
+
+def _whole(notes: Path) -> list[list[Command]]:
+    real = _pytest(notes, _REAL)
+    # A prefix of its own for the hosts of the second group.
     elsewhere = ("env", f"SWARMD_TEST_LAB=z{os.environ.get('SWARMD_TEST_LAB', 'test')[:6]}")
-    others = [(*pytest, "tests", *(f"--ignore={folder}" for folder in (_REAL, _COMPARED)))]
-    if also:
-        others += [(also, *shlex.split(words)) for words in _OTHER]
-    with tempfile.TemporaryDirectory() as notes:
-        real = (*pytest, "-p", "tools.sharing", "--share", notes, _REAL)
-        beside = [(*pytest, _COMPARED), (*elsewhere, *real)]
-        return asyncio.run(Suite().run(real, beside, others))
+    groups = [
+        [Command(real)],
+        [Command(_pytest(notes, _COMPARED)), Command((*elsewhere, *real))],
+        [Command(_pytest(notes, *_COMPUTING), gives_way=True)],
+    ]
+    return [[*group, _unit(notes)] for group in groups]
+
+
+def _unit(notes: Path, python: str = sys.executable) -> Command:
+    """All the other tests.  Some use sockets and processes in real time, so they do not give way."""
+    others = (f"--ignore={folder}" for folder in (_REAL, _COMPARED, *_COMPUTING))
+    return Command(_pytest(notes, "-q", "tests", *others, python=python))
+
+
+def _pytest(notes: Path, *words: str, python: str = sys.executable) -> tuple[str, ...]:
+    return (python, "-m", "pytest", "-p", "tools.sharing", f"--share={notes}", *words)
 
 
 class Suite:
-    """A command in the foreground, a row of them beside it, and another that gives way to both."""
+    """Groups of commands that run at once."""
 
     def __init__(self) -> None:
         self._running: list[asyncio.subprocess.Process] = []
         self._interrupted = asyncio.Event()
 
-    async def run(
-        self, foreground: Command, beside: Iterable[Command], others: Iterable[Command]
-    ) -> int:
-        """0 if every command was run and ended with 0, 1 otherwise."""
+    async def run(self, groups: Sequence[Group]) -> bool:
+        """Whether every command was run and ended with 0."""
         for number in _INTERRUPTIONS:
             asyncio.get_running_loop().add_signal_handler(number, self._interrupt)
-        with tempfile.TemporaryFile() as told, tempfile.TemporaryFile() as computed:
-            _tell("running three groups in parallel; the first group's output follows")
-            async with asyncio.TaskGroup() as group:
+        with contextlib.ExitStack() as files:
+            outputs = [files.enter_context(tempfile.TemporaryFile()) for _ in groups[1:]]
+            _tell(f"running {len(groups)} groups in parallel; the first group's output follows")
+            async with asyncio.TaskGroup() as tasks:
                 parts = [
-                    group.create_task(self._run(foreground)),
-                    group.create_task(self._run_each(beside, told)),
-                    group.create_task(self._run_each(others, computed, gives_way=True)),
+                    tasks.create_task(self._run_each(group, said))
+                    for group, said in zip(groups, (None, *outputs), strict=True)
                 ]
                 await parts[0]
                 if not all(part.done() for part in parts):
                     _tell("waiting for the other groups; their output follows when they finish")
-            for said in (told, computed):
+            for said in outputs:
                 said.seek(0)
                 shutil.copyfileobj(said, sys.stdout.buffer)
-        has_passed = all(part.result() for part in parts)
-        _tell("passed" if has_passed else "FAILED")
-        return 0 if has_passed else 1
+        return all(part.result() for part in parts)
 
-    async def _run_each(
-        self, commands: Iterable[Command], said: IO[bytes], *, gives_way: bool = False
-    ) -> bool:
+    async def _run_each(self, group: Group, said: IO[bytes] | None) -> bool:
         """One after another, the next also after a failure; whether all passed."""
-        return all([await self._run(command, said, gives_way=gives_way) for command in commands])
+        return all([await self._run(command, said) for command in group])
 
-    async def _run(
-        self, command: Command, said: IO[bytes] | None = None, *, gives_way: bool = False
-    ) -> bool:
+    async def _run(self, command: Command, said: IO[bytes] | None) -> bool:
         """Whether it was run and passed.  `said` takes its output."""
         if self._interrupted.is_set():
             return False
-        _tell(shlex.join(command), said)
+        _tell(shlex.join(command.argv), said)
         process = await asyncio.create_subprocess_exec(
-            *command,
+            *command.argv,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=said,
             stderr=said,
             # Of a session of its own, it is not interrupted by the terminal and by us: a second
             # interruption would end pytest in the middle of its cleaning up.
             start_new_session=True,
-            preexec_fn=_give_way if gives_way else _follow,
+            preexec_fn=_give_way if command.gives_way else _follow,
         )
         self._running.append(process)
         if self._interrupted.is_set():  # while it was made
@@ -113,7 +152,7 @@ class Suite:
         status = await process.wait()
         self._running.remove(process)
         if status:
-            _tell(f"status {status}: {shlex.join(command)}", said)
+            _tell(f"status {status}: {shlex.join(command.argv)}", said)
         return status == 0
 
     def _interrupt(self) -> None:

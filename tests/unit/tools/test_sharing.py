@@ -3,7 +3,10 @@
 import os
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
+
+from tools.sharing import slowest
 
 _ROOT = Path(__file__).parents[3]
 _FILES = 6
@@ -47,19 +50,36 @@ def test_each_file_is_run_whole_by_one_of_them(tmp_path: Path) -> None:
     notes = tmp_path / "notes"
     notes.mkdir()
     command = [sys.executable, "-m", "pytest", "-p", "tools.sharing", "--share", str(notes)]
-    runs = [
-        subprocess.Popen(
-            command,
-            cwd=tmp_path,
-            env={**os.environ, "PYTHONPATH": str(_ROOT)},
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        for _ in range(2)
-    ]
-    said = [run.communicate(timeout=60)[0] for run in runs]
-    assert [run.returncode for run in runs] == [0, 0], "\n".join(said)
-    assert all("[100%]" in text for text in said)
+    environment = {**os.environ, "PYTHONPATH": str(_ROOT)}
+    start = partial(
+        subprocess.Popen, command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True
+    )
+    runs = [start(), start()]
+    said = [run.communicate()[0] for run in runs]
+    runs.append(start())  # too late
+    said.append(runs[-1].communicate()[0])
+    assert [run.returncode for run in runs] == [0, 0, 0], "\n".join(said)
+    assert "collected 0 items" in said[-1]
+    # On a busy machine, one of the first two may come too late as well.
+    working = [text for text in said if "passed" in text]
+    assert all("[100%]" in text for text in working)
     lines = (tmp_path / "said").read_text().splitlines()
     wanted = [f"{name} {what}" for name in names for what in ("a", "b", "left")]
-    assert sorted(lines) == sorted([*wanted, "lab removed", "lab removed"])
+    assert sorted(lines) == sorted([*wanted, *["lab removed"] * len(working)])
+    times = {name: seconds for seconds, name in slowest(notes, 100)}
+    assert len(times) == 2 * _FILES
+    assert list(times.values()) == sorted(times.values(), reverse=True)
+    assert all(times[f"{name}.py::test_a"] >= 0.1 for name in names)
+
+
+def test_a_run_goes_on_in_the_next_folder_if_the_rest_of_one_is_taken(tmp_path: Path) -> None:
+    (tmp_path / "pytest.ini").write_text("[pytest]\n")
+    taking = "open('notes/a.test_2.py.taken', 'w').close()"
+    for name, code in (("a/test_1", taking), ("a/test_2", "assert False"), ("b/test_3", "pass")):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / f"{name}.py").write_text(f"def test_it():\n    {code}\n")
+    command = [sys.executable, "-m", "pytest", "-p", "tools.sharing", "--share=notes"]
+    environment = {**os.environ, "PYTHONPATH": str(_ROOT)}
+    assert " 2 passed in " in subprocess.check_output(
+        command, cwd=tmp_path, env=environment, text=True
+    )

@@ -13,9 +13,10 @@ import pytest
 _ROOT = Path(__file__).parents[3]
 _RUN = """
 import asyncio, sys
-from tools.suite import Suite
-foreground, beside, *others = (("sh", "-c", line) for line in sys.argv[1:])
-sys.exit(asyncio.run(Suite().run(foreground, [beside], others)))
+from tools.suite import Command, Suite
+first, second, *others = (("sh", "-c", line) for line in sys.argv[1:])
+groups = [[Command(first)], [Command(second)], [Command(one, gives_way=True) for one in others]]
+sys.exit(not asyncio.run(Suite().run(groups)))
 """
 #: Tells the pipe that it is up, and ends when it is interrupted.
 _WAITING = """
