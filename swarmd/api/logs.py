@@ -1,30 +1,37 @@
-"""`/services/{id}/logs` and `/tasks/{id}/logs`: lines from the agents, through the leader's broker.
+"""The logs of services, tasks, slots and stacks: lines from the agents, through the leader's broker.
 
 Without `follow` the tasks that had run when the request came are read to their end, and tasks whose
 node cannot be asked are named at the end of the stream; with it later tasks join as they appear.
+The leader applies `until` itself, so it holds for nodes of every version.
 Source: moby daemon/cluster/services.go (ServiceLogs), swarmkit manager/logbroker.
 """
 
 import contextlib
 import re
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 
 import msgspec
 
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler, SelectTasks
 from swarmd.api.message import Request, Response
-from swarmd.errors import SwarmError, UnclassifiedError
+from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError, UnclassifiedError
+from swarmd.lib import golang
 from swarmd.model.assignment import LogBatch, LogMessage, LogOptions
-from swarmd.model.ids import ServiceID, TaskID
+from swarmd.model.ids import TaskID
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
-from swarmd.model.spec import ServiceSpec
-from swarmd.model.task import Task, TaskState
-from swarmd.store.find import find_service, find_task
+from swarmd.model.service import Service
+from swarmd.model.spec import SECOND, ServiceSpec
+from swarmd.model.task import Task
+from swarmd.ports import Timestamp
+from swarmd.store.find import find_named_task, find_service, find_task
 from swarmd.store.view import View
 from swarmd.wire import logs as wire
 
-_SINCE = re.compile(r"\d+(\.\d{1,9})?")
+_UNIX_TIME = re.compile(r"\d+(\.\d{1,9})?")
+#: How long after `until` a follower still waits for lines that are on their way.
+_LATE = 2 * SECOND
 _INCOMPLETE = (
     "warning: incomplete log stream. some logs could not be retrieved for the following reasons: "
 )
@@ -35,6 +42,16 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
 
     options: LogOptions
     timestamps: bool
+    #: later lines are left out
+    until: Timestamp | None = None
+
+
+class _Source(msgspec.Struct, frozen=True):
+    """Whose logs are read."""
+
+    select: SelectTasks
+    #: whether more tasks may join
+    may_grow: Callable[[View], bool] | None = None
 
 
 def read_options(request: Request) -> Asked:
@@ -49,7 +66,7 @@ def read_options(request: Request) -> Asked:
     )
     if not (options.stdout or options.stderr):
         raise UnclassifiedError("Bad parameters: you must choose at least one stream")
-    if options.since and not _SINCE.fullmatch(options.since):
+    if options.since and not _UNIX_TIME.fullmatch(options.since):
         raise UnclassifiedError(f"could not parse since timestamp: {options.since}")
     if options.tail != "all":
         _check_tail(options.tail)
@@ -67,36 +84,82 @@ async def service_logs(call: Call) -> Response:
     """Stream the logs of a service's tasks."""
     asked = read_options(call.request)
     service = find_service(call.view, call.request.params["id"])
-    follows = asked.options.follow
-
-    def select(view: View) -> Iterable[Task]:
-        tasks = view.tasks_of(service.id).values()
-        return [task for task in tasks if follows or _may_have_lines(task)]
-
-    reading = _Reading(call, asked, select, service.id)
-    return _stream(call, reading, call.view.spec(service))
-
-
-def _may_have_lines(task: Task) -> bool:
-    """It has begun, and not only to be rejected before there was a container."""
-    is_begun = task.state.rank >= TaskState.RUNNING.rank
-    return is_begun and (task.state is not TaskState.REJECTED or task.status.container is not None)
+    return _stream(call, _Reading(call, asked, _of_service(service)), call.view.spec(service))
 
 
 async def task_logs(call: Call) -> Response:
     """Stream the logs of one task."""
     asked = read_options(call.request)
     task = find_task(call.view, call.request.params["id"])
+    return _stream(call, _Reading(call, asked, _of_task(task)), call.view.spec_of(task))
+
+
+async def any_logs(call: Call) -> Response:
+    """Stream the logs of a service, slot, task or stack, up to `until`; always in frames."""
+    asked, query = read_options(call.request), call.request.query
+    if until := query.get("until", ""):
+        if not _UNIX_TIME.fullmatch(until):
+            raise InvalidArgumentError(f"could not parse until timestamp: {until}")
+        end = golang.moment_ns(until, 0)
+        follows = asked.options.follow and end > await call.time()
+        options = msgspec.structs.replace(asked.options, follow=follows)
+        asked = msgspec.structs.replace(asked, options=options, until=end)
+    reading = _Reading(call, asked, _source(call.view, query))
+    return respond.stream(reading.pieces(is_tty=False), wire.MULTIPLEXED)
+
+
+HANDLERS: Mapping[str, CallHandler] = {
+    "service_logs": service_logs,
+    "task_logs": task_logs,
+    "any_logs": any_logs,
+}
+
+
+def _source(view: View, query: Mapping[str, str]) -> _Source:
+    match [(key, query[key]) for key in ("service", "task", "stack") if query.get(key)]:
+        case [("service", name)]:
+            return _of_service(find_service(view, name))
+        case [("task", name)] if name.count(".") == 1:
+            task = find_named_task(view, name)
+            return _of_service(find_service(view, task.service_id), task.slot_key)
+        case [("task", name)]:
+            return _of_task(find_named_task(view, name))
+        case [("stack", name)]:
+            return _of_stack(view, name)
+    raise InvalidArgumentError("name one service, task or stack")
+
+
+def _of_task(task: Task) -> _Source:
+    return _Source(lambda view: filter(None, [view.task(task.id)]))
+
+
+def _of_service(service: Service, slot_key: str = "") -> _Source:
+    """All tasks of a service, or those of one slot."""
 
     def select(view: View) -> Iterable[Task]:
-        found = view.task(task.id)
-        return () if found is None else (found,)
+        return (t for t in view.tasks_of(service.id).values() if slot_key in ("", t.slot_key))
 
-    reading = _Reading(call, asked, select, None)
-    return _stream(call, reading, call.view.spec_of(task))
+    return _Source(select, lambda view: view.service(service.id) is not None)
 
 
-HANDLERS: Mapping[str, CallHandler] = {"service_logs": service_logs, "task_logs": task_logs}
+def _of_stack(view: View, stack: str) -> _Source:
+    """The tasks of a stack's services, also of those that a later deployment adds."""
+
+    def services(view: View) -> list[Service]:
+        found = view.services().values()
+        return [one for one in found if view.spec(one).labels.get(NAMESPACE_LABEL) == stack]
+
+    def select(view: View) -> Iterable[Task]:
+        return (task for one in services(view) for task in view.tasks_of(one.id).values())
+
+    if not services(view):
+        raise NotFoundError("stack", stack)
+    return _Source(select, lambda view: bool(services(view)))
+
+
+def _had_container(task: Task) -> bool:
+    """Whether it may have written lines.  Its process runs before its health check has passed."""
+    return task.status.container is not None or task.running_at > 0
 
 
 def _stream(call: Call, reading: "_Reading", spec: ServiceSpec) -> Response:
@@ -110,15 +173,13 @@ def _stream(call: Call, reading: "_Reading", spec: ServiceSpec) -> Response:
 class _Reading:
     """One reader, from the first line to the last word about what is missing."""
 
-    def __init__(
-        self, call: Call, asked: Asked, select: SelectTasks, service_id: ServiceID | None
-    ) -> None:
-        self._cluster, self._asked = call.cluster, asked
+    def __init__(self, call: Call, asked: Asked, source: _Source) -> None:
+        self._call, self._cluster, self._asked = call, call.cluster, asked
         # A reader that does not follow must wait for exactly the tasks whose nodes were asked.
-        at_first = tuple(select(call.view))
-        self._select: SelectTasks = select if asked.options.follow else lambda _: at_first
-        #: whose later tasks belong to it, too; None for the logs of one task
-        self._service_id = service_id
+        is_one = source.may_grow is None
+        at_first = [task for task in source.select(call.view) if is_one or _had_container(task)]
+        self._select: SelectTasks = source.select if asked.options.follow else lambda _: at_first
+        self._may_grow = source.may_grow
         self._ended: set[TaskID] = set()
         #: why something is missing, in the order in which it was found out
         self._reasons: dict[str, None] = {}
@@ -132,16 +193,29 @@ class _Reading:
                 batches = self._cluster.read_logs(self._select, self._asked.options)
                 async with contextlib.aclosing(batches):
                     async for batch in batches:
-                        if batch.messages:
-                            yield b"".join(self._piece(m, is_tty=is_tty) for m in batch.messages)
+                        if messages := self._in_time(batch):
+                            yield b"".join(self._piece(m, is_tty=is_tty) for m in messages)
                         self._note(batch)
-                        if self._is_done():
+                        if self._is_done() or (not messages and await self._is_late()):
                             break
         except SwarmError as error:
             # The head is long gone; the client reads this as the stream's error.
             self._reasons[str(error)] = None
         if self._reasons:
             yield wire.error_frame(_INCOMPLETE + ", ".join(self._reasons))
+
+    def _in_time(self, batch: LogBatch) -> Sequence[LogMessage]:
+        """The lines up to `until`.  A task that wrote a later one is not waited for any more."""
+        until = self._asked.until
+        if until is None:
+            return batch.messages
+        self._ended.update(one.task_id for one in batch.messages if one.timestamp > until)
+        return [one for one in batch.messages if one.timestamp <= until]
+
+    async def _is_late(self) -> bool:
+        """Whether a follower's `until` has passed."""
+        until, follows = self._asked.until, self._asked.options.follow
+        return follows and until is not None and await self._call.time() > until + _LATE
 
     def _piece(self, message: LogMessage, *, is_tty: bool) -> bytes:
         task = self._tasks.get(message.task_id) or self._cluster.view().task(message.task_id)
@@ -151,7 +225,10 @@ class _Reading:
 
     def _note(self, batch: LogBatch) -> None:
         self._ended.update(batch.ended)
-        self._reasons.update(dict.fromkeys(batch.errors.values()))
+        for task_id, error in batch.errors.items():
+            task = self._cluster.view().task(task_id) or self._tasks.get(task_id)
+            if task is None or _had_container(task) or not task.is_terminal:
+                self._reasons[error] = None
         if self._asked.options.follow and not (batch.messages or batch.ended):
             # No node is asked for a removed task, and after this pause its last lines are here.
             view = self._cluster.view()
@@ -162,7 +239,7 @@ class _Reading:
         view = self._cluster.view()
         self._tasks |= {task.id: task for task in self._select(view)}
         if self._asked.options.follow:
-            may_grow = self._service_id is not None and view.service(self._service_id) is not None
+            may_grow = self._may_grow is not None and self._may_grow(view)
             return not may_grow and self._tasks.keys() <= self._ended
         for task in self._tasks.values():
             if task.id not in self._ended:

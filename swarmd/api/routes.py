@@ -80,6 +80,7 @@ _OURS = """
     GET    /swarmd/doctor             doctor
     GET    /swarmd/usage              usage
     GET    /swarmd/services/{id}/usage  service_usage
+    GET    /swarmd/logs               any_logs
     GET    /swarmd/history            history
     GET    /swarmd/history/state      history_state
     GET    /swarmd/whatif             whatif

@@ -1,7 +1,6 @@
 """`swarmd history`: who changed what, what the leader decided and why, and the cluster as it was."""
 
 import json
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
@@ -17,7 +16,6 @@ from swarmd.lib.printable import one_line
 
 #: Events in one request.
 _PAGE = 1_000
-_TIME = 'such as "3h", "2d" or "2026-01-02T13:23"'
 #: The leader's own principals, as users know them.
 _PRINCIPALS = {"control": "leader", "membership": "leader", "dispatcher": "-"}
 #: For `--at`: list of the response → heading → field
@@ -45,7 +43,7 @@ _TABLES = {
 
 
 @command("history", "[OBJECT]", count=(0, 1))
-@click.option("--since", default="", help=f"Show events since a time, {_TIME}")
+@click.option("--since", default="", help=f"Show events since a time, {parse.MOMENTS}")
 @click.option("--until", default="", help="Show events until a time")
 @click.option("--at", default="", help="Show the swarm as it was at a time, instead of events")
 @click.option("--node", default="", help="Show only this node and the tasks on it")
@@ -61,7 +59,7 @@ def history(session: Session, args: list[str], /, **flags: Any) -> None:
     if flags["at"] and (flags["since"] or flags["until"]):
         raise InvalidArgumentError("--at cannot be combined with --since or --until")
     query = {"object": "".join(args), "node": flags["node"], "kind": ",".join(flags["kind"])}
-    query |= {key: _unix_time(key, flags[key]) for key in ("since", "until", "at")}
+    query |= {key: parse.moment(key, flags[key]) for key in ("since", "until", "at")}
     query = {key: value for key, value in query.items() if value}
     if flags["at"]:
         found = session.client.get("/swarmd/history/state", query)
@@ -70,14 +68,6 @@ def history(session: Session, args: list[str], /, **flags: Any) -> None:
         found = _events(session.client, query, _count(flags["tail"]))
         text = events_text(found)
     click.echo(json.dumps(found, indent=4, ensure_ascii=False) if flags["json"] else text)
-
-
-def _unix_time(flag: str, text: str) -> str:
-    days = re.fullmatch(r"([0-9]{1,4})d", text)
-    try:
-        return parse.since(f"{int(days[1]) * 24}h" if days else text)
-    except InvalidArgumentError as error:
-        raise InvalidArgumentError(f"invalid --{flag} {text}: use a time {_TIME}") from error
 
 
 def _count(text: str) -> float:

@@ -141,6 +141,7 @@ stack = LazyGroup(
         "down": ("swarmd.cli.stack:rm", ""),
         "history": ("swarmd.cli.stack_history:history", "List the revisions of a stack"),
         "list": ("swarmd.cli.stack:ls", ""),
+        "logs": ("swarmd.cli.service_logs:stack_logs", "Fetch the logs of a stack's services"),
         "ls": ("swarmd.cli.stack:ls", "List stacks"),
         "plan": ("swarmd.cli.stack_deploy:plan", "Show what a deployment would change"),
         "ps": ("swarmd.cli.stack:ps", "List the tasks in the stack"),

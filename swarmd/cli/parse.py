@@ -15,6 +15,9 @@ from swarmd.lib import golang
 
 T = TypeVar("T")
 
+#: For help and errors: what `moment` takes.
+MOMENTS = 'such as "3h", "2d" or "2026-01-02T13:23"'
+
 _UNSIGNED = re.compile(r"0[xX](_?[0-9a-fA-F])+|0[oO]?(_?[0-7])+|0[bB](_?[01])+|0|[1-9](_?[0-9])*")
 _CSV_FIELD = re.compile(r'"((?:[^"]|"")*)("?)|[^",\n]*')
 #: The engine replaces it with the host's address.
@@ -267,11 +270,13 @@ def credential_spec(text: str) -> Json:
     return {}
 
 
-def since(text: str) -> str:
-    """Convert a Unix time, an RFC 3339 time or an age such as "42m" to a Unix time for the API."""
-    if not text or re.fullmatch(r"\d+(\.\d+)?", text):
+def moment(flag: str, text: str) -> str:
+    """Convert a Unix time, an RFC 3339 time or an age such as "1d12h" to a Unix time for the API."""
+    if not text or re.fullmatch(r"[0-9]+(\.[0-9]{1,9})?", text):
         return text
+    in_hours = re.sub(r"^([0-9]{1,5}(\.[0-9]+)?)d", lambda days: f"{float(days[1]) * 24:f}h", text)
     try:
-        return f"{golang.moment_ns(text, round(utc_now() * 1e9)) / 1e9:.9f}"
+        at_ns = golang.moment_ns(in_hours, round(utc_now() * 1e9))
     except ValueError as error:
-        raise InvalidArgumentError(f'invalid value for "since": {text}') from error
+        raise InvalidArgumentError(f"invalid --{flag} {text}: use a time {MOMENTS}") from error
+    return "{}.{:09}".format(*divmod(max(at_ns, 0), 10**9))

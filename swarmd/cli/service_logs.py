@@ -1,23 +1,26 @@
-"""`swarmd service logs`: many tasks' output in one stream, each line with its origin.
+"""`swarmd service logs` and `stack logs`: many tasks' output in one stream, each line with its origin.
 
 The daemon sends frames (stream number, length, line); with `details` each line begins with the ids
 of the task, service and node it comes from, which are printed as names.
 """
 
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 import click
 
-from swarmd.cli.client import ApiError, Client, path
-from swarmd.cli.command import Session, command, switch
+from swarmd.cli import parse
+from swarmd.cli.client import Client, filters, path
+from swarmd.cli.command import Function, Session, command, switch
 from swarmd.cli.output import Json, short_id
-from swarmd.cli.parse import since as since_time
+from swarmd.cli.stack import valid_name
 from swarmd.cli.tasks import Names
-from swarmd.errors import InvalidArgumentError, UnavailableError, WireError
+from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError, WireError
 from swarmd.lib.printable import one_line
 from swarmd.model.labels import NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL
+from swarmd.model.names import NAMESPACE_LABEL
 
 _STDERR, _SYSTEM_ERROR = 2, 3
 _IDS = (NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL)
@@ -33,65 +36,113 @@ class Style:
     is_truncating: bool
 
 
+_FLAGS = (
+    switch("--details", text="Show extra details provided to logs"),
+    switch("-f", "--follow", text="Follow log output"),
+    switch("--no-resolve", text="Do not map IDs to Names in output"),
+    switch("--no-task-ids", text="Do not include task IDs in output"),
+    switch("--no-trunc", text="Do not truncate output"),
+    switch("--raw", text="Do not neatly format logs"),
+    click.option("--since", default="", help=f"Show logs since a time, {parse.MOMENTS}"),
+    click.option(
+        "-n", "--tail", default="all", help="Number of lines to show from the end of each log"
+    ),
+    switch("-t", "--timestamps", text="Show timestamps"),
+    click.option("--until", default="", help="Show logs until a time"),
+)
+
+
+def _with_flags(function: Function) -> Function:
+    for flag in reversed(_FLAGS):
+        function = flag(function)
+    return function
+
+
 @command("logs", "SERVICE|TASK", count=(1, 1))
-@switch("--details", text="Show extra details provided to logs")
-@switch("-f", "--follow", text="Follow log output")
-@switch("--no-resolve", text="Do not map IDs to Names in output")
-@switch("--no-task-ids", text="Do not include task IDs in output")
-@switch("--no-trunc", text="Do not truncate output")
-@switch("--raw", text="Do not neatly format logs")
-@click.option(
-    "--since",
-    default="",
-    help='Show logs since timestamp (e.g. "2013-01-02T13:23:37Z") or relative (e.g. "42m")',
-)
-@click.option(
-    "-n", "--tail", default="all", help="Number of lines to show from the end of the logs"
-)
-@switch("-t", "--timestamps", text="Show timestamps")
-def logs(session: Session, args: list[str], **flags: bool | str) -> None:
-    """Fetch the logs of a service or task."""
-    client, target = session.client, args[0]
-    place, width, is_tty = _target(client, target)
-    if is_tty and not flags["raw"]:
-        raise InvalidArgumentError("tty service logs only supported with --raw")
-    query = {"stdout": "1", "stderr": "1", "tail": str(flags["tail"])}
+@_with_flags
+def logs(session: Session, args: list[str], **flags: Any) -> None:
+    """Fetch the logs of a service or task.
+
+    TASK is an ID, or a slot such as web.1: its present task and the earlier ones that are kept.
+    """
+    client, target, query = session.client, args[0], _query(flags)
+    if service := client.find(path("services", target)):
+        kind, template = "service", service["Spec"]["TaskTemplate"]
+        slots = {service["ID"]: _highest_slot(service)}
+    elif task := client.find(path("tasks", target)):
+        kind, template, slots = "task", task["Spec"], {}
+    elif "." in target[1:]:
+        kind, template, slots = "task", None, {}
+    else:
+        raise InvalidArgumentError(f"no such task or service: {target}")
+    is_tty = template and (template.get("ContainerSpec") or {}).get("TTY")
+    if template is None or flags["until"] or (is_tty and not flags["raw"]):
+        body = client.call("GET", "/swarmd/logs", {**query, kind: target}).chunks()
+        _print(client, frames(body), slots, flags)
+        return
+    # Docker's own call, which managers of every version answer.  A terminal's log has no frames there.
+    body = client.call("GET", path(f"{kind}s", target, "logs"), query).chunks()
+    _print(client, ((1, data) for data in body) if is_tty else frames(body), slots, flags)
+
+
+@command("logs", "STACK", count=(1, 1))
+@_with_flags
+def stack_logs(session: Session, args: list[str], **flags: Any) -> None:
+    """Fetch the logs of all services in the stack."""
+    client, stack, query = session.client, valid_name(args[0]), _query(flags)
+    services = client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
+    if not services:
+        raise PreconditionError(f"nothing found in stack: {stack}")
+    body = client.call("GET", "/swarmd/logs", {**query, "stack": stack}).chunks()
+    _print(client, frames(body), {one["ID"]: _highest_slot(one) for one in services}, flags)
+
+
+def _query(flags: Mapping[str, Any]) -> dict[str, str]:
+    query = {"stdout": "1", "stderr": "1", "tail": flags["tail"]}
     query |= {name: "1" for name in ("follow", "timestamps") if flags[name]}
     query |= {"details": "1"} if flags["details"] or not flags["raw"] else {}
-    query |= {"since": since_time(str(flags["since"]))} if flags["since"] else {}
-    body = client.call("GET", f"{place}/logs", query).chunks()
-    if is_tty:
-        for data in body:
-            _write(1, data)
-        return
+    query |= {name: parse.moment(name, flags[name]) for name in ("since", "until") if flags[name]}
+    if float(query.get("since", 0)) > float(query.get("until", "inf")):
+        raise InvalidArgumentError(
+            f"--since {flags['since']} is later than --until {flags['until']}: swap them"
+        )
+    return query
+
+
+def _highest_slot(service: Json) -> int:
+    return int((service["Spec"]["Mode"].get("Replicated") or {}).get("Replicas", 1))
+
+
+def _print(
+    client: Client,
+    lines: Iterable[tuple[int, bytes]],
+    slots: Mapping[str, int],
+    flags: Mapping[str, Any],
+) -> None:
+    """Print (stream, line) pairs.  `slots` has each service's highest one, to line up the names."""
     style = Style(
-        has_timestamps=bool(flags["timestamps"]),
-        has_details=bool(flags["details"]),
+        has_timestamps=flags["timestamps"],
+        has_details=flags["details"],
         has_task_ids=not flags["no_task_ids"],
         is_truncating=not flags["no_trunc"],
     )
-    names = _Origins(client, Names(client, is_resolving=not flags["no_resolve"]), style, width)
-    for stream, line in frames(body):
+    names = Names(client, is_resolving=not flags["no_resolve"])
+    width = max((len(f"{names.service(one)}.{slot}") for one, slot in slots.items()), default=0)
+    origins = _Origins(client, names, style, width)
+    #: stream → the origin of the line that it has left without an end
+    unfinished: dict[int, bytes] = {}
+    for stream, line in lines:
         if stream == _SYSTEM_ERROR:
             raise UnavailableError(f"error from daemon in stream: {line.decode().strip()}")
-        _write(stream, line if flags["raw"] else shown(line, style, names))
-
-
-def _target(client: Client, reference: str) -> tuple[str, int, bool]:
-    """The path of a service or task, the digits of its highest slot, whether it has a terminal."""
-    service = client.find(path("services", reference))
-    if service is not None:
-        replicas = (service["Spec"]["Mode"].get("Replicated") or {}).get("Replicas", 1)
-        container = service["Spec"]["TaskTemplate"].get("ContainerSpec") or {}
-        return path("services", reference), len(str(replicas)), bool(container.get("TTY"))
-    try:
-        task = client.get(path("tasks", reference))
-    except ApiError as error:
-        if error.is_not_found:
-            raise InvalidArgumentError(f"no such task or service: {reference}") from error
-        raise
-    container = task["Spec"].get("ContainerSpec") or {}
-    return path("tasks", reference), len(str(task.get("Slot", 0))), bool(container.get("TTY"))
+        if flags["raw"]:
+            _write(stream, line)
+            continue
+        # The engine cuts a long line into pieces, and only the first gets the origin.
+        head, text = shown(line, style, origins)
+        before = unfinished.pop(stream, b"")
+        _write(stream, text if head == before else (b"\n" if before else b"") + head + text)
+        if not text.endswith(b"\n"):
+            unfinished[stream] = head
 
 
 def frames(chunks: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
@@ -124,18 +175,19 @@ class _Origins:
         """The like of "web.1.abcdefghijkl@node1", padded so that replicas line up."""
         task_id = details[_IDS[2]]
         if task_id not in self._known:
-            task: Json = self._client.get(path("tasks", task_id))
-            slot = task.get("Slot", 0)
+            # A task may leave its slot's history while its last lines are on their way.
+            task = self._client.find(path("tasks", task_id))
+            slot = task.get("Slot", 0) if task else "?"
             name = f"{self._names.service(details[_IDS[1]])}.{slot}"
+            padding = " " * (self._width - len(name))
             if self._style.has_task_ids:
                 name += "." + (short_id(task_id) if self._style.is_truncating else task_id)
-            padding = " " * (self._width - len(str(slot)))
             self._known[task_id] = f"{name}@{one_line(self._names.node(details[_IDS[0]]))}{padding}"
         return self._known[task_id]
 
 
-def shown(line: bytes, style: Style, origins: _Origins) -> bytes:
-    """Format a log line with its origin, and with timestamp and details if requested.
+def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
+    """A log line's head and its text.  The head is the origin, with timestamp and details if requested.
 
     Raises:
         WireError: the daemon did not say where it comes from.
@@ -151,7 +203,7 @@ def shown(line: bytes, style: Style, origins: _Origins) -> bytes:
     if style.has_details:
         others = sorted(f"{key}={value}" for key, value in details.items() if key not in _IDS)
         extra = (",".join(others) + " ").encode()
-    return stamp + f"{origins.of(details)}    | ".encode() + extra + parts[-1]
+    return stamp + f"{origins.of(details)}    | ".encode() + extra, parts[-1]
 
 
 def parsed_details(text: str) -> dict[str, str]:

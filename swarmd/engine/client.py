@@ -147,6 +147,8 @@ class DockerEngine:
             async for chunk in answer.content.iter_any():
                 for line in splitter.feed(chunk):
                     yield line
+            for line in splitter.finish():
+                yield line
 
     async def events(self) -> AsyncGenerator[EngineEvent, None]:
         """Container events from the moment of the first `anext`; always ends with EngineError."""

@@ -2,12 +2,15 @@
 
 A container without a terminal has a log of frames (stdcopy): one byte for the stream, three zeros,
 four for the length, big endian, then one message of the log driver, which ends with a newline
-unless it is a piece of an overlong line.  A container with a terminal has plain lines.  Both begin
-each message with its time, because swarmd always asks for timestamps.  Events and progress are
-lines of JSON.  Every splitter is fed chunks as they come and gives what is complete.
+unless it is a piece of an overlong line.  A container with a terminal has the same messages without
+frames.  Both begin each message with its time, because swarmd always asks for timestamps; the pieces
+of a line all have the same time.  Events and progress are lines of JSON.  Every splitter is fed chunks
+as they come and gives what is complete.
 """
 
 from collections.abc import Iterator
+
+import msgspec
 
 from swarmd.engine.observe import timestamp
 from swarmd.errors import EngineError
@@ -91,12 +94,22 @@ class LogSplitter:
         """The lines that `data` completes.  Raises EngineError if the stream reports an error."""
         if self._lines is not None:
             for line in self._lines.feed(data):
-                yield self._chunk(STDOUT, line + b"\n")
+                yield self._joined(line + b"\n")
             return
         for stream, payload in self._frames.feed(data):
             if stream == SYSTEM_ERROR:
                 raise EngineError(500, payload.decode(errors="replace").strip())
             yield self._chunk(stream, payload)
+
+    def finish(self) -> list[LogChunk]:
+        """A terminal's last line, if the log ended without a newline."""
+        return [self._joined(line) for line in self._lines.finish()] if self._lines else []
+
+    def _joined(self, line: bytes) -> LogChunk:
+        """A terminal's line without the time and details that the engine puts before each piece."""
+        chunk = self._chunk(STDOUT, line)
+        head = line[: len(line) - len(chunk.data)]
+        return msgspec.structs.replace(chunk, data=chunk.data.replace(head, b""))
 
     def _chunk(self, stream: int, message: bytes) -> LogChunk:
         """A message without the time that it begins with; without one, all of it, at 0."""

@@ -6,8 +6,10 @@ import pytest
 from swarmd.engine.version import NEWEST_API, ApiVersion
 from swarmd.model.assignment import LogBatch, LogMessage
 from swarmd.model.ids import TaskID
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
-from swarmd.model.task import TaskState, TaskStatus
+from swarmd.model.spec import SECOND
+from swarmd.model.task import ContainerStatus, TaskState, TaskStatus
 from swarmd.store.entry import Delete, Kind, PatchTask, PutNode, PutTask
 from tests.unit.api_nouns.parts import START, Api, body_of, frames, service, worker
 
@@ -224,3 +226,94 @@ async def test_a_task_that_ended_is_still_read(api: Api) -> None:
     await api.cluster.commit(PatchTask(id=one, status=ended))
     api.cluster.batches = [batch((one, b"last words\n"), ended=(one,))]
     assert await read(api) == [(1, b"last words\n")]
+
+
+async def another(api: Api, like: TaskID, status: TaskStatus) -> TaskID:
+    """One more task in a task's slot, which never was RUNNING."""
+    task = msgspec.structs.replace(api.cluster.tables.task(like), id="other", running_at=0)
+    await api.cluster.commit(PutTask(record=msgspec.structs.replace(task, status=status)))
+    return TaskID("other")
+
+
+async def test_a_task_that_is_not_healthy_yet_is_read(api: Api) -> None:
+    (one,) = await running(api)
+    process = ContainerStatus(container_id="c", pid=7)
+    other = await another(api, one, TaskStatus(state=TaskState.STARTING, container=process))
+    api.cluster.batches = [batch(ended=(one,)), batch((other, b"no database\n"), ended=(other,))]
+    assert await read(api) == [(1, b"no database\n")]
+
+
+@pytest.mark.parametrize("state", [TaskState.SHUTDOWN, TaskState.REJECTED, TaskState.ORPHANED])
+async def test_nothing_is_missing_of_a_task_that_ended_without_a_container(
+    api: Api, state: TaskState
+) -> None:
+    (one,) = await running(api)
+    other = await another(api, one, TaskStatus(state=state))
+    errors = {other: "task other has no container"}
+    api.cluster.batches = [LogBatch(subscription_id="s", ended=(one, other), errors=errors)]
+    assert await read(api) == []
+    assert api.cluster.selected == [one]
+    assert await read(api, "task_logs", other, follow="1") == []
+
+
+async def test_a_slot_has_the_lines_of_its_earlier_tasks_and_a_whole_name_only_one_s(
+    api: Api,
+) -> None:
+    tasks = await running(api, 2)
+    one = next(task.id for task in api.cluster.tables.tasks() if task.slot == 1)
+    ended = TaskStatus(state=TaskState.FAILED, container=ContainerStatus(container_id="c"))
+    other = await another(api, one, ended)
+    api.cluster.batches = [batch(ended=(*tasks, other))]
+    await read(api, "any_logs", task="web.1")
+    assert sorted(api.cluster.selected) == sorted([one, other])
+    await read(api, "any_logs", task="web.1.oth")
+    assert api.cluster.selected == [other]
+    refused = await api.refused("any_logs", query={"stdout": "1", "task": "web.7"})
+    assert refused == (404, "task web.7 not found")
+
+
+async def test_a_stack_has_the_lines_of_its_services_alone_all_in_frames(api: Api) -> None:
+    (outsider,) = await running(api)
+    terminal = {"ContainerSpec": {"Image": "busybox", "TTY": True}}
+    await api.create(service("shop_a", 1, Labels={NAMESPACE_LABEL: "shop"}))
+    await api.create(service("shop_b", 1, Labels={NAMESPACE_LABEL: "shop"}, TaskTemplate=terminal))
+    await api.cluster.settle()
+    one, two = (task.id for task in api.cluster.tables.tasks() if task.id != outsider)
+    api.cluster.batches = [batch((one, b"a\n"), (two, b"b\r\n"), ended=(one, two))]
+    assert await read(api, "any_logs", stack="shop") == [(1, b"a\n"), (1, b"b\r\n")]
+    assert sorted(api.cluster.selected) == sorted([one, two])
+    assert (await api.refused("any_logs", query={"stdout": "1", "stack": "sho"}))[0] == 404
+
+
+def at(task_id: TaskID, seconds: int) -> LogBatch:
+    data = f"{seconds}\n".encode()
+    line = LogMessage(task_id=task_id, stream=1, timestamp=START + seconds * SECOND, data=data)
+    return LogBatch(subscription_id="s", messages=(line,))
+
+
+@pytest.mark.parametrize("follow", ["0", "1"])
+async def test_the_leader_ends_a_log_at_until_without_help_from_the_nodes(
+    api: Api, follow: str
+) -> None:
+    one, two = await running(api, 2)
+    api.cluster.batches = [at(one, -9), at(one, -1), at(two, -5), at(two, -2), at(two, -8)]
+    lines = await read(api, "any_logs", service="web", until=START // SECOND - 5, follow=follow)
+    assert lines == [(1, b"-9\n"), (1, b"-5\n")]
+
+
+async def test_a_follower_stops_soon_after_until_although_the_task_is_silent(api: Api) -> None:
+    (one,) = await running(api)
+    api.cluster.batches = [batch(), at(one, 1), batch(), at(one, 2)]
+    query = {"stdout": "1", "follow": "1", "service": "web", "until": START // SECOND + 5}
+    answer = await api.ask("any_logs", query=query)
+    first = await anext(answer.body)
+    api.cluster.now += 8 * SECOND
+    assert list(frames(first + await body_of(answer))) == [(1, b"1\n")]
+
+
+@pytest.mark.parametrize(
+    "query", [{}, {"service": "web", "stack": "shop"}, {"service": "web", "until": "noon"}]
+)
+async def test_a_request_that_is_unclear_is_refused(api: Api, query: dict[str, str]) -> None:
+    await running(api)
+    assert (await api.refused("any_logs", query={"stdout": "1", **query}))[0] == 400

@@ -1,4 +1,4 @@
-"""`swarmd service logs`: whose lines they are."""
+"""`swarmd service logs` and `stack logs`: whose lines they are."""
 
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import node, service, task
@@ -11,9 +11,9 @@ def frame(stream: int, text: str) -> bytes:
     return bytes([stream, 0, 0, 0]) + len(data).to_bytes(4, "big") + data
 
 
-def origin(slot: int) -> str:
+def origin(slot: int, service_id: str = WEB) -> str:
     return (
-        f"com.docker.swarm.node.id={node()['ID']},com.docker.swarm.service.id={WEB},"
+        f"com.docker.swarm.node.id={node()['ID']},com.docker.swarm.service.id={service_id},"
         f"com.docker.swarm.task.id=t{slot}"
     )
 
@@ -48,6 +48,57 @@ def test_a_task_has_logs_too_and_a_terminals_are_raw(cli: Cli) -> None:
     with_tty = task(1)
     with_tty["Spec"]["ContainerSpec"]["TTY"] = True
     cli.answers({"GET /tasks/t1": with_tty, "GET /tasks/t1/logs": [b"a\r\n", b"b"]})
-    assert cli("service", "logs", "t1").err == "tty service logs only supported with --raw\n"
     assert cli("service", "logs", "--raw", "t1").out == "a\r\nb"
     assert cli("service", "logs", "nope").err == "no such task or service: nope\n"
+
+
+def knows_web(cli: Cli, *lines: bytes) -> None:
+    cli.answers(
+        {
+            "GET /services/web": service(),
+            f"GET /services/{WEB}": service(),
+            f"GET /nodes/{node()['ID']}": node(),
+            "GET /tasks/t1": task(1),
+            "GET /tasks/t2": task(2),
+            "GET /swarmd/logs": list(lines),
+        }
+    )
+
+
+def test_a_slot_and_an_end_are_asked_for_where_an_older_leader_cannot_ignore_them(cli: Cli) -> None:
+    knows_web(cli, frame(1, f"{origin(1)} one\n"))
+    assert cli("service", "logs", "web.1").out == "web.1.t1@host1    | one\n"
+    assert cli("service", "logs", "--until", "9", "web").out == "web.1.t1@host1    | one\n"
+    slot, until = cli.canned.queries("GET /swarmd/logs")
+    assert slot["task"] == "web.1"
+    assert (until["service"], until["until"]) == ("web", "9")
+
+
+def test_a_span_that_ends_before_it_begins_is_refused(cli: Cli) -> None:
+    ran = cli("service", "logs", "--since", "1h", "--until", "1d", "web")
+    assert (ran.code, ran.err) == (1, "--since 1h is later than --until 1d: swap them\n")
+
+
+def test_a_long_line_has_one_origin_and_shares_no_line_with_another_task(cli: Cli) -> None:
+    pieces = [(1, "a"), (1, "b\n"), (1, "c"), (2, "d\n"), (3, "of a task that is gone\n")]
+    knows_web(cli, *(frame(1, f"{origin(slot)} {text}") for slot, text in pieces))
+    assert cli("service", "logs", "--no-task-ids", "--until", "9", "web").out.splitlines() == [
+        "web.1@host1    | ab",
+        "web.1@host1    | c",
+        "web.2@host1    | d",
+        "web.?@host1    | of a task that is gone",
+    ]
+
+
+def test_the_lines_of_a_stack_s_services_line_up(cli: Cli) -> None:
+    worker = {**service(), "ID": "w"}
+    worker["Spec"] = {**worker["Spec"], "Name": "worker"}
+    knows_web(cli, frame(1, f"{origin(1)} one\n"), frame(1, f"{origin(2, 'w')} two\n"))
+    cli.answers({"GET /services": [service(), worker], "GET /services/w": worker})
+    assert cli("stack", "logs", "--no-task-ids", "shop").out.splitlines() == [
+        "web.1@host1       | one",
+        "worker.2@host1    | two",
+    ]
+    assert cli.canned.queries("GET /swarmd/logs")[0]["stack"] == "shop"
+    cli.answers({"GET /services": []})
+    assert cli("stack", "logs", "shop").err == "nothing found in stack: shop\n"

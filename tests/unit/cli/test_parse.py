@@ -35,8 +35,6 @@ S = 1_000_000_000
         (parse.credential_spec, "config://c", {"Config": "c"}),
         (parse.credential_spec, "", {}),
         (parse.csv_fields, 'a=b,"c=d,e"', ["a=b", "c=d,e"]),
-        (parse.since, "1700000000.5", "1700000000.5"),
-        (parse.since, "2024-01-01T00:00:00Z", "1704067200.000000000"),
     ],
 )  # fmt: skip
 def test_a_value_is_read(function: Callable[[str], Any], text: str, value: object) -> None:
@@ -68,7 +66,6 @@ def test_a_value_is_read(function: Callable[[str], Any], text: str, value: objec
         (parse.ulimit, "core=5:4", "soft limit must be less than or equal to hard limit: 5 > 4"),
         (parse.credential_spec, "x", 'must be prefixed with "config://"'),
         (parse.csv_fields, 'a="b', 'parse error on line 1, column 3: bare "'),
-        (parse.since, "x", 'invalid value for "since": x'),
     ],
 )
 def test_what_is_no_value_is_refused(
@@ -77,6 +74,33 @@ def test_what_is_no_value_is_refused(
     with pytest.raises(InvalidArgumentError) as caught:
         function(text)
     assert problem in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "unix_time"),
+    [
+        ("1700000000.5", "1700000000.5"),
+        ("2024-01-01T00:00:00Z", "1704067200.000000000"),
+        ("42m", "997480.000000000"),
+        ("1d", "913600.000000000"),
+        ("1.5d", "870400.000000000"),
+        ("1d12h", "870400.000000000"),
+        ("9999d", "0.000000000"),
+    ],
+)
+def test_a_time_is_a_date_or_an_age(
+    text: str, unix_time: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(parse, "utc_now", lambda: 1_000_000.0)
+    assert parse.moment("since", text) == unix_time
+
+
+@pytest.mark.parametrize("text", ["yesterday", "d", "1dd", "1 d"])
+def test_what_is_no_time_is_refused_with_examples(text: str) -> None:
+    with pytest.raises(
+        InvalidArgumentError, match=f'invalid --until {text}: use a time such as "3h"'
+    ):
+        parse.moment("until", text)
 
 
 def test_a_variable_without_value_takes_the_clients() -> None:

@@ -64,6 +64,22 @@ def test_a_terminals_log_is_lines_of_one_stream() -> None:
     assert list(splitter.feed(STAMP[7:] + b"c\n")) == [LogChunk(stream=1, at=AT, data=b"c\n")]
 
 
+@pytest.mark.parametrize("details", [None, b" ", b"x=y "])
+def test_the_pieces_of_a_terminals_long_line_are_joined(details: bytes | None) -> None:
+    head, piece = STAMP + (details or b""), b"x" * 16384
+    splitter = LogSplitter(is_tty=True, has_details=details is not None)
+    quoted = STAMP.replace(b"20", b"19", 1)
+    (line,) = splitter.feed(head + piece + head + piece + head + quoted + b"end\r\n")
+    assert (line.at, line.data) == (AT, piece * 2 + quoted + b"end\r\n")
+
+
+def test_a_terminals_last_words_need_no_newline() -> None:
+    splitter = LogSplitter(is_tty=True)
+    assert list(splitter.feed(STAMP + b"Password: ")) == []
+    assert splitter.finish() == [LogChunk(stream=1, at=AT, data=b"Password: ")]
+    assert splitter.finish() == []
+
+
 def test_a_message_without_a_time_is_kept_whole() -> None:
     assert list(LogSplitter(is_tty=False).feed(frame(1, b"plain text\n"))) == [
         LogChunk(stream=1, at=0, data=b"plain text\n")
