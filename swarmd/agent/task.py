@@ -53,6 +53,8 @@ _ALIVE = ("running", "paused", "restarting")
 _GOING = ("removing", "dead")
 #: How the engine reports a kind of interface that the kernel does not know.
 _NO_MODULE = re.compile(r"failed to create the (ipvlan|macvlan) port: operation not supported")
+#: A word with a digit: a time, a counter, the id of a request.
+_NUMBERED = re.compile(r"\w*\d\w*")
 
 
 class Rules(Record, frozen=True, kw_only=True):
@@ -177,6 +179,7 @@ def _alive(local: Local, container: Container) -> Local:
         container_id=container.id, pid=container.pid, has_volumes=container.has_volumes
     )
     if container.health == "starting" and local.state is TaskState.STARTING:
+        process = msgspec.structs.replace(process, health_output=_check_output(local, container))
         return with_status(local, msgspec.structs.replace(local.memory.status, container=process))
     running = TaskStatus(
         state=TaskState.RUNNING,
@@ -185,6 +188,13 @@ def _alive(local: Local, container: Container) -> Local:
         host_ports=_host_ports(local.spec, container),
     )
     return with_status(local, running)
+
+
+def _check_output(local: Local, container: Container) -> str:
+    """What to report of a starting task's check.  Each change costs a commit, so numbers are none."""
+    known = local.memory.status.container
+    before, now = known.health_output if known else "", container.health_output
+    return now if now and _NUMBERED.sub("0", now) != _NUMBERED.sub("0", before) else before
 
 
 def _start(local: Local, container: Container) -> Step:
@@ -357,6 +367,8 @@ def stamped(local: Local, before: TaskStatus, now: Timestamp) -> TaskStatus:
     have taken long to get healthy.
     """
     status = msgspec.structs.replace(local.memory.status, timestamp=now)
+    if before.state is status.state is TaskState.STARTING and before.container:
+        return msgspec.structs.replace(status, timestamp=before.timestamp)  # only its check spoke
     if before.state is not TaskState.RUNNING:
         return status
     if not status.state.is_terminal:  # it has been running since then

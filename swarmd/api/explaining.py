@@ -19,11 +19,12 @@ _EVENTS = 40
 
 async def service(call: Call) -> Response:
     """Explain a service, given by id, name or id prefix."""
+    now = await call.time()
     view = call.view
     found = find_service(view, call.request.params["id"])
-    explanation = explain(view, found)
+    explanation = explain(view, found, now)
     if found.job is not None:
-        explanation = with_next_run(explanation, view.spec(found).labels, await call.time())
+        explanation = with_next_run(explanation, view.spec(found).labels, now)
     return respond.json(explanation)
 
 

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from itertools import groupby
 
 import click
 
@@ -56,7 +57,7 @@ def task_lines(found: Json, now: float) -> Iterator[str]:
         yield f"  {when:{width}}  {short_id(event['Task'])}  {event['Text']}"
 
 
-def told(found: Json) -> Iterator[str]:
+def told(found: Json, now: float = 0) -> Iterator[str]:
     """A service's explanation as human-readable lines."""
     name, wanted, running = found["Service"], found["Wanted"], found["Running"]
     waiting = found["Waiting"]
@@ -64,15 +65,22 @@ def told(found: Json) -> Iterator[str]:
     if found.get("Cause"):
         yield f"Main cause: {found['Cause']}"
     yield from _obstacles(found)
-    if found["Failures"]:
-        yield from ("", "Recent failures:")
-        for failure in found["Failures"]:
-            where = f" on {failure['Hostname']}" if failure["Hostname"] else ""
-            times = "once" if failure["Count"] == 1 else f"{failure['Count']} times, last"
-            yield f"  {times}{where}: {failure['Text']}"
+    yield from _failures(found, now or utc_now())
+    if found["Failures"] or (found.get("Cause") and running < wanted and not waiting):
         yield from ("", f"Its output: swarmd service logs {name}")
     elif running < wanted and not waiting and not found["Update"]:
         yield from ("", f"The state of the other tasks: swarmd service ps {name}")
+
+
+def _failures(found: Json, now: float) -> Iterator[str]:
+    earlier = "replaced versions" if found.get("Completed") is None else "earlier runs"
+    for is_replaced, failures in groupby(found["Failures"], lambda one: one.get("IsReplaced")):
+        yield from ("", f"Failures of {earlier}:" if is_replaced else "Recent failures:")
+        for one in failures:
+            times = "once" if one["Count"] == 1 else f"{one['Count']} times, last"
+            when = f" {age(one['Time'], now).lower()}" if "Time" in one else ""
+            where = f" on {one['Hostname']}" if one["Hostname"] else ""
+            yield f"  {times}{where}{when}: {one['Text']}"
 
 
 def _obstacles(found: Json) -> Iterator[str]:

@@ -14,17 +14,23 @@ from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pi
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.stateful import held_back, homes
+from swarmd.lib.golang import duration_text
 from swarmd.model.autoscale import policy_of
 from swarmd.model.container_options import options_of
+from swarmd.model.logins import login_advice
 from swarmd.model.schedule import is_scheduled, schedule_of, skips_runs, unknown_zone_problem
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.settings import TIME_ZONE
+from swarmd.model.spec import SECOND
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
 
-#: So many different failures are told, the most frequent first.
+#: So many different failures are told: those of the current spec first, then the most frequent.
 _FAILURES = 5
+#: A task that has been starting for so long is a cause.
+_SLOW_START = 5 * SECOND
 #: So many alternative changes are suggested.
 _CHANGES = 3
 _FAILED = frozenset((TaskState.FAILED, TaskState.REJECTED))
@@ -54,8 +60,11 @@ class Failure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: the latest error text; texts that differ only in the container count as one
     text: str
     count: int
-    #: the node of the latest failure
+    #: the node and the time of the latest failure
     hostname: str
+    time: str
+    #: of a spec that has been replaced since, or of a job's earlier run
+    is_replaced: bool
 
 
 class Autoscaled(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -99,8 +108,8 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     is_next_run_blocked: bool = False
 
 
-def explain(view: View, service: Service) -> Explanation:
-    """Explain the current state of a service."""
+def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
+    """Explain the state of a service `now`; by default, at the view's last change."""
     tasks = view.tasks_of(service.id).values()
     wanted = [task for task in tasks if task.is_wanted]
     waiting = [task for task in wanted if task.status.state is TaskState.PENDING]
@@ -121,8 +130,8 @@ def explain(view: View, service: Service) -> Explanation:
         nodes=nodes,
         autoscaling=_autoscaled(view, service),
         changes=cheapest_changes(nodes),
-        cause=blocked or _cause(view, service) or _no_run(view, service),
-        failures=_failures(view, troubled),
+        cause=blocked or _cause(view, service, now or view.time) or _no_run(view, service),
+        failures=_failures(view, service, troubled),
         remedy=shortest_remedy(nodes)
         or (f"swarmd service rollback {service.name}" if can_go_back else ""),
     )
@@ -147,7 +156,7 @@ def _no_run(view: View, service: Service) -> str:
     return ""
 
 
-def _cause(view: View, service: Service) -> str:
+def _cause(view: View, service: Service, now: Timestamp) -> str:
     """The error in the slots that lack a running task of the current spec.
 
     A failure comes before a lack of nodes, because more nodes would only fail the same way.
@@ -162,15 +171,52 @@ def _cause(view: View, service: Service) -> str:
         and task.status.err
         and (task.is_wanted or task.state in _FAILED)
     }
-    if failures := _failures(view, list(latest.values())):
-        first = failures[0]
-        return f"on {first.hostname}: {first.text}" if first.hostname else first.text
+    slow = [t for t in tasks if key_of(t) not in good and _is_slow(t, latest.get(key_of(t)), now)]
+    for task in slow:
+        latest.pop(key_of(task), None)
+    if failures := _failures(view, service, list(latest.values())):
+        return _failure_text(view, service, failures[0], list(latest.values()))
+    if slow:
+        return _slow_start(view, slow, now)
     if not latest and service.job is None and _restarts_after_success(tasks):
         return (
             "its command exits with status 0 and is restarted. "
             "Keep it in the foreground, or run it once with --mode replicated-job"
         )
     return next((task.status.err for task in latest.values()), "")
+
+
+def _failure_text(view: View, service: Service, failure: Failure, tasks: Sequence[Task]) -> str:
+    text = f"on {failure.hostname}: {failure.text}" if failure.hostname else failure.text
+    # What a process or its check prints may speak of logins too.
+    is_refused = any(t.status.err == failure.text and not t.status.container for t in tasks)
+    image, has_login = view.spec(service).image, bool(service.registry_auth)
+    advice = login_advice(failure.text, image, has_login=has_login) if is_refused else ""
+    return f"{text}. {advice}" if advice else text
+
+
+def _is_slow(task: Task, before: Task | None, now: Timestamp) -> bool:
+    """Whether a task stays in STARTING, and has got further than the one that failed before it."""
+    if not task.is_wanted or task.state is not TaskState.STARTING:
+        return False
+    lasted = before.observed_at - before.created_at if before and before.status.container else 0
+    return now - task.observed_at >= max(_SLOW_START, lasted)
+
+
+def _slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
+    """How long tasks have been starting, and what the health check of the oldest one says."""
+    task = min(tasks, key=lambda one: (not one.has_process, one.observed_at, one.id))
+    node, container = view.node(task.node_id), task.status.container
+    where = f"on {node.hostname if node else task.node_id}"
+    spent = duration_text((now - task.observed_at) // SECOND * SECOND)
+    who = "1 task has" if len(tasks) == 1 else f"{len(tasks)} tasks have"
+    if container is None:
+        why = f"the engine {where} has not started the container yet"
+    elif container.health_output:
+        why = f"the health check {where} printed: {container.health_output}"
+    else:
+        why = f"the health check {where} has not passed yet"
+    return f"{who} been starting for {spent}; {why}"
 
 
 def _restarts_after_success(tasks: Sequence[Task]) -> bool:
@@ -231,18 +277,23 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     return tuple(sorted(found, key=lambda says: (says.cost, says.hostname)))
 
 
-def _failures(view: View, tasks: Sequence[Task]) -> tuple[Failure, ...]:
-    found: dict[str, Failure] = {}
+def _failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Failure, ...]:
+    clean = Cleanliness(view, service)
+    found: dict[tuple[str, bool], Failure] = {}
     for task in sorted(tasks, key=lambda one: one.observed_at):
         is_stuck = task.is_wanted and task.node_id and task.state is not TaskState.PENDING
         text = task.status.err
         if text and (task.status.state in _FAILED or is_stuck):
-            node = view.node(task.node_id)
-            kind = _OF_ONE.sub("…", text)
-            count = found[kind].count if kind in found else 0
-            hostname = node.hostname if node else ""
-            found[kind] = Failure(text=task.status.full_error, count=count + 1, hostname=hostname)
-    return tuple(sorted(found.values(), key=lambda failure: -failure.count)[:_FAILURES])
+            node, is_replaced = view.node(task.node_id), not clean.is_clean(task)
+            kind = _OF_ONE.sub("…", text), is_replaced
+            found[kind] = Failure(
+                text=task.status.full_error,
+                count=found[kind].count + 1 if kind in found else 1,
+                hostname=node.hostname if node else "",
+                time=rfc3339(task.observed_at),
+                is_replaced=is_replaced,
+            )
+    return tuple(sorted(found.values(), key=lambda one: (one.is_replaced, -one.count))[:_FAILURES])
 
 
 def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ The other packages share these types.
     meta          the metadata of every object
     ids           id types and their derivation
     names         names of services and images
+    logins        what to do when a registry wants a login
     labels        Docker's labels, and label filters
     spec          what users ask for
     mode          replicated or global, service or job

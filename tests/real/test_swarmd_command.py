@@ -203,3 +203,27 @@ def test_a_service_that_waits_is_explained_and_runs_after_the_command_that_is_ad
     assert f"picky.1 stops on {advice[-1]}" in drained.stdout
     assert "! No node for 1 task" in drained.stdout
     swarmd(swarm, "node", "update", "--label-rm", "disk", advice[-1])
+
+
+def test_a_stack_that_is_not_healthy_yet_has_logs_and_a_cause(swarm: RealSwarm) -> None:
+    long_line = "head -c 40000 /dev/zero | tr '\\0' x; echo; sleep 900"
+    check = {"test": "echo no quorum; false", "interval": "1s", "start_period": "10m"}
+    common = {"image": "busybox", "stop_grace_period": "0s"}
+    services = {
+        "db": {**common, "command": "sh -c 'echo no peers; sleep 900'", "healthcheck": check},
+        "shell": {**common, "command": ["sh", "-c", long_line], "tty": True},
+    }
+    deploy = ("stack", "deploy", "--resolve-image=never", "-c", "-", "slow")
+    swarmd(swarm, *deploy, data=json.dumps({"services": services}))
+
+    def texts(*argv: str) -> list[str]:
+        return sorted(line.partition("| ")[2] for line in swarmd(swarm, *argv).splitlines())
+
+    both = ["no peers", "x" * 40000]
+    swarm.eventually("both have written", lambda: texts("stack", "logs", "slow") == both)
+    assert swarm.docker(2, "service", "logs", "--raw", "slow_shell") == "x" * 40000 + "\n"
+    assert texts("service", "logs", "--since", "1d", "slow_db.1") == ["no peers"]
+    assert texts("stack", "logs", "--until", "1h", "slow") == []
+    assert texts("stack", "logs", "--follow", "--until=-1s", "slow") == both
+    explain = ("service", "explain", "slow_db")
+    swarm.eventually("it says why", lambda: "; the health check on" in swarmd(swarm, *explain))

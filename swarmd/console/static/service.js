@@ -23,7 +23,9 @@ function Why({ service, problem }) {
   const { data } = useLoaded(`/services/${service.id}/explain`, { stamp: service.stamp });
   const [lines, more] = useFirst(data ? [
     ...refusals(data.Nodes),
-    ...data.Failures.map((one) => `${one.Count} × ${one.Text}${one.Hostname && `, last on ${one.Hostname}`}`),
+    ...(data.Nodes.length || data.Failures.some((one) => data.Cause.endsWith(one.Text)) ? [] : [data.Cause].filter(Boolean)),
+    ...data.Failures.map((one) =>
+      `${one.Count} × ${one.Text}${one.Hostname && `, last on ${one.Hostname}`}${one.IsReplaced ? " (of an earlier version or run)" : ""}`),
   ] : [], 6);
   return html`<section class="card why" aria-label="Why">
     <h2>${problem.text}</h2>

@@ -135,6 +135,27 @@ async def test_an_event_hurries_the_look_and_a_lost_one_only_delays_it() -> None
 
 
 @in_virtual_time
+async def test_what_the_check_of_a_starting_task_prints_is_reported_but_not_its_clock() -> None:
+    world = World()
+    world.machine.health = "starting"
+    async with world.running():
+        await until(lambda: world.sessions)
+        world.manager.want(task(1))
+        await until(lambda: world.shows(1, "starting"))
+        await asyncio.sleep(5)
+        seen = [world.manager.statuses[TaskID("t1")]]
+        for second in range(600):
+            words = "no database" if second < 300 else "no quorum"
+            world.machine.change("c1", "exec_die", health_output=f"12:00:{second} {words}")
+            await asyncio.sleep(1)
+            if (status := world.manager.statuses[TaskID("t1")]) != seen[-1]:
+                seen.append(status)
+    outputs = [status.container.health_output.partition(" ")[2] for status in seen]
+    assert outputs == ["", "no database", "no quorum"]
+    assert len({status.timestamp for status in seen}) == 1, "it has been starting since then"
+
+
+@in_virtual_time
 async def test_a_health_check_decides_when_a_task_runs_and_when_it_fails() -> None:
     world = World()
     world.machine.health = "starting"

@@ -7,6 +7,7 @@ from swarmd.cli.explain import told
 from swarmd.dispatcher.explain import Explanation, explain
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.spec import (
+    SECOND,
     ContainerSpec,
     EndpointSpec,
     FailureAction,
@@ -16,7 +17,7 @@ from swarmd.model.spec import (
     UpdateConfig,
     UpdateOrder,
 )
-from swarmd.model.task import TaskState
+from swarmd.model.task import ContainerStatus, Task, TaskState
 from tests.unit.dispatcher.cluster import GIB, Cluster, constraints, no_delay, spec
 from tests.unit.dispatcher.test_jobs import finish, job
 from tests.unit.dispatcher.test_place import reserved
@@ -26,7 +27,7 @@ def explained(cluster: Cluster, name: str = "web") -> Explanation:
     view = cluster.tables.view()
     service = view.service(view.id_by_name("service", name) or "")
     assert service is not None
-    return explain(view, service)
+    return explain(view, service, cluster.now)
 
 
 def port(number: int) -> EndpointSpec:
@@ -89,7 +90,7 @@ def test_the_main_cause_is_a_failure_until_its_slot_runs() -> None:
     cluster.deploy(spec(2, endpoint_spec=port(80), restart_policy=no_delay()))
     cluster.set_status(cluster.tasks()[0], TaskState.REJECTED, err="pull access denied")
     cluster.think()
-    assert explained(cluster).cause == "on host-n1: pull access denied"
+    assert explained(cluster).cause.startswith("on host-n1: pull access denied. If the")
     cluster.settle()
     assert "port already in use" in explained(cluster).cause
 
@@ -224,3 +225,96 @@ def test_a_global_task_without_room_has_not_failed() -> None:
     cluster.settle()
     found = explained(cluster)
     assert (found.failures, found.cause) == ((), "insufficient resources on 1 node")
+
+
+NO_LOGIN = "No such image: hub.example/app:1 (not pulled: no basic auth credentials)"
+IMAGE = ContainerSpec(image="hub.example/app:1")
+
+
+def wanted(cluster: Cluster) -> list[Task]:
+    cluster.think()
+    return [task for task in cluster.tasks() if task.is_wanted]
+
+
+def starts(cluster: Cluster, output: str) -> None:
+    for task in wanted(cluster):
+        process = ContainerStatus(container_id="c", pid=7, health_output=output)
+        cluster.set_status(task, TaskState.STARTING, container=process)
+
+
+def test_tasks_that_stay_in_starting_are_the_cause_and_not_an_error_that_was_mended() -> None:
+    cluster = Cluster(nodes=1)
+    cluster.ask(spec(3, restart_policy=no_delay(), container_spec=IMAGE))
+    for task in wanted(cluster):
+        cluster.set_status(task, TaskState.REJECTED, err=NO_LOGIN)
+    starts(cluster, "")
+    cluster.now += 8 * SECOND
+    assert explained(cluster).cause == (
+        "3 tasks have been starting for 8s; the health check on host-n1 has not passed yet"
+    )
+    starts(cluster, "no quorum")
+    cluster.now += 82 * SECOND
+    assert list(told(msgspec.to_builtins(explained(cluster)), cluster.now / SECOND)) == [
+        "web: 0 of 3 tasks run.",
+        "Main cause: 3 tasks have been starting for 1m30s; the health check on host-n1 printed: no quorum",
+        "",
+        "Recent failures:",
+        f"  3 times, last on host-n1 about a minute ago: {NO_LOGIN}",
+        "",
+        "Its output: swarmd service logs web",
+    ]
+
+
+def test_a_crash_is_the_cause_until_the_next_task_has_lasted_longer() -> None:
+    cluster = Cluster(nodes=1)
+    cluster.ask(spec(1, restart_policy=no_delay()))
+    starts(cluster, "")
+    assert explained(cluster).cause == "", "it has only just begun"
+    cluster.now += 20 * SECOND
+    ended = ContainerStatus(container_id="c", exit_code=1)
+    cluster.set_status(wanted(cluster)[0], TaskState.FAILED, err="exit (1)", container=ended)
+    starts(cluster, "")
+    cluster.now += 15 * SECOND
+    assert explained(cluster).cause == "on host-n1: exit (1)"
+    cluster.now += 15 * SECOND
+    assert explained(cluster).cause.startswith("1 task has been starting for 30s")
+
+
+def test_failures_of_a_replaced_version_stand_apart_with_their_age() -> None:
+    cluster = Cluster(nodes=1)
+    cluster.ask(spec(1, restart_policy=no_delay(), container_spec=IMAGE))
+    cluster.set_status(wanted(cluster)[0], TaskState.REJECTED, err=NO_LOGIN)
+    cluster.think()
+    cluster.ask(spec(1, restart_policy=no_delay()))
+    cluster.pass_time(720)
+    assert explained(cluster).cause == ""
+    cluster.set_status(wanted(cluster)[0], TaskState.FAILED, err="exit (1)")
+    cluster.now += 3 * SECOND
+    assert list(told(msgspec.to_builtins(explained(cluster)), cluster.now / SECOND))[1:-2] == [
+        "Main cause: on host-n1: exit (1)",
+        "",
+        "Recent failures:",
+        "  once on host-n1 3 seconds ago: exit (1)",
+        "",
+        "Failures of replaced versions:",
+        f"  once on host-n1 12 minutes ago: {NO_LOGIN}",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("err", "container", "is_advised"),
+    [
+        (NO_LOGIN, None, True),
+        ("No such image: hub.example/app:1 (not pulled: manifest unknown)", None, False),
+        ("mkdir /data: permission denied", None, False),
+        ("401 Unauthorized", ContainerStatus(container_id="c"), False),
+    ],
+)
+def test_the_flag_for_a_registry_s_login_is_named_where_it_would_help(
+    err: str, container: ContainerStatus | None, is_advised: bool
+) -> None:
+    cluster = Cluster(nodes=1)
+    cluster.ask(spec(1, container_spec=IMAGE))
+    cluster.set_status(wanted(cluster)[0], TaskState.REJECTED, err=err, container=container)
+    advice = "run `docker login hub.example`, then deploy or update with --with-registry-auth."
+    assert explained(cluster).cause.endswith(advice) == is_advised
