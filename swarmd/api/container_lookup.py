@@ -127,7 +127,7 @@ def task_advice(view: View, reference: str) -> str:
     running = [task for task in view.tasks_of(service.id).values() if task.is_running]
     if not running:
         return f"No task of the service {service.name} runs"
-    names = (f"{service.name}.{one.place_name} on {_host(view, one.node_id)}" for one in running)
+    names = (f"{one.short_name(service.name)} on {_host(view, one.node_id)}" for one in running)
     return f"Name a task of the service: {_some(names)}"
 
 

@@ -80,7 +80,8 @@ def create(kind: Kind, payload: Payload) -> Decide:
 def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Crypto) -> Decide:
     """The write that relabels the newest revision, or adds one if data or templating differ.
 
-    `wanted` without data keeps the data, and the templating unless it names one.
+    `wanted` without data keeps the data, and the templating unless it names one.  An update that
+    changes nothing writes nothing, so the time of the last change stays.
     """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
@@ -91,7 +92,7 @@ def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Cr
         spec = msgspec.structs.replace(wanted.spec, templating=templating)
         is_same = not has_data(wanted) or has_same_data(crypto, newest, wanted)
         if is_same and templating == newest.spec.templating:
-            return [put(msgspec.structs.replace(newest, spec=spec))]
+            return [] if spec == newest.spec else [put(msgspec.structs.replace(newest, spec=spec))]
         _check_stack(kind, newest.spec, spec)
         check_new(view, kind, wanted.id)
         revision = msgspec.structs.replace(

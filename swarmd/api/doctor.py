@@ -16,9 +16,11 @@ import msgspec
 
 from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
+from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.doctor import between, host
 from swarmd.doctor.facts import Answered, Finding, Severity
-from swarmd.model.node import NodeState
+from swarmd.model.node import Node, NodeState
+from swarmd.model.task import TaskState
 from swarmd.store.view import View
 from swarmd.wire.swarm import Standing
 
@@ -73,12 +75,23 @@ def down(view: View) -> list[Told]:
     nodes = [node for node in view.nodes().values() if not node.status.has_left]
     return [
         *(
-            ("", between.down(node.hostname, node.id, is_manager=node.member is not None))
+            (
+                "",
+                between.down(
+                    node.hostname, node.id, _waiting(view, node), is_manager=bool(node.member)
+                ),
+            )
             for node in nodes
             if node.status.state is NodeState.DOWN
         ),
         *(("", between.unheard(node.id)) for node in nodes if not node.hostname),
     ]
+
+
+def _waiting(view: View, node: Node) -> list[str]:
+    """The sticky slots that wait for a node."""
+    pending = (t for t in view.tasks() if t.is_wanted and t.state is TaskState.PENDING)
+    return sorted(t.short_name(view.spec_of(t).name) for t in pending if node in homes(view, t))
 
 
 def report(nodes: Sequence[Answered], more: Sequence[Told] = ()) -> Mapping[str, object]:

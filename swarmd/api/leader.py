@@ -43,7 +43,7 @@ RETRY_S: Seconds = 0.1
 #: Pieces in which a long answer travels between managers.
 PIECE_BYTES = 256 * 1024
 #: Headers that a handler reads; others stay at the manager that was asked.
-HEADERS = ("content-type", "x-registry-auth", DEPLOYMENT_HEADER)
+HEADERS = ("content-type", "user-agent", "x-registry-auth", DEPLOYMENT_HEADER)
 #: A client that retries may name its request itself: the same name is the same request.
 REQUEST_ID_HEADER = "x-swarmd-request-id"
 

@@ -9,7 +9,8 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
-from swarmd.dispatcher.control.slots import Cleanliness, key_of
+from swarmd.dispatcher.control.jobs import is_before_its_first_run
+from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.errors import UnclassifiedError
 from swarmd.model.autoscale import policy_of
 from swarmd.model.names import NAMESPACE_LABEL, invented_name
@@ -27,8 +28,6 @@ from swarmd.wire.container import check_templates
 from swarmd.wire.filters import SERVICE_KEYS, service_matches
 from swarmd.wire.service import ServiceCounts, decode_spec, encode, with_defaults
 
-_WAIT = "the docker command waits for it unless you add --detach"
-
 
 async def create(call: Call) -> Response:
     """Create a service (201).  Its id derives from the request id, so a retry is safe."""
@@ -39,20 +38,27 @@ async def create(call: Call) -> Response:
     _check(msgspec.structs.replace(spec, name=spec.name or invented))
     await call.write(decide_service.create(call.request_id, spec, _registry_auth(request)))
     identity = decide_service.service_id(call.request_id)
-    warnings = [*pitfalls(spec), *_first_run(call.view, identity)]
+    warnings = [*pitfalls(spec), *_first_run(call, identity)]
     return respond.json({"ID": identity, "Warnings": warnings or None}, status=201)
 
 
-def _first_run(view: View, identity: str) -> list[str]:
-    """What the client of a scheduled job should know: it would wait for the first run."""
+def _first_run(call: Call, identity: str) -> list[str]:
+    """What the client of a scheduled job should know: nothing runs before it is due."""
+    view = call.view
     service = view.service(identity)
     plan = None if service is None else schedule_of(view.spec(service).labels)
     if service is None or service.job is None or plan is None:
         return []
     due = plan.next_after(service.job.started_at)
     if due is None:  # the zone's rules have changed, so that it skips all the times
-        return [f"no run is due any more in {plan.zone}: choose another hour"]
-    return [f"the first run is due at {plan.told(due)}; {_WAIT}"]
+        return [f"no run of {service.name} is due any more in {plan.zone}: choose another hour"]
+    return [f"the first run of {service.name} is due at {plan.told(due)}{_wait(call.request)}"]
+
+
+def _wait(request: Request) -> str:
+    """For the docker command alone, which does not know that a job may run later."""
+    is_docker = request.header("User-Agent").startswith("Docker-Client/")
+    return "; the docker command waits for it unless you add --detach" if is_docker else ""
 
 
 async def inspect(call: Call) -> Response:
@@ -100,18 +106,17 @@ async def update(call: Call) -> Response:
         )
     )
     await call.write(decide)
-    warnings += _no_run(call.view, service)
+    warnings += _no_run(call, service)
     return respond.json({"Warnings": warnings or None})
 
 
-def _no_run(view: View, before: Service | None) -> list[str]:
+def _no_run(call: Call, before: Service | None) -> list[str]:
     """What the client of a job without a schedule and without a run should know."""
-    service = view.service(before.id) if before else None
+    service = call.view.service(before.id) if before else None
     if not (service and service.job and service.job.awaits_run):
         return []
-    return [
-        f"the job has no schedule: nothing runs until `swarmd service run {service.name}`; {_WAIT}"
-    ]
+    run = f"`swarmd service run {service.name}`"
+    return [f"the job has no schedule: nothing runs until {run}{_wait(call.request)}"]
 
 
 def _ignored_replicas(view: View, service: Service | None, sent: ServiceSpec) -> list[str]:
@@ -196,12 +201,22 @@ def counted(view: View, service: Service) -> ServiceCounts:
     tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]
     done = {key_of(task) for task in tasks if task.has_completed}
     left = {key_of(task) for task in tasks if task.is_wanted} - done
+    failed = {key_of(t) for t in tasks if t.state in (TaskState.FAILED, TaskState.REJECTED)}
     mode = view.spec(service).mode.replicated_job
     return ServiceCounts(
         running_tasks=sum(task.is_running and task.is_wanted for task in tasks),
         desired_tasks=len(left) if mode is None else mode.max_concurrent or 0,
         completed_tasks=len(done),
+        job_state=_job_state(view, service, failed - done, left) or msgspec.UNSET,
     )
+
+
+def _job_state(view: View, service: Service, failed: set[SlotKey], left: set[SlotKey]) -> str:
+    if is_before_its_first_run(view, service):
+        return "not run yet"
+    if failed:
+        return "retrying" if failed <= left else "failed"
+    return ""
 
 
 def _serving(view: View, service: Service) -> ServiceCounts:

@@ -20,7 +20,7 @@ from swarmd.cli.listing import Row, filter_value, listed, parsed_filters
 from swarmd.cli.output import Json, capitalized, natural_key, utc_now
 from swarmd.cli.parse import key_values
 from swarmd.cli.removing import remove_each
-from swarmd.cli.tasks import Names, task_list
+from swarmd.cli.tasks import Names, print_tasks
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.model.settings import STANDBY, wanted_managers
 
@@ -116,7 +116,7 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
             problems.append(error)
     if tasks or not problems:
         names = Names(session.client, is_resolving=not shape["no_resolve"])
-        text = task_list(
+        print_tasks(
             tasks,
             names,
             utc_now(),
@@ -124,7 +124,6 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
             is_quiet=bool(shape["quiet"]),
             is_truncating=not shape["no_trunc"],
         )
-        click.echo(text, nl=False)
     if problems:
         raise SeveralError(problems)
 

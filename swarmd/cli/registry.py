@@ -1,7 +1,8 @@
 """Registries: credentials for the agents' pulls, and an image's digest before it is deployed.
 
 A digest pins the image, so that every node runs the same one whatever happens to the tag.  If the
-registry cannot be asked, the service is deployed all the same, unpinned, with Docker's warning.
+registry cannot be asked, the service is deployed all the same, unpinned, with Docker's warning
+and the reason.
 """
 
 import base64
@@ -10,6 +11,8 @@ import json
 from swarmd.cli.client import ApiError, Client, path
 from swarmd.cli.output import Json, image_name
 from swarmd.errors import UnavailableError
+from swarmd.lib.printable import one_line
+from swarmd.model.logins import login_advice
 from swarmd.model.names import registry_of
 
 _ARM = "arm"
@@ -45,23 +48,46 @@ def tagged(spec: Json) -> Json:
     return _with_image(spec, f"{image}:latest" if is_bare else image)
 
 
-def pinned(client: Client, spec: Json, headers: dict[str, str]) -> tuple[Json, str]:
-    """The tagged spec with its image's digest and platforms, and a warning or ""."""
-    spec = tagged(spec)
-    template = spec["TaskTemplate"]
-    name = template["ContainerSpec"]["Image"]
-    if name.startswith("sha256:"):  # an image id, which no registry knows
-        return spec, ""
-    try:
-        answer = client.call("GET", path("distribution", name, "json"), headers=headers)
-        found: Json = json.loads(answer.read())
-    except (ApiError, UnavailableError):
-        return spec, _warning(name)
-    digest = found["Descriptor"]["digest"]
-    placement = {**(template.get("Placement") or {}), "Platforms": _platforms(found)}
-    pinned_name = name if "@" in name else f"{name}@{digest}"
-    changed = _with_image(spec, pinned_name)
-    return {**changed, "TaskTemplate": {**changed["TaskTemplate"], "Placement": placement}}, ""
+class Digests:
+    """Pins the images of one command.  It asks once for each image, and gives each reason once."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        #: image → the registry's answer; None if there was none
+        self._found: dict[str, Json | None] = {}
+        self._told: set[str] = set()
+
+    def pinned(self, spec: Json, headers: dict[str, str]) -> tuple[Json, str]:
+        """The tagged spec with its image's digest and platforms, and a warning or ""."""
+        spec, warning = tagged(spec), ""
+        template = spec["TaskTemplate"]
+        name = template["ContainerSpec"]["Image"]
+        # No registry knows an image id.
+        if name not in self._found and not name.startswith("sha256:"):
+            warning = self._ask(name, headers)
+        found = self._found.get(name)
+        if found is None:
+            return spec, warning
+        placement = {**(template.get("Placement") or {}), "Platforms": _platforms(found)}
+        changed = _with_image(
+            spec, name if "@" in name else f"{name}@{found['Descriptor']['digest']}"
+        )
+        return {**changed, "TaskTemplate": {**changed["TaskTemplate"], "Placement": placement}}, ""
+
+    def _ask(self, image: str, headers: dict[str, str]) -> str:
+        """Note what the registry says of an image; the warning if it says nothing."""
+        self._found[image] = None
+        try:
+            answer = self._client.call("GET", path("distribution", image, "json"), headers=headers)
+            self._found[image] = json.loads(answer.read())
+        except (ApiError, UnavailableError) as error:
+            reason = one_line(error.message if isinstance(error, ApiError) else str(error))
+            advice = login_advice(reason, image, has_login=bool(headers))
+            if (advice or reason) in self._told:
+                return f"image {image} could not be accessed either, for the same reason."
+            self._told.add(advice or reason)
+            return f"{_warning(image)}Reason: {reason}\n{advice}".rstrip() + "\n"
+        return ""
 
 
 def _with_image(spec: Json, image: str) -> Json:

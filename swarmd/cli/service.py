@@ -71,12 +71,12 @@ def listed_services(
 def service_list(services: Sequence[Json], *, format_: str, is_quiet: bool) -> str:
     """Services by name, as `service ls` and `stack services` print them."""
     ordered = sorted(services, key=lambda service: natural_key(service["Spec"]["Name"]))
-    rows = [service_row(service) for service in ordered]
+    rows = [service_row(service, has_job_state=format_ in ("", "table")) for service in ordered]
     return listed(rows, _HEADINGS, format_=format_, default=_COLUMNS, is_quiet=is_quiet, raw=_RAW)
 
 
-def service_row(service: Json) -> Row:
-    """A service's columns."""
+def service_row(service: Json, *, has_job_state: bool = False) -> Row:
+    """A service's columns.  Without the state of a job they are Docker's, which scripts parse."""
     spec = service["Spec"]
     mode = spec.get("Mode", {})
     image = spec.get("TaskTemplate", {}).get("ContainerSpec", {}).get("Image", "")
@@ -84,21 +84,22 @@ def service_row(service: Json) -> Row:
         "ID": short_id(service["ID"]),
         "Name": spec["Name"],
         "Mode": next((words for key, words in _MODES.items() if key in mode), ""),
-        "Replicas": _replicas(service, mode),
+        "Replicas": _replicas(service, mode, has_job_state=has_job_state),
         "Image": image_name(image),
         "Ports": published_ports(service.get("Endpoint", {}).get("Ports") or []),
     }
 
 
-def _replicas(service: Json, mode: Json) -> str:
+def _replicas(service: Json, mode: Json, *, has_job_state: bool) -> str:
     status = service.get("ServiceStatus") or {}
     running, desired = status.get("RunningTasks", 0), status.get("DesiredTasks", 0)
     completed = status.get("CompletedTasks", 0)
+    state = f", {status['JobState']}" if has_job_state and "JobState" in status else ""
     if "ReplicatedJob" in mode:
         total = mode["ReplicatedJob"].get("TotalCompletions", 0)
-        return f"{running}/{desired} ({completed}/{total} completed)"
+        return f"{running}/{desired} ({completed}/{total} completed{state})"
     if "GlobalJob" in mode:
-        return f"{running}/{desired} ({completed}/{desired + completed} completed)"
+        return f"{running}/{desired} ({completed}/{desired + completed} completed{state})"
     if is_autoscaled(labels := service["Spec"].get("Labels") or {}):
         return f"{running}/{desired} (auto {labels.get(MIN) or 1}-{labels.get(MAX)})"
     placement = service["Spec"].get("TaskTemplate", {}).get("Placement") or {}
@@ -150,7 +151,7 @@ def _range_text(group: Sequence[tuple[int, int, str]]) -> str:
 def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bool | str) -> None:
     """List the tasks of one or more services."""
     from swarmd.cli.output import utc_now  # noqa: PLC0415 - keep `ls` lean
-    from swarmd.cli.tasks import Names, task_list  # noqa: PLC0415
+    from swarmd.cli.tasks import Names, print_tasks  # noqa: PLC0415
 
     found, missing = _services_named(session.client, args)
     if not found:
@@ -158,7 +159,7 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
     wanted = parsed_filters(filter_)
     wanted.setdefault("service", []).extend(found)
     wanted = {**wanted, **_own_node(session.client, wanted)}
-    text = task_list(
+    print_tasks(
         session.client.list("/tasks", filters(wanted)),
         Names(session.client, is_resolving=not shape["no_resolve"]),
         utc_now(),
@@ -166,7 +167,6 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
         is_quiet=bool(shape["quiet"]),
         is_truncating=not (shape["no_trunc"] or shape["quiet"]),
     )
-    click.echo(text, nl=False)
     if missing:
         raise SeveralError(missing)
 

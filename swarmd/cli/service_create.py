@@ -13,7 +13,7 @@ from swarmd.cli.files import text
 from swarmd.cli.output import Json
 from swarmd.cli.parse import env_file
 from swarmd.cli.payload import name_of, named, with_ids
-from swarmd.cli.registry import auth_header, pinned, tagged
+from swarmd.cli.registry import Digests, auth_header, tagged
 from swarmd.cli.service import is_scheduled, post_update, show_warnings
 from swarmd.cli.service_flags import add_create_flags, add_update_flags
 from swarmd.cli.service_spec import create_spec
@@ -119,7 +119,7 @@ def _resolved(
     """The spec with its image pinned, unless that was declined, and a warning or ""."""
     if flags["no_resolve_image"]:
         return tagged(spec), ""
-    return pinned(client, spec, headers)
+    return Digests(client).pinned(spec, headers)
 
 
 def _attachments(client: Client, networks: Sequence[Json]) -> list[Json]:

@@ -69,13 +69,13 @@ def services(
 @click.option("--format", "format_", default="", help=FORMAT_HELP)
 def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bool | str) -> None:
     """List the tasks in the stack."""
-    from swarmd.cli.tasks import Names, task_list  # noqa: PLC0415 - keep `ls` lean
+    from swarmd.cli.tasks import Names, print_tasks  # noqa: PLC0415 - keep `ls` lean
 
     stack = valid_name(args[0])
     tasks = session.client.list("/tasks", filters(_of_stack(stack, filter_)))
     if not tasks:
         raise PreconditionError(f"nothing found in stack: {stack}")
-    text = task_list(
+    print_tasks(
         tasks,
         Names(session.client, is_resolving=not shape["no_resolve"]),
         utc_now(),
@@ -83,7 +83,6 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
         is_quiet=bool(shape["quiet"]),
         is_truncating=not shape["no_trunc"],
     )
-    click.echo(text, nl=False)
 
 
 @command("rm", "STACK [STACK...]", count=(1, None))

@@ -23,7 +23,7 @@ from swarmd.cli.command import (
 from swarmd.cli.files import payload_data
 from swarmd.cli.output import Json
 from swarmd.cli.payload import named, with_ids
-from swarmd.cli.registry import auth_header, pinned, tagged
+from swarmd.cli.registry import Digests, auth_header, tagged
 from swarmd.cli.service import post_update, show_warnings
 from swarmd.cli.stack import remove_services, valid_name
 from swarmd.cli.stack_files import load_with_files
@@ -177,6 +177,7 @@ class _Deployer:
         self._client = client
         self._specs = specs
         self._sends_auth = sends_auth
+        self._digests = Digests(client)
 
     def carry_out(self, operation: compose.Operation) -> str | None:
         """Do one operation; the id of the service that it made or changed."""
@@ -255,7 +256,7 @@ class _Deployer:
         spec = self._with_payloads(dict(operation.spec))
         if not operation.resolves_image:
             return tagged(spec), ""
-        return pinned(self._client, spec, headers)
+        return self._digests.pinned(spec, headers)
 
     def _with_payloads(self, spec: Json) -> Json:
         """The spec with the ids of the newest secrets and configs."""

@@ -172,6 +172,7 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         "running": counts["RunningTasks"],
         "desired": counts["DesiredTasks"],
         "completed": counts.get("CompletedTasks", 0),
+        "jobState": counts.get("JobState", ""),
         "update": service.get("UpdateStatus"),
         "canRollBack": "PreviousSpec" in service,
         "ports": [

@@ -74,7 +74,7 @@ class Sampler:
             one.task.id: TaskReading(
                 service_id=one.task.service_id,
                 service_name=one.spec.name,
-                name=f"{one.spec.name}.{one.task.place_name}",
+                name=one.task.short_name(one.spec.name),
                 reading=readings[one.container_id],
             )
             for one in self._running

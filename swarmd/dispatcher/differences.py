@@ -275,9 +275,7 @@ class _Service:
         keys: list[SlotKey] = [*sorted(numbers), *sorted(nodes, key=self._hostname)]
         changes = (
             TaskChange(
-                task=f"{name}.{(is_.get(key) or was[key]).shown_slot}"
-                if isinstance(key, int)
-                else name,
+                task=(is_.get(key) or was[key]).short_name(name) if isinstance(key, int) else name,
                 before=_place(self._before, was.get(key)),
                 after=_place(self._after, is_.get(key)),
             )

@@ -169,6 +169,8 @@ def event_text(event: Event) -> str:
     if event.reason and event.is_access:
         return f"terminal opened in {event.reason.subject} on {event.subject.hostname}"
     match event.before, event.after:
+        case PayloadSummary(revision=revision), None:
+            parts = iter([f"revision {revision} removed"])
         case _, None:
             return "removed"
         case (TaskSummary() | None) as task, TaskSummary() as after:

@@ -75,7 +75,7 @@ def explain_task(view: View, task: Task, history: Sequence[Event] = ()) -> TaskE
     events += [(event.time, _recorded(event)) for event in history]
     return TaskExplanation(
         id=task.id,
-        name=f"{view.spec_of(task).name}.{task.place_name}".removesuffix("."),
+        name=task.short_name(view.spec_of(task).name),
         state=task.state,
         hostname=_hostname(view, task.node_id),
         placement=tuple(_placement(view, task)) if task.node_id else (),

@@ -47,7 +47,13 @@ _IN_ADDRESS = re.compile(r"(://[^:/@\s]*:|https?://(?=[^:/@\s]+@))[^/\s]+@")
 _FREE_NAMES = ("environment.", "labels.", "deploy.labels.", "logging.options.", "driver_opts.")
 #: The start of `NAME=VALUE`, `"NAME": "VALUE"` or `--NAME VALUE`, and such a value.
 _ASSIGNMENT = re.compile(r"""(?<![\w.-])(?:[\w.-]++(?==|": ")|--[\w.-]++(?= [^-]))(?:=|": | )""")
-_VALUE = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|[^\s"']+""")
+_VALUE = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|(?:\$\([^)]*\)|`[^`]*`|[^\s"'])+""")
+#: Values that only say where the password is: a secret's file, a shell's variable, a file's content.
+_POINTER = re.compile(
+    r"""("?)(?:/run/secrets/[\w./-]+|\$[A-Z_]+|\$\{\w+\}|\$\((?:cat |< ?)[\w./$"{}-]+\)|`cat [\w./-]+`)\1;?"""
+)
+#: The same for any path, under a name such as POSTGRES_PASSWORD_FILE or --key-path.
+_OF_A_FILE, _PATH = re.compile(r"(file|path|dir)$", re.IGNORECASE), re.compile(r'"?\.?/[\w./-]+"?')
 _HIDDEN = "(hidden)"
 _ADDED_BY_CLIENTS = frozenset({"TaskTemplate.Runtime", "TaskTemplate.Placement.Platforms", "Name"})
 
@@ -89,17 +95,23 @@ def shown(of: Fields, key: tuple[str, str]) -> str | None:
         return None
     name, item = key
     if name.startswith(_FREE_NAMES) and of[key] and _CONFIDENTIAL.search(name):
-        return _HIDDEN
+        return of[key] if _is_pointer(name, of[key]) else _HIDDEN
     text = _IN_ADDRESS.sub(rf"\1{_HIDDEN}@", item or of[key])
     return text if name.startswith("deploy.placement.") else _without_passwords(text)
+
+
+def _is_pointer(name: str, value: str) -> bool:
+    return bool(_POINTER.fullmatch(value) or (_OF_A_FILE.search(name) and _PATH.fullmatch(value)))
 
 
 def _without_passwords(text: str) -> str:
     """Hide the values of confidential names within commands, options and connection strings."""
     parts, end = [], 0
     for name in _ASSIGNMENT.finditer(text):
-        is_confidential = name.start() >= end and _CONFIDENTIAL.search(name[0].rstrip('=": '))
-        if is_confidential and (value := _VALUE.match(text, name.end())):
+        word = name[0].rstrip('=": ')
+        is_confidential = name.start() >= end and _CONFIDENTIAL.search(word)
+        value = _VALUE.match(text, name.end()) if is_confidential else None
+        if value and not _is_pointer(word, value[0]):
             parts += [text[end : name.end()], _HIDDEN]
             end = value.end()
     return "".join([*parts, text[end:]])

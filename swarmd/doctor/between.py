@@ -32,14 +32,19 @@ def findings(nodes: Sequence[Answered]) -> list[Finding]:
     return [*(finding for node in nodes for finding in _of(node)), *_of_pairs(nodes)]
 
 
-def down(hostname: str, node_id: str, *, is_manager: bool) -> Finding:
-    """The warning for a node that is down, and so was not checked."""
+def down(hostname: str, node_id: str, waiting: Sequence[str], *, is_manager: bool) -> Finding:
+    """The warning for a node that is down, and so was not checked.  `waiting` names sticky slots."""
+    held = (
+        f", and has the data of {', '.join(waiting)}, which cannot run without it"
+        if waiting
+        else ""
+    )
     forget = f"`swarmd node rm --force {node_id}`"
     if is_manager:
         forget = f"`swarmd node demote {node_id}`, then {forget}"
     return Finding(
         severity=Severity.WARNING,
-        text=f"{hostname or node_id} is down, and its tasks run elsewhere: start the host, or its swarmd. "
+        text=f"{hostname or node_id} is down{held}: start the host, or its swarmd. "
         f"If both run, `swarmd doctor` there says why. If it is lost for good: {forget}.",
     )
 

@@ -71,7 +71,7 @@ class ContainerStatus(Record, frozen=True, kw_only=True, gc=False):
     container_id: str
     pid: int = 0
     exit_code: int = 0
-    #: of the last failed check of an unhealthy container; from `model.features.HISTORY_LEVEL` on
+    #: of the last failed check of a starting or unhealthy container; from `features.HISTORY_LEVEL` on
     health_output: str = ""
     #: of a running container, including its image's; None = unknown, before `features.SCALING_LEVEL`
     has_volumes: bool | None = None
@@ -198,11 +198,15 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
 
     @property
     def place_name(self) -> str:
-        """The slot part of the task's name: Docker's slot number, or the node's id if that is 0."""
+        """The slot part of the container's name: Docker's slot number, or the node's id if that is 0."""
         return str(self.shown_slot) if self.shown_slot else self.node_id
 
+    def short_name(self, service_name: str) -> str:
+        """What swarmd calls it: `web.1`, `job.0`; if global, `agent.<node id>`."""
+        return f"{service_name}.{self.shown_slot if self.slot else self.node_id}"
+
     def is_at(self, place: str) -> bool:
-        """Whether a name's slot part means its slot.  Logs and plans call a job's first slot 0."""
+        """Whether a name's slot part means its slot.  A job's first slot has two names."""
         return place == self.place_name or (self.slot > 0 and place == str(self.shown_slot))
 
     @property

@@ -117,7 +117,7 @@ def subject_of(view: View, kind: Kind, record: Any) -> Subject:
     if isinstance(record, Task):
         stored = view.stored_spec(record.service_id, record.spec_version)
         node = view.node(record.node_id)
-        name = f"{stored.spec.name if stored else record.service_id}.{record.place_name or 0}"
+        name = record.short_name(stored.spec.name if stored else record.service_id)
         hostname = node.hostname[:_HOSTNAME_CHARS] if node else ""
         return Subject(kind, record.id, name, record.service_id, record.node_id, hostname)
     if isinstance(record, Node):

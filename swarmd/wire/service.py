@@ -94,6 +94,8 @@ class ServiceCounts(msgspec.Struct, frozen=True, rename="pascal"):
     completed_tasks: int = 0
     #: not Docker's: which metric the autoscaler lacks, and what to do
     missing_metric: str | msgspec.UnsetType = msgspec.UNSET
+    #: not Docker's: "not run yet", "retrying" or "failed", which the counts do not tell apart
+    job_state: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class _Version(msgspec.Struct, frozen=True, rename="pascal"):

@@ -77,9 +77,9 @@ export const ServiceLink = ({ service, text = service.name }) =>
 export const NodeLink = ({ node }) =>
   node ? html`<a href=${href("nodes", node.id)}>${node.name}</a>` : "no node";
 
-export function Replicas({ service: { mode, running, desired, completed } }) {
+export function Replicas({ service: { mode, running, desired, completed, jobState } }) {
   if (mode.endsWith("job")) {
-    return html`<${Badge} tone="plain" text="${running} running, ${completed} completed" />`;
+    return html`<${Badge} tone=${jobState === "failed" ? "bad" : "plain"} text=${jobState || `${running} running, ${completed} completed`} />`;
   }
   const tone = !desired ? "plain" : running >= desired ? "good" : running ? "warn" : "bad";
   return html`<${Badge} tone=${tone} text="${running}/${desired} running" />`;

@@ -96,6 +96,21 @@ async def test_no_credentials_are_stored_and_passwords_are_not_shown(api: Api) -
     assert "+ environment.DB_PASSWORD: (hidden)" in events_text(await history(api))
 
 
+async def test_a_config_s_date_and_history_change_only_with_the_config(api: Api) -> None:
+    async def update(data: bytes) -> dict[str, object]:
+        query = {"version": (await api.get("config_inspect", "file"))["Version"]["Index"]}
+        body = {"Name": "file", "Data": base64.b64encode(data).decode()}
+        assert (await api.ask("config_update", id="file", body=body, query=query)).status == 200
+        return await api.get("config_inspect", "file")
+
+    await api.ask("config_create", body={"Name": "file", "Data": base64.b64encode(b"a").decode()})
+    before = await api.get("config_inspect", "file")
+    assert await update(b"a") == before
+    assert (await update(b"b"))["UpdatedAt"] != before["UpdatedAt"]
+    texts = [event["Text"] for event in (await history(api, kind="config"))["Events"]]
+    assert sorted(texts) == ["created", "created", "revision 1 removed"]
+
+
 async def test_a_long_hostname_takes_little_of_the_history(api: Api) -> None:
     (node,) = api.cluster.view().nodes().values()
     description = replace(node.description, hostname="x" * 200_000)

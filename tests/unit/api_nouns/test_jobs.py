@@ -1,9 +1,14 @@
 """Jobs over the API: what is stored, shown and refused."""
 
+import re
 from typing import Any
 
 import pytest
 
+from swarmd.cli.service import service_list
+from swarmd.dispatcher.control.control import control
+from swarmd.model.task import TaskState, TaskStatus
+from swarmd.store.entry import PatchTask
 from swarmd.store.find import find_named_task
 from tests.unit.api_nouns.parts import Api, service
 
@@ -138,9 +143,50 @@ async def test_the_first_slot_is_found_by_its_name_in_logs_and_plans(api: Api) -
 async def test_the_client_learns_when_the_first_run_is_due_and_how_not_to_wait(api: Api) -> None:
     labels = {"swarmd.schedule": "0 3 * * *", "swarmd.time-zone": "Europe/Berlin"}
     answer = await api.ask("service_create", body=job(Labels=labels))
-    assert answer.status == 201
-    assert b"the first run is due at 2026-11-22 03:00 CET" in answer.body
-    assert b"--detach" in answer.body
+    assert b'["the first run of job is due at 2026-11-22 03:00 CET"]' in answer.body
+    docker = {"user-agent": "Docker-Client/28.5.1 (linux)"}
+    answer = await api.ask("service_create", body=job(Labels=labels, Name="b"), headers=docker)
+    assert b"CET; the docker command waits for it unless you add --detach" in answer.body
+
+
+async def test_tables_tell_jobs_that_never_ran_fail_failed_and_completed_apart(api: Api) -> None:
+    mode = {"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}}
+    await api.create(service("done", Mode=mode))
+    await api.create(service("nightly", Mode=mode, Labels={"swarmd.schedule": "@daily"}))
+    await api.cluster.settle()
+    for name, condition in (("lost", "none"), ("trying", "on-failure")):
+        template = {"ContainerSpec": {"Image": "x"}, "RestartPolicy": {"Condition": condition}}
+        await api.create(service(name, Mode=mode, TaskTemplate=template))
+    await think(api)
+    failed = TaskStatus(state=TaskState.FAILED, err="task: non-zero exit (1)")
+    active = [task for task in api.cluster.tables.tasks() if task.is_active]
+    await api.cluster.commit(*(PatchTask(id=task.id, status=failed) for task in active))
+    await think(api)
+    services = await api.get("service_list", status="1")
+    table = service_list(services, format_="", is_quiet=False)
+    assert re.findall(r"\((.*)\)", table) == [
+        "1/1 completed",
+        "0/1 completed, failed",
+        "0/1 completed, not run yet",
+        "0/1 completed, retrying",
+    ]
+    parsed = service_list(services, format_="{{.Replicas}}", is_quiet=False)
+    assert parsed.splitlines()[1:] == ["0/1 (0/1 completed)"] * 3
+
+
+async def think(api: Api) -> None:
+    """One round of the leader, without the agents."""
+    cluster = api.cluster
+    plan = control(cluster.view(), cluster.agenda.take(cluster.tables, cluster.now), cluster.now)
+    await cluster.commit(*plan.changes)
+
+
+async def test_the_first_task_has_one_name_before_and_after_it_gets_a_node(api: Api) -> None:
+    await api.create(job())
+    await api.cluster.settle()
+    assert (await api.get("task_explain", "job.0"))["Name"] == "job.0"
+    events = (await api.get("history", kind="task"))["Events"]
+    assert {event["Name"] for event in events} <= {f"job.{slot}" for slot in range(9)}
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,8 @@
 
 import pytest
 
+from swarmd.cli.client import Client, path
+from swarmd.cli.registry import Digests
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import node, service, task
@@ -45,7 +47,11 @@ def test_tasks_are_listed_newest_first_and_older_ones_indented(cli: Cli) -> None
     )
     ran = cli("service", "ps", "web", "nope")
     assert ran.code == 1
-    assert ran.err == "no such service: nope\n"
+    assert ran.err.splitlines()[1:] == [
+        "Errors in full, the latest first:",
+        "  web.1: task: non-zero exit (1), and much more",
+        "no such service: nope",
+    ]
     names = [line[15:26].rstrip() for line in ran.out.splitlines()]
     assert names == ["NAME", "web.1", " \\_ web.1", "web.2"]
     assert '"task: non-zero exit (1), and m…"' not in ran.out
@@ -55,6 +61,44 @@ def test_tasks_are_listed_newest_first_and_older_ones_indented(cli: Cli) -> None
     assert cli("service", "ps", "--format", "{{.Node}} {{.Image}}", "web").out.splitlines()[0] == (
         "host1 nginx:1"
     )
+
+
+def test_a_job_s_first_slot_is_0_in_the_table_and_docker_s_for_scripts(cli: Cli) -> None:
+    job = service()
+    job["Spec"]["Mode"] = {"ReplicatedJob": {}}
+    pending = task(0, "pending", NodeID="", CreatedAt="2026-11-25T00:00:00Z")
+    cli.answers(
+        {
+            "GET /services": [job],
+            "GET /tasks": [task(1), task(0, "failed", "shutdown"), pending],
+            f"GET /services/{WEB}": job,
+        }
+    )
+    names = [line[15:26].strip() for line in cli("service", "ps", "web").out.splitlines()]
+    assert names == ["NAME", "web.0", "\\_ web.0", "web.1"]
+    assert f"web.{node()['ID']}" in cli("service", "ps", "--format", "{{.Name}}", "web").out
+
+
+def test_a_registry_that_wants_a_login_is_told_of_once_with_the_flag(cli: Cli) -> None:
+    refusal = Answer({"message": "no basic auth credentials"}, 500)
+    images = ("hub.example/app:1", "hub.example/app:1", "hub.example/db:1")
+    asked = [f"GET {path('distribution', image, 'json')}" for image in images]
+    cli.answers({request: [refusal] for request in asked})
+    digests = Digests(Client(cli.canned.host))
+    first, same, other = (
+        digests.pinned({"TaskTemplate": {"ContainerSpec": {"Image": image}}}, {})[1]
+        for image in images
+    )
+    assert first.splitlines()[-2:] == [
+        "Reason: no basic auth credentials",
+        (
+            "If the image's name is right, it needs a login: run `docker login hub.example`, then "
+            "deploy or update with --with-registry-auth."
+        ),
+    ]
+    assert same == ""
+    assert other == "image hub.example/db:1 could not be accessed either, for the same reason."
+    assert len(cli.canned.queries(asked[0])) == 1
 
 
 def test_services_that_nobody_knows_are_said_and_nothing_is_listed(cli: Cli) -> None:

@@ -47,3 +47,43 @@ def test_the_token_of_a_log_driver_is_hidden() -> None:
 def test_constraints_and_flags_are_not_taken_for_passwords() -> None:
     assert "hidden" not in shown({"Placement": {"Constraints": ["node.labels.key==a"]}})
     assert "hidden" not in shown({"ContainerSpec": {"Args": ["--no-password", "--port=1"]}})
+
+
+@pytest.mark.parametrize(
+    "container",
+    [
+        {
+            "Env": [
+                "POSTGRES_PASSWORD_FILE=/run/secrets/db_password",
+                "TLS_KEY_PATH=/etc/tls/key.pem",
+            ]
+        },
+        {"Env": ["API_TOKEN=/run/secrets/token"]},
+        {"Args": ["--password-file", "/etc/db", "--key-file=./key.pem"]},
+        {"Args": ["sh", "-c", "PGPASSWORD=$(cat /run/secrets/db_password) pg_dump"]},
+        {"Args": ["sh", "-c", 'export PGPASSWORD="$(< /db)"; a --token $TOKEN --key=${key}']},
+        {"Args": ["sh", "-c", "PGPASSWORD=`cat /db` psql; PASS=$(cat $PASS_FILE); b"]},
+    ],
+)
+def test_what_only_says_where_a_password_is_is_shown(container: dict[str, object]) -> None:
+    assert "hidden" not in shown({"ContainerSpec": container})
+
+
+@pytest.mark.parametrize(
+    "container",
+    [
+        {
+            "Env": [
+                "PASSWORD=/hunter2",
+                "PASSWORD_FILE=hunter2",
+                "TOKEN=$hunter2",
+                "KEY=$2y$hunter2",
+            ]
+        },
+        {"Args": ["sh", "-c", "PASS=$(echo hunter2) a; KEY=${KEY:-hunter2} b; TOKEN=$A:hunter2"]},
+    ],
+)
+def test_a_password_that_resembles_a_path_or_variable_is_hidden(
+    container: dict[str, object],
+) -> None:
+    assert "hunter2" not in shown({"ContainerSpec": container})
