@@ -43,6 +43,12 @@ seeds: setup
 .engine/bin/docker-compose: | system
 	tools/get-engine .engine
 
+# The images of the shop in tests/real.
+test: .images/built
+.images/built: $(wildcard tools/images/*.py) | setup
+	$(BIN)/python -m tools.images
+	@touch $@
+
 .firewalls/fetched: tools/get-firewalls | system
 	tools/get-firewalls .firewalls
 
@@ -56,4 +62,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .engine .firewalls dist
+	rm -rf $(VENV) .engine .firewalls .images dist

@@ -1,0 +1,118 @@
+"""Customers of the shop: steady orders from the host outside, and what each of them saw."""
+
+import contextlib
+import http.client
+import itertools
+import json
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any, NamedTuple
+
+from tests.real.swarm import RealSwarm
+from tools.lab.linux import CLONE_NEWNET, setns
+
+PORT = 8088
+#: Five orders a second, each on a new connection.
+_PAUSE_S = 0.2
+_PATIENCE_S = 10.0
+
+
+class Seen(NamedTuple):
+    """One order, as its customer saw it."""
+
+    #: the orders' count from 0
+    number: int
+    #: `time.perf_counter` when it was sent, and when it ended
+    began: float
+    ended: float
+    #: the host that was asked
+    place: int
+    #: 0 if there was no answer
+    status: int = 0
+    version: str = ""
+    banner: str = ""
+    #: its id in the database
+    order: int | None = None
+    error: str = ""
+
+    @property
+    def row(self) -> tuple[int | None, str]:
+        """Id and item.  An id alone could be given again by a database that has lost orders."""
+        return self.order, f"item-{self.number}"
+
+
+def outside(swarm: RealSwarm, threads: int = 1) -> ThreadPoolExecutor:
+    """Threads whose connections come from the host outside."""
+    namespace = f"/run/netns/{swarm.host(swarm.numbers[-1] + 1)}"
+    return ThreadPoolExecutor(threads, initializer=setns, initargs=(namespace, CLONE_NEWNET))
+
+
+def ask(address: str, method: str, item: str = "") -> tuple[int, dict[str, Any]]:
+    """Status and JSON of a request for /orders.  Call it in a thread of `outside`."""
+    connection = http.client.HTTPConnection(address, PORT, timeout=_PATIENCE_S)
+    with contextlib.closing(connection):
+        connection.request(method, "/orders", item.encode())
+        answer = connection.getresponse()
+        body = answer.read()
+    is_json = answer.headers.get_content_type() == "application/json"
+    return answer.status, json.loads(body) if is_json else {"error": body.decode()}
+
+
+class Load:
+    """Orders from each host in turn.  As a load balancer would, it leaves out hosts that are off."""
+
+    def __init__(self, swarm: RealSwarm) -> None:
+        self._swarm = swarm
+        self._orders: list[Future[Seen]] = []
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        """Order until the block ends.  It may run again; the orders add up."""
+        stop = threading.Event()
+        threads = int(_PATIENCE_S / _PAUSE_S)
+        with outside(self._swarm, threads) as customers, ThreadPoolExecutor(1) as clock:
+            ticking = clock.submit(self._tick, customers, stop)
+            try:
+                yield
+            finally:
+                stop.set()
+            ticking.result()
+
+    def mark(self) -> int:
+        """The number of the next order, for `seen` and `failed`."""
+        return len(self._orders)
+
+    def seen(self, since: int = 0) -> list[Seen]:
+        """The orders from a mark until now; waits for those that are under way."""
+        return [order.result() for order in self._orders[since:]]
+
+    def failed(self, since: int = 0) -> list[Seen]:
+        """Those that were not confirmed."""
+        return [one for one in self.seen(since) if one.order is None]
+
+    def next(self, count: int = 15) -> list[Seen]:
+        """The next so many orders: enough for each replica to take some."""
+        since = self.mark()
+        self._swarm.eventually("more orders are sent", lambda: self.mark() >= since + count)
+        return self.seen(since)
+
+    def _tick(self, customers: ThreadPoolExecutor, stop: threading.Event) -> None:
+        swarm = self._swarm
+        for turn in itertools.count():
+            if stop.wait(_PAUSE_S):
+                return
+            on = [n for n in swarm.numbers if swarm.lab.init_pid(swarm.host(n)) is not None]
+            places = on or swarm.numbers
+            order = customers.submit(self._order, self.mark(), places[turn % len(places)])
+            self._orders.append(order)
+
+    def _order(self, number: int, place: int) -> Seen:
+        sent = Seen(number, time.perf_counter(), 0, place)
+        try:
+            status, body = ask(self._swarm.ip(place), "POST", sent.row[1])
+        except (OSError, http.client.HTTPException) as error:
+            status, body = 0, {"error": repr(error)}
+        told = {key: body[key] for key in ("version", "banner", "error") if key in body}
+        return sent._replace(ended=time.perf_counter(), status=status, order=body.get("id"), **told)

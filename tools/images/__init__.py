@@ -1,0 +1,9 @@
+"""Container images for the real tests, made of Debian's packages.  Nothing is pulled or installed.
+
+__main__    `python -m tools.images` fills the cache, `.images`
+bases       Python with gunicorn, and PostgreSQL
+debian      a layer from packages of this machine's release
+oci         layers and images, and how they get into a registry
+
+Needs root, apt, dpkg and busybox-static.  Delete `.images` to get newer packages.
+"""
