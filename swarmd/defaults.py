@@ -7,6 +7,8 @@ ENGINE_HOST = "unix:///var/run/docker.sock"
 USER_HEADER = "x-swarmd-user"
 #: Requests with the same value form one revision of their stack.
 DEPLOYMENT_HEADER = "x-swarmd-deployment"
+#: In the answer to a ping: the feature level of the daemon.
+LEVEL_HEADER = "swarmd-feature-level"
 
 #: TCP port for calls between nodes.
 NODE_PORT = 2377

@@ -12,7 +12,7 @@ import msgspec
 
 from swarmd.api.cluster import Decide
 from swarmd.api.decide_payload_refs import check_there
-from swarmd.api.levels import check_level
+from swarmd.api.levels import check_level, check_port_addresses
 from swarmd.api.network_views import SERVICE_NETWORKS
 from swarmd.dispatcher.control.jobs import first_run, is_same_work, updated_job
 from swarmd.dispatcher.control.published import own_port, taken_port
@@ -52,6 +52,7 @@ from swarmd.model.schedule import overlaps_runs
 from swarmd.model.segments import clear_text_problem
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import (
+    PUBLISH_ON,
     SCHEDULE,
     STRATEGY,
     has_ipv6_vip,
@@ -179,6 +180,8 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
         check_level(view, SCALING_LEVEL, "rebalancing")
     if port_map(spec.labels):
         check_level(view, PORT_MAP_LEVEL, "port maps")
+    if spec.labels.get(PUBLISH_ON):
+        check_port_addresses(view)
     if has_ipv6_vip(spec.labels):
         check_level(view, IPV6_VIP_LEVEL, "virtual IPv6 addresses")
     if pre_pull_timeout(spec.labels) or shares_image(spec.labels) or prune_threshold(spec.labels):

@@ -18,6 +18,7 @@ from typing import Protocol
 import msgspec
 
 from swarmd.api.cluster import Answered, Call, CallHandler, Cluster
+from swarmd.api.levels import check_port_addresses
 from swarmd.api.message import Handler, Request, Response
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.engine.version import ApiVersion
@@ -29,6 +30,7 @@ from swarmd.errors import (
     WireError,
 )
 from swarmd.model.ids import RequestID, Version, id_from, id_of
+from swarmd.model.settings import PUBLISH_ON
 from swarmd.ports import Seconds
 from swarmd.raft.interface import Witness
 from swarmd.store.sequencer import Write, nothing
@@ -229,6 +231,8 @@ class Forwarder:
     async def _ask(self, name: str, request: Request, request_id: RequestID) -> Answered:
         if self._leadership.is_leader():
             return await self._here(name, request, request_id)
+        if PUBLISH_ON.encode() in request.body:  # an older leader would not refuse it
+            check_port_addresses(self._cluster.view())
         try:
             answered = await self._there(name, request, request_id)
         except NotFoundError as error:

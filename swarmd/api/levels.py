@@ -1,6 +1,7 @@
 """Refuse what the cluster's older managers cannot read."""
 
 from swarmd.errors import PreconditionError
+from swarmd.model.features import PORT_ADDRESSES_LEVEL
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
@@ -32,3 +33,8 @@ def check_level(view: View, needed: int, what: str) -> None:
     raise PreconditionError(
         f"the last manager that was too old for {what} has just been upgraded: try again in a minute"
     )
+
+
+def check_port_addresses(view: View) -> None:
+    """An older leader would publish a port on all addresses.  Raises PreconditionError."""
+    check_level(view, PORT_ADDRESSES_LEVEL, "ports with an address")

@@ -15,9 +15,11 @@ from swarmd.api import respond
 from swarmd.api.documents import Document, answered, merged, read
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.upstream import Upstream
+from swarmd.defaults import LEVEL_HEADER
 from swarmd.doctor.facts import Limits
 from swarmd.doctor.host import near_limits
 from swarmd.errors import EngineError, UnsupportedError
+from swarmd.store.entry import FEATURE_LEVEL
 
 #: How long a ping waits for the engine before it answers from what is known.
 _GLANCE_S = 1.0
@@ -79,6 +81,7 @@ class Merged:
             "Content-Type": "text/plain; charset=utf-8",
             "Pragma": "no-cache",
             "Swarm": self._swarm.state(),
+            LEVEL_HEADER: str(FEATURE_LEVEL),
         }
         return Response(headers=headers, body=b"" if request.method == "HEAD" else b"OK")
 

@@ -16,6 +16,7 @@ from swarmd.model.autoscale import policy_of
 from swarmd.model.names import NAMESPACE_LABEL, invented_name
 from swarmd.model.node import NodeState
 from swarmd.model.pitfalls import pitfalls
+from swarmd.model.port_addresses import opened
 from swarmd.model.schedule import schedule_of
 from swarmd.model.service import Service
 from swarmd.model.settings import autoscaled_hint
@@ -97,6 +98,8 @@ async def update(call: Call) -> Response:
     service = view.service_named(spec.name)
     _check(spec, view.spec(service) if service else None)
     warnings = [] if is_rollback else [*pitfalls(spec), *_ignored_replicas(view, service, spec)]
+    if service and not is_rollback:
+        warnings += opened(view.spec(service), spec)
     reference = request.params["id"]
     decide = (
         decide_service.roll_back(reference, version)

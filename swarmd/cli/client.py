@@ -11,7 +11,15 @@ from collections.abc import Iterator, Mapping
 from io import BufferedReader
 
 from swarmd.cli.output import Json
-from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError, UnavailableError
+from swarmd.defaults import LEVEL_HEADER
+from swarmd.errors import (
+    InvalidArgumentError,
+    NotFoundError,
+    PreconditionError,
+    SwarmError,
+    UnavailableError,
+)
+from swarmd.model.settings import PUBLISH_ON
 
 _CONNECT_S = 10.0
 _UNQUOTED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~")
@@ -156,6 +164,8 @@ class Client:
             UnavailableError: no daemon answers.
         """
         data = _encoded(body)
+        if PUBLISH_ON.encode() in data:
+            self._check_port_addresses()
         connection = _connected(self.host, self._patience_s)
         try:
             connection.sendall(_head(method, path, query, headers, data) + data)
@@ -171,6 +181,18 @@ class Client:
         if response.status >= 400:
             raise ApiError(response.status, _message(response))
         return response
+
+    def _check_port_addresses(self) -> None:
+        """An older daemon, or Docker's, would store the label and open the port on all addresses."""
+        from swarmd.model.features import PORT_ADDRESSES_LEVEL  # noqa: PLC0415 - slow to import
+
+        response = self.call("GET", "/_ping")
+        response.read()
+        if int(response.headers.get(LEVEL_HEADER, 0)) < PORT_ADDRESSES_LEVEL:
+            raise PreconditionError(
+                f"the daemon at {self.host} cannot limit a port to an address, and would publish "
+                "it on all: upgrade swarmd on all managers, or remove the address"
+            )
 
 
 def path(*parts: str) -> str:

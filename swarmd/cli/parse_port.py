@@ -1,23 +1,29 @@
-"""`--publish`: `[published[-published]:]target[/protocol]`, and the long `target=…,…`.  Pure."""
-
-import ipaddress
+"""`--publish`: `[[address:]published[-last]:]target[/protocol]`, and the long `target=…,…`.  Pure."""
 
 from swarmd.cli.output import Json
 from swarmd.cli.parse import csv_fields, is_long_syntax
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import PROTOCOLS
+from swarmd.model.port_addresses import HOST_IP, normal_address, split_short
 
 _MODES = ("ingress", "host")
 _MAX_PORT = 65535
 
 
 def ports(text: str) -> list[Json]:
-    """The port configs that one `--publish` asks for.
+    """The port configs that one `--publish` asks for; `port_addresses.to_label` finishes them.
 
     Raises:
         InvalidArgumentError: neither syntax.
     """
-    return [_long(text)] if is_long_syntax(text) else _short(text)
+    if is_long_syntax(text):
+        return [_long(text)]
+    address, rest = split_short(text)
+    return [port | _host_ip(address) for port in _short(rest)]
+
+
+def _host_ip(text: str) -> Json:
+    return {HOST_IP: address} if (address := normal_address(text)) else {}
 
 
 def _long(text: str) -> Json:
@@ -37,10 +43,10 @@ def _long(text: str) -> Json:
                         f"invalid publish mode value ({value}): must be either 'ingress' or 'host'"
                     )
                 port["PublishMode"] = value
-            case "target":
-                port["TargetPort"] = _number(value, "target")
-            case "published":
-                port["PublishedPort"] = _number(value, "published")
+            case "target" | "published":
+                port[f"{key.capitalize()}Port"] = _number(value, key)
+            case "host_ip" | "host-ip":
+                port |= _host_ip(value)
             case _:
                 raise InvalidArgumentError(f"invalid field key: {key}")
     if not port.get("TargetPort"):
@@ -62,12 +68,7 @@ def _short(text: str) -> list[Json]:
     protocol = protocol.lower() or "tcp"
     if protocol not in PROTOCOLS:
         raise InvalidArgumentError(f"invalid proto: {protocol}")
-    rest, _, target = spec.rpartition(":")
-    address, _, published = rest.rpartition(":")
-    if address:
-        raise InvalidArgumentError(
-            "hostip is not supported" if _is_ip(address) else f"invalid IP address: {address}"
-        )
+    published, _, target = spec.rpartition(":")
     if not target:
         raise InvalidArgumentError(f"no port specified: {text}<empty>")
     targets = _range(target, "containerPort")
@@ -81,14 +82,6 @@ def _short(text: str) -> list[Json]:
             f"invalid ranges specified for container and host Ports: {target} and {published}"
         )
     return [_port(protocol, *numbers) for numbers in zip(targets, wanted, strict=True)]
-
-
-def _is_ip(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text.removeprefix("[").removesuffix("]"))
-    except ValueError:
-        return False
-    return True
 
 
 def _range(text: str, name: str) -> range:

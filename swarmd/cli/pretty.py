@@ -118,7 +118,7 @@ def pretty_service(service: Json, network_name: Callable[[str], str]) -> str:
         "Networks": [network_name(item["Target"]) for item in template.get("Networks") or ()],
         "EndpointMode": (spec.get("EndpointSpec") or {}).get("Mode", ""),
         "Ports": [
-            {"PublishedPort": 0, **port}
+            {"PublishedPort": 0, **port, "HostIPs": ", ".join(port.get("HostIPs") or ())}
             for port in (service.get("Endpoint") or {}).get("Ports") or ()
         ],
         "Healthcheck": _healthcheck(container.get("Healthcheck")),

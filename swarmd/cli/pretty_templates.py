@@ -161,6 +161,9 @@ Ports:
   Protocol = {{ $port.Protocol }}
   TargetPort = {{ $port.TargetPort }}
   PublishMode = {{ $port.PublishMode }}
+{{- if $port.HostIPs }}
+  HostIPs = {{ $port.HostIPs }}
+{{- end }}
 {{- end }} {{ end -}}
 {{- if .Healthcheck }}
  Healthcheck:

@@ -20,6 +20,7 @@ from swarmd.cli.listing import Row, filter_value, listed, parsed_filters
 from swarmd.cli.output import Json, image_name, natural_key, short_id
 from swarmd.cli.removing import remove_each
 from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.model.port_addresses import bracketed
 from swarmd.model.settings import MAX, MIN, SCHEDULE, autoscaled_hint, is_autoscaled
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}"
@@ -108,7 +109,19 @@ def _replicas(service: Json, mode: Json, *, has_job_state: bool) -> str:
 
 
 def published_ports(ports: Sequence[Json]) -> str:
-    """Ports of the mesh, consecutive ones as a range: "*:80-81->80-81/tcp, *:90->9/udp"."""
+    """Ports of the mesh, consecutive ones as a range: "*:80-81->80-81/tcp, [::1]:90->9/udp"."""
+    by_address: dict[str, list[Json]] = {}
+    for port in ports:
+        for address in port.get("HostIPs") or ("*",):
+            by_address.setdefault(bracketed(address), []).append(port)
+    return ", ".join(
+        f"{address}:{_range_text(group)}"
+        for address in sorted(by_address)
+        for group in _ranges(by_address[address])
+    )
+
+
+def _ranges(ports: Sequence[Json]) -> list[list[tuple[int, int, str]]]:
     groups: list[list[tuple[int, int, str]]] = []
     numbered = sorted(
         (port.get("Protocol", ""), port.get("PublishedPort", 0), port.get("TargetPort", 0))
@@ -120,7 +133,7 @@ def published_ports(ports: Sequence[Json]) -> str:
             groups[-1].append((published, target, protocol))
         else:
             groups.append([(published, target, protocol)])
-    return ", ".join(map(_range_text, groups))
+    return groups
 
 
 def _continues(
@@ -139,7 +152,7 @@ def _range_text(group: Sequence[tuple[int, int, str]]) -> str:
     (published, target, protocol), (last_published, last_target, _) = group[0], group[-1]
     shown = str(published) if published == last_published else f"{published}-{last_published}"
     behind = str(target) if target == last_target else f"{target}-{last_target}"
-    return f"*:{shown}->{behind}/{protocol}"
+    return f"{shown}->{behind}/{protocol}"
 
 
 @command("ps", "SERVICE [SERVICE...]", count=(1, None))

@@ -258,7 +258,7 @@ _CREATE_LISTS: tuple[tuple[str, Kind, str], ...] = (
     ("--mount", _MOUNT, "Attach a filesystem mount to the service"),
     ("--network", ("network", parse_mount.network), "Network attachments"),
     ("--placement-pref", ("pref", parse.placement_preference), "Add a placement preference"),
-    ("-p --publish", _PORT, "Publish a port as a node port"),
+    ("-p --publish", _PORT, "Publish a port on each node: [[ADDRESS:]PUBLISHED:]TARGET[/udp]"),
     ("--secret", _SECRET, "Specify secrets to expose to the service"),
     ("--sysctl", _LIST, "Sysctl options"),
     ("--ulimit", ("ulimit", parse.ulimit), "Ulimit options"),

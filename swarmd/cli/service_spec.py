@@ -6,6 +6,7 @@ Networks, secrets and configs are still names here; `resolve` in `service_create
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 from typing import Any
 
 from swarmd.cli.output import Json
@@ -15,6 +16,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import duration_text
 from swarmd.model.capabilities import effective_capabilities
 from swarmd.model.per_slot import expand_per_slot
+from swarmd.model.port_addresses import to_label
 from swarmd.model.settings import (
     AUTOSCALE,
     CATCH_UP,
@@ -33,6 +35,7 @@ from swarmd.model.settings import (
     PROGRESS_DEADLINE,
     PROMETHEUS,
     PRUNE_IMAGES,
+    PUBLISH_ON,
     REBALANCE,
     SCALE_DOWN_WINDOW,
     SCALE_TOLERANCE,
@@ -97,15 +100,17 @@ def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str
     rollback = policy(flags, "rollback_")
     if (update or rollback) and any(job in mode for job in JOB_MODES):
         raise InvalidArgumentError("update and rollback configuration is not supported for jobs")
+    labels = key_values(flags["label"]) | settings(flags)
+    ports, label = to_label(chain.from_iterable(flags["publish"]), labels.get(PUBLISH_ON, ""))
     spec = {
         **given(Name=flags.get("name")),
-        "Labels": key_values(flags["label"]) | settings(flags),
+        "Labels": labels | label,
         "TaskTemplate": _task_template(image, args, flags, env),
         "Mode": mode,
         **given(UpdateConfig=update, RollbackConfig=rollback),
         "EndpointSpec": {
             "Mode": (flags.get("endpoint_mode") or "vip").lower(),
-            **given(Ports=[port for ports in flags["publish"] for port in ports]),
+            **given(Ports=ports),
         },
     }
     return expand_per_slot(spec)

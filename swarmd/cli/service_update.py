@@ -23,6 +23,8 @@ from swarmd.cli.service_spec import (
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.capabilities import capabilities
 from swarmd.model.per_slot import expand_per_slot
+from swarmd.model.port_addresses import HOST_IP, from_label, to_label
+from swarmd.model.settings import PUBLISH_ON
 
 _PLAIN = {
     "Image": "image",
@@ -308,18 +310,34 @@ def _update_endpoint(spec: Json, flags: Flags) -> None:
     endpoint = {**(spec.get("EndpointSpec") or {})}
     endpoint |= asked(flags, {"Mode": "endpoint_mode"})
     if _changes(flags, "publish"):
-        endpoint["Ports"] = _ports(endpoint.get("Ports"), flags)
+        ports = _ports(from_label(endpoint.get("Ports") or (), spec["Labels"]), flags)
+        spec["Labels"].pop(PUBLISH_ON, None)
+        endpoint["Ports"], label = to_label(
+            ports, key_values(flags["label_add"]).get(PUBLISH_ON, "")
+        )
+        spec["Labels"] |= label
     spec["EndpointSpec"] = endpoint
 
 
-def _ports(current: Sequence[Json] | None, flags: Flags) -> list[Json]:
-    removed = [_port_target(port) for ports in flags["publish_rm"] for port in ports]
-    kept = [port for port in current or () if _port_target(port) not in removed]
+def _ports(current: Sequence[Json], flags: Flags) -> list[Json]:
+    """`current` has a port once for each of its addresses."""
+    removed = [port for ports in flags["publish_rm"] for port in ports]
+    known = set(map(_port_text, current))
     added = [port for ports in flags["publish_add"] for port in ports]
-    known = [_port_text(port) for port in current or ()]
-    return sorted(
-        [*kept, *(port for port in added if _port_text(port) not in known)], key=_port_text
-    )
+    # An address limits a port that answered on all.
+    replaced = {_port_text({**port, HOST_IP: ""}) for port in added if HOST_IP in port}
+    kept = [
+        port
+        for port in current
+        if _port_text(port) not in replaced and not any(_removes(one, port) for one in removed)
+    ]
+    return sorted([*kept, *(p for p in added if _port_text(p) not in known)], key=_port_text)
+
+
+def _removes(removed: Json, port: Json) -> bool:
+    """A port is removed by its target.  With an address, its other addresses stay."""
+    is_other = HOST_IP in removed and removed[HOST_IP] != port.get(HOST_IP, removed[HOST_IP])
+    return _port_target(removed) == _port_target(port) and not is_other
 
 
 def _port_target(port: Json) -> tuple[str, int, str]:
@@ -328,7 +346,7 @@ def _port_target(port: Json) -> tuple[str, int, str]:
 
 def _port_text(port: Json) -> str:
     protocol, target, mode = _port_target(port)
-    return f"{port.get('PublishedPort', 0)}:{target}/{protocol}/{mode}"
+    return f"{port.get('PublishedPort', 0)}:{target}/{protocol}/{mode} {port.get(HOST_IP, '')}"
 
 
 #: Each changes its part of the spec in place, as far as the flags ask for it.

@@ -21,6 +21,7 @@ from swarmd.cli.output import (
     short_id,
 )
 from swarmd.lib.printable import one_line
+from swarmd.model.port_addresses import bracketed
 
 _COLUMNS = (
     "{{.ID}}\t{{.Name}}\t{{.Image}}\t{{.Node}}\t{{.DesiredState}}\t{{.CurrentState}}\t{{.Error}}"
@@ -155,8 +156,10 @@ def task_row(task: Json, now: float, *, is_truncating: bool) -> dict[str, str]:
         "CurrentState": _current_state(status, now),
         "Error": f'"{error}"' if error else "",
         "Ports": ",".join(
-            f"*:{port.get('PublishedPort', 0)}->{port.get('TargetPort', 0)}/{port.get('Protocol', '')}"
+            f"{bracketed(address)}:{port.get('PublishedPort', 0)}->{port.get('TargetPort', 0)}"
+            f"/{port.get('Protocol', '')}"
             for port in ports
+            for address in port.get("HostIPs") or ("*",)
         ),
     }
 

@@ -5,7 +5,7 @@ and `networks` convert those parts; this module converts the rest.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from swarmd.compose import model
@@ -26,6 +26,8 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nano_cpus, nanoseconds
 from swarmd.model.names import NAMESPACE_LABEL, dns_name_problem, is_image
 from swarmd.model.per_slot import expand_per_slot
+from swarmd.model.port_addresses import HOST_IP, to_label
+from swarmd.model.settings import PUBLISH_ON
 
 IMAGE_LABEL = "com.docker.stack.image"
 
@@ -115,9 +117,11 @@ class _Converter:
         deploy = self._service.get("deploy", {})
         image = self._image()
         self._check_constraints(deploy.get("placement", {}).get("constraints", []))
+        ports, addresses = self._ports(deploy)
         labels = {
             **service_labels(self._service, self.stack),
             **deploy.get("labels", {}),
+            **addresses,
             NAMESPACE_LABEL: self.stack,
             IMAGE_LABEL: image,
         }
@@ -131,7 +135,9 @@ class _Converter:
             "TaskTemplate": self._task_spec(deploy),
             "Mode": self._mode(deploy),
             **given(optional),
-            "EndpointSpec": self._endpoint(deploy),
+            "EndpointSpec": given(
+                {"Mode": deploy.get("endpoint_mode", "").lower(), "Ports": ports}
+            ),
         }
         try:
             return expand_per_slot(spec, "" if "network_of" in self._service else self.name)
@@ -232,24 +238,26 @@ class _Converter:
         condition = "on-failure" if word == "on-failure" else "any"
         return {"Condition": condition, **({"MaxAttempts": attempts} if attempts else {})}
 
-    def _endpoint(self, deploy: model.Deploy) -> dict[str, Json]:
-        ports: Sequence[model.Port] = sorted(self._service.get("ports", []), key=_port_order)
-        spec: dict[str, Json] = {
-            "Mode": deploy.get("endpoint_mode", "").lower(),
-            "Ports": [
-                given(
-                    {
-                        "Name": port.get("name"),
-                        "Protocol": port.get("protocol"),
-                        "TargetPort": port.get("target"),
-                        "PublishedPort": port.get("published"),
-                        "PublishMode": port.get("mode"),
-                    }
-                )
-                for port in ports
-            ],
-        }
-        return given(spec)
+    def _ports(self, deploy: model.Deploy) -> tuple[list[Json], model.Labels]:
+        """The ports, and the label with their addresses."""
+        ports = (
+            given(
+                {
+                    "Name": port.get("name"),
+                    "Protocol": port.get("protocol"),
+                    "TargetPort": port.get("target"),
+                    "PublishedPort": port.get("published"),
+                    "PublishMode": port.get("mode"),
+                    HOST_IP: port.get("host_ip"),
+                }
+            )
+            for port in sorted(self._service.get("ports", []), key=_port_order)
+        )
+        try:
+            plain, label = to_label(ports, deploy.get("labels", {}).get(PUBLISH_ON, ""))
+        except InvalidArgumentError as error:
+            raise self._at("ports").refusal(str(error)) from error
+        return list(plain), label
 
 
 def _port_order(port: model.Port) -> tuple[int, int, str]:

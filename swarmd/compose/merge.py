@@ -105,9 +105,19 @@ def _has_other_driver(base: Section, override: Section) -> bool:
 
 
 def _keyed(base: Sequence[Json], override: Sequence[Json], identity: _Key) -> list[Json]:
-    entries = [item for item in (*base, *override) if isinstance(item, dict)]
-    by_identity = {identity(entry): entry for entry in entries}
-    return [by_identity[key] for key in sorted(by_identity)]
+    found = _by_identity(base, identity) | _by_identity(override, identity)
+    return [entry for key in sorted(found) for entry in found[key].values()]
+
+
+def _by_identity(
+    items: Sequence[Json], identity: _Key
+) -> dict[tuple[str | int, ...], dict[str, Json]]:
+    """One file may have a port once for each address."""
+    found: dict[tuple[str | int, ...], dict[str, Json]] = {}
+    for item in items:
+        if isinstance(item, dict):
+            found.setdefault(identity(item), {})[str(item.get("host_ip", ""))] = item
+    return found
 
 
 def _port(entry: Section) -> tuple[str | int, ...]:

@@ -18,6 +18,8 @@ class Port(TypedDict, total=False):
     mode: str
     target: int
     published: int
+    #: an address or a prefix, in normal form
+    host_ip: str
     protocol: str
     name: str
 

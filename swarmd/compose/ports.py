@@ -1,6 +1,6 @@
 """Converts `ports` from `[[address:]published[-last]:]target[-last][/protocol]` to long syntax.
 
-A service of a swarm listens on every address of every node, so an address is noted and dropped.
+The address may be a prefix (`model.port_addresses`).
 No published port asks the swarm to choose one.  `8000-8002:80` publishes three ports to one
 target; two ranges go pairwise.
 """
@@ -10,11 +10,12 @@ import re
 from swarmd.compose import shapes
 from swarmd.compose.document import Json, Place
 from swarmd.compose.notes import Severity
+from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import PROTOCOLS
+from swarmd.model.port_addresses import normal_address, split_short
 
 _SHORT = re.compile(
-    r"(?:(?P<address>\[[^\]]*\]|[^:\[\]]*):)?(?:(?P<published>[^:]*):)?(?P<target>[^:/]*)"
-    r"(?:/(?P<protocol>[^/]*))?"
+    r"(?:(?P<published>\[[^\]]*\]|[^:]*):)?(?P<target>[^:/]*)(?:/(?P<protocol>[^/]*))?"
 )
 _RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", re.ASCII)
 
@@ -29,7 +30,10 @@ def ports(value: Json, at: Place) -> list[Json]:
         elif isinstance(item, bool) or not isinstance(item, str | int):
             raise place.mismatch("must be a number, string or mapping")
         else:
-            found.extend(_expanded(str(item), place))
+            address, rest = split_short(str(item))
+            host_ip = _host_ip(address, place)
+            limit = {"host_ip": host_ip} if host_ip else {}
+            found.extend(port | limit for port in _expanded(rest, place))
     return found
 
 
@@ -37,17 +41,13 @@ def _expanded(spec: str, at: Place) -> list[dict[str, Json]]:
     match = _SHORT.fullmatch(spec)
     if match is None:
         raise at.refusal(f"invalid port: {spec}")
-    # With one colon, what stands before it is the published port.
-    address, published = match["address"], match["published"]
-    if published is None:
-        address, published = None, address
+    published = match["published"]
     protocol = (match["protocol"] or "tcp").lower()
     if protocol not in PROTOCOLS:
         raise at.refusal(f"invalid proto: {protocol}")
     if not match["target"]:
         raise at.refusal(f"no port specified: {spec}<empty>")
     first, last = _range(match["target"], at, "containerPort")
-    _note_address(address or "", f"{published or ''}:{match['target']}/{protocol}", at)
     targets = range(first, last + 1)
     if not published or not published.strip("0"):
         return [_port(target, 0, protocol) for target in targets]
@@ -80,12 +80,6 @@ def _port(target: int, published: int, protocol: str) -> dict[str, Json]:
     return {**port, "protocol": protocol}
 
 
-def _note_address(address: str, rest: str, at: Place) -> None:
-    if address and address.strip("[]") not in ("0.0.0.0", "::"):  # noqa: S104 - only compared
-        text = f"ignoring IP-address ({address}:{rest}) service will listen on '0.0.0.0'"
-        at.note(Severity.IGNORED, text)
-
-
 def _number(value: Json, at: Place) -> int:
     """Newer files quote published ports; a range or a variable may stand in the quotes."""
     if isinstance(value, str) and re.fullmatch(r"[0-9]{1,5}", value):
@@ -107,8 +101,11 @@ def _protocol(value: Json, at: Place) -> Json:
     return _ONE_PROTOCOL(shapes.text(value, at).lower(), at)
 
 
-def _host_ip(value: Json, at: Place) -> None:
-    _note_address(shapes.text(value, at), "", at)
+def _host_ip(value: Json, at: Place) -> str | None:
+    try:
+        return normal_address(shapes.text(value, at)) or None
+    except InvalidArgumentError as error:
+        raise at.refusal(str(error)) from error
 
 
 _ONE_PROTOCOL = shapes.one_of(*PROTOCOLS)

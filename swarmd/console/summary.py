@@ -12,6 +12,7 @@ import msgspec
 from swarmd.console.client import Json
 from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.port_addresses import bracketed
 from swarmd.model.task import TaskState
 
 #: table → id → row
@@ -176,8 +177,10 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         "update": service.get("UpdateStatus"),
         "canRollBack": "PreviousSpec" in service,
         "ports": [
+            f"{address and f'{bracketed(address)}:'}"
             f"{port.get('PublishedPort', '*')}→{port.get('TargetPort', '')}/{port['Protocol']}"
             for port in endpoint.get("Ports", ())
+            for address in port.get("HostIPs") or ("",)
         ],
         "reservedCpus": reserved.get("NanoCPUs", 0) / 1e9,
         "reservedMemory": reserved.get("MemoryBytes", 0),

@@ -364,9 +364,13 @@ class DataPlanes:
 
     async def networks_ready(self, task: Task) -> TaskNetworks:
         """Wait until a task's networks are set up on this node, and return its endpoints."""
-        if not task.attachments:
-            return TaskNetworks()
-        return await self._endpoints(task.id, [a.network_id for a in task.attachments])
+        networks = TaskNetworks()
+        if task.attachments:
+            networks = await self._endpoints(task.id, [a.network_id for a in task.attachments])
+        plane = self._serving.told
+        inner = plane.own_addresses() if plane else ()
+        own = set(self._ports.network.addresses()).difference(inner)
+        return msgspec.structs.replace(networks, host_addresses=tuple(sorted(own)))
 
     async def _endpoints(self, task_id: TaskID, network_ids: Sequence[NetworkID]) -> TaskNetworks:
         """Of a task or a plain container."""

@@ -16,6 +16,7 @@ from swarmd.model.history import NetworkSummary, NodeSummary, PayloadSummary
 from swarmd.model.network import Network
 from swarmd.model.node import Node
 from swarmd.model.payload import Payload
+from swarmd.model.port_addresses import HOST_IP, bracketed, from_label
 from swarmd.model.spec import (
     ContainerSpec,
     EndpointSpec,
@@ -60,7 +61,11 @@ _ADDED_BY_CLIENTS = frozenset({"TaskTemplate.Runtime", "TaskTemplate.Placement.P
 
 def of_spec(view: View, spec: ServiceSpec) -> Fields:
     """The fields of a service spec, with defaults filled in."""
-    return dict(_walk(view, to_docker(with_defaults(spec)), "", ""))
+    document = to_docker(with_defaults(spec))
+    if spec.ports:
+        endpoint = document["EndpointSpec"]
+        endpoint["Ports"] = from_label(endpoint["Ports"], spec.labels)
+    return dict(_walk(view, document, "", ""))
 
 
 def of_node(node: Node | NodeSummary) -> Fields:
@@ -210,6 +215,8 @@ def _ports(key: str, value: list[dict[str, Any]]) -> _Found:
     for port in value:
         published = port.get("PublishedPort", 0)
         text = f"{published}:{port.get('TargetPort', 0)}" if published else str(port["TargetPort"])
+        if address := port.get(HOST_IP):
+            text = f"{bracketed(address)}:{'' if published else ':'}{text}"
         mode = " (mode: host)" if port.get("PublishMode") == "host" else ""
         yield (key, f"{text}/{port.get('Protocol') or 'tcp'}{mode}"), ""
 

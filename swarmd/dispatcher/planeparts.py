@@ -33,6 +33,7 @@ from swarmd.model.planeparts import (
     Part,
     ServicePart,
 )
+from swarmd.model.port_addresses import addresses_of, port_addresses
 from swarmd.model.service import Service
 from swarmd.model.settings import has_ipv6_vip, is_stateful, port_map
 from swarmd.model.task import Attachment, Task, task_name
@@ -279,15 +280,20 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
     if any(port.is_ingress for port in spec.ports):
         wanted += [network.id for network in view.networks().values() if network.is_ingress]
     policy = policy_of(spec)
+    asked = port_addresses(spec, is_ingress=True)
     ports = tuple(
         PlanePort(
             protocol=port.protocol,
             published_port=port.published_port,
             target_port=port.target_port,
             wakes=policy is not None and policy.wakes,
+            addresses=addresses,
         )
         for port in service.ports
-        if port.is_ingress and port.published_port
+        if port.is_ingress
+        and port.published_port
+        # A port that the spec has dropped is listed until the next allocation, without its addresses.
+        and (addresses := addresses_of(asked, port)) is not None
     )
     for position, network_id in enumerate(wanted):
         if view.network(network_id) is None:
@@ -308,7 +314,8 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
             stack=_stack(view, service),
             network_id=network_id,
             part=part,
-            ports=ports,
+            ports=tuple(port for port in ports if not port.addresses),
+            limited_ports=tuple(port for port in ports if port.addresses),
             position=position,
         )
 

@@ -157,7 +157,8 @@ def _container(pod: Pod, container: Field, service: Section) -> None:
         if port["hostPort"].count() and not pod.main.is_on_host_network:
             target_port, published = (port[k].to("ports") for k in ("containerPort", "hostPort"))
             protocol = port["protocol"].to("ports").text("tcp")
-            pod.main.publish(target_port.count(), published.count(), protocol, "host")
+            host_ip = port["hostIP"].to("ports").text()
+            pod.main.publish(target_port.count(), published.count(), protocol, "host", host_ip)
             pod.main.put("deploy.update_config.order", "stop-first")
     translate_mounts(pod, container, service)
     _health_check(pod, container, service, variables)

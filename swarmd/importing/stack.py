@@ -89,9 +89,12 @@ class Section:
         mount = {"type": kind, "source": source, "target": target, **options}
         self.add("volumes", {key: value for key, value in mount.items() if value})
 
-    def publish(self, target: int, published: int, protocol: str, mode: str = "ingress") -> None:
+    def publish(
+        self, target: int, published: int, protocol: str, mode: str = "ingress", host_ip: str = ""
+    ) -> None:
         """Publish a port; with 0, the swarm chooses the number."""
         port = {"target": target, "published": published, "protocol": protocol.lower()}
+        port["host_ip"] = host_ip
         self.add("ports", {key: value for key, value in port.items() if value} | {"mode": mode})
 
     def map_port(self, port: int, target: int, protocol: str) -> bool:

@@ -13,6 +13,8 @@ from swarmd.importing.listed import check_lists
 from swarmd.importing.stack import Section, Stack, cores, size, slug
 from swarmd.lib.golang import duration_text
 from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
+from swarmd.model.port_addresses import HOST_IP, from_label
+from swarmd.model.settings import PUBLISH_ON
 
 #: The lists that an import reads from the API.
 LISTS = ("services", "networks", "configs", "secrets", "nodes", "tasks")
@@ -240,8 +242,14 @@ class _Swarm:
                     found.to("deploy.mode")
         if service.at("deploy").get("mode", "").endswith("-job"):
             self._stack.steps.append(f"Remove the job {service.name} unless it should run again.")
+        labels = service.at("deploy").get("labels", {})
         for port in spec["EndpointSpec.Ports"].each():
-            service.add("ports", Section().copy(port, _PORT).body | _assigned(port.value, record))
+            body = Section().copy(port, _PORT).body | _assigned(port.value, record)
+            for bound in from_label([port.value], labels) if PUBLISH_ON in labels else [{}]:
+                service.add(
+                    "ports", body | ({"host_ip": bound[HOST_IP]} if HOST_IP in bound else {})
+                )
+        labels.pop(PUBLISH_ON, None)
         for one in (task["Networks"] or spec["Networks"]).each():
             self._attach(service, one)
         self._placement(service, task)

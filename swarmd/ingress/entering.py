@@ -1,9 +1,11 @@
 """The rules by which connections to published ports enter, for IPv4 and for IPv6."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from swarmd.ingress.balance import IPV6, Family
 from swarmd.ingress.published import Port
 from swarmd.lib.ruleset import Chain, hook
+from swarmd.model.port_addresses import Addresses, of_family
 
 
 def entry_chains(
@@ -21,13 +23,21 @@ def entry_chains(
     yield Chain("leaving", (*spared, *rules), hook("nat", "output", -110))
 
 
-def unserved(numbers: Collection[int]) -> Iterator[Chain]:
+def unserved(ports: Mapping[int, Addresses], family: Family) -> Iterator[Chain]:
     """Chains that turn off connection tracking for UDP ports without a backend.
 
     The host refuses datagrams to these ports.  If it tracked them, a client that keeps its socket
     would still be refused when there is a backend again.
     """
-    if numbers:
-        asked = f"fib daddr type local udp dport {{ {', '.join(map(str, sorted(numbers)))} }}"
+    numbers: dict[str, list[int]] = {}
+    for number, addresses in sorted(ports.items()):
+        own = ", ".join(of_family(addresses, is_ipv6=family is IPV6))
+        if own or not addresses:
+            numbers.setdefault(own and f"{family.keyword} daddr {{ {own} }} ", []).append(number)
+    rules = tuple(
+        f"fib daddr type local {match}udp dport {{ {', '.join(map(str, some))} }} notrack"
+        for match, some in numbers.items()
+    )
+    if rules:
         for chain, place in (("unserved", "prerouting"), ("unserved_here", "output")):
-            yield Chain(chain, (f"{asked} notrack",), hook("filter", place, -300))
+            yield Chain(chain, rules, hook("filter", place, -300))

@@ -9,6 +9,7 @@ from swarmd.lib.layered import Members, changed_keys, edited
 from swarmd.model.dataplane import Backend, DataPlane, PlanePort
 from swarmd.model.ids import ServiceID
 from swarmd.model.planechanges import Derived
+from swarmd.model.port_addresses import Addresses
 
 #: ("tcp", 8080)
 Port = tuple[str, int]
@@ -49,7 +50,9 @@ class Published(msgspec.Struct, frozen=True):
     #: number of a UDP port → the addresses of its backends
     datagrams: Mapping[str, Members[str]] = {}
     #: the UDP ports that are not served
-    refused: Members[int] = Members()
+    refused: Mapping[int, Addresses] = {}
+    #: those of the ports that have some
+    addresses: Mapping[Port, Addresses] = {}
 
     @property
     def plane(self) -> DataPlane:
@@ -69,11 +72,14 @@ class Published(msgspec.Struct, frozen=True):
         udp = [number for protocol, number in ports if protocol == "udp"]
         new_udp = {number: way for (protocol, number), way in come.items() if protocol == "udp"}
         addresses = {str(number): way.targets.addresses for number, way in new_udp.items()}
+        refused = {n: way.port.addresses for n, way in new_udp.items() if not way.is_served}
+        limited = {port: way.port.addresses for port, way in come.items() if way.port.addresses}
         return Published(
             derived,
             edited(self.is_served, ports, {port: way.is_served for port, way in come.items()}),
             edited(self.datagrams, map(str, udp), addresses),
-            self.refused.edited(udp, (n for n, way in new_udp.items() if not way.is_served)),
+            edited(self.refused, udp, refused),
+            edited(self.addresses, ports, limited),
         )
 
     def changes(

@@ -56,7 +56,7 @@ class RelayLoop:
     def follow(self, ports: Published, taken: Taken, *, is_look: bool) -> None:
         """Set the state that the mesh has just written for IPv4; `is_look` requests a full check."""
         before, self._wanted = self._wanted, (ports, taken)
-        is_same = before and before[1] == taken and before[0].is_served == ports.is_served
+        is_same = before and _concern(*before) == _concern(ports, taken)
         if is_same and not is_look and not (self._problem or self._reservations.lacks_ports):
             return
         self._is_look_due = self._is_look_due or is_look
@@ -142,6 +142,10 @@ class RelayLoop:
             return
         for command in six.firewall_changes(listed, is_wanted=is_wanted):
             await self._kernel.output(*command)
+
+
+def _concern(ports: Published, taken: Taken) -> tuple[object, ...]:
+    return taken, ports.is_served, ports.addresses
 
 
 def _program() -> tuple[str, ...]:

@@ -7,7 +7,8 @@ connections.  A program that already uses the port keeps it on this node, and sw
 uses only loopback, as systemd-resolved does for port 53, the port is published on the other
 addresses.
 
-Each port is held for IPv4 and for IPv6: some programs listen on one of them alone.
+Each port is held for IPv4 and for IPv6: some programs listen on one of them alone.  A port that is
+limited to one address of a family is held only there.
 
 A bound UDP socket that is never read swallows datagrams.  So UDP ports are reserved only while the
 rules forward them.
@@ -15,15 +16,19 @@ rules forward them.
 
 import ipaddress
 import logging
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from swarmd.ingress.published import Port, Published, Taken
 from swarmd.lib.layered import changed_keys
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import RESOLVER_PORT
+from swarmd.model.port_addresses import Addresses, matches, of_family
 from swarmd.ports import HeldPort, Kernel, PortUser
 
 log = logging.getLogger(__name__)
+
+#: All addresses, by whether they are IPv6.
+_ALL = {False: "0.0.0.0", True: "::"}  # noqa: S104 - nothing is served there
 
 
 class Reservations:
@@ -33,6 +38,7 @@ class Reservations:
         self._kernel, self._is_ipv6 = kernel, is_ipv6
         #: the published and the excluded ports as of the last `take`
         self._is_served: Mapping[Port, bool] = {}
+        self._addresses: Mapping[Port, Addresses] = {}
         self._excluded: frozenset[Port] = frozenset()
         self._held: dict[Port, HeldPort] = {}
         #: wanted, but not held
@@ -50,9 +56,10 @@ class Reservations:
         for port in list(self._missing):
             if not (others := await self._hold(port, ports.plane)):
                 continue
-            outside = [other for other in others if not _is_inside(other)]
-            if outside:
-                taken[port] = outside[0]
+            outside = [other for other in others if not _is_loopback(other.address)]
+            own = self._own(port)
+            if outside or (own and all(map(_is_loopback, own))):
+                taken[port] = (outside or others)[0]
             else:
                 inside.add(port)
         self._say(taken)
@@ -76,7 +83,7 @@ class Reservations:
     def can_have_more(self) -> bool:
         """Whether a published port that another program used is free now."""
         return not all(
-            self._kernel.is_port_served(*port, is_ipv6=self._is_ipv6) for port in self._taken
+            self._kernel.is_port_served(*port, self._place(port)) for port in self._taken
         )
 
     def release(self) -> None:
@@ -87,25 +94,51 @@ class Reservations:
 
     def _follow(self, ports: Published, excluding: frozenset[Port]) -> None:
         """Release the ports that are no longer wanted, and note those that are missing."""
+        moved = changed_keys(self._addresses, ports.addresses)
         changed = changed_keys(self._is_served, ports.is_served)
-        for port in (*changed, *sorted(self._excluded ^ excluding)):
-            if port in excluding or not _is_wanted(port, ports.is_served):
-                self._missing.pop(port, None)
-                if port in self._held:
-                    self._held.pop(port).close()
+        self._addresses = ports.addresses
+        for port in moved:
+            self._drop(port)
+        for port in (*changed, *moved, *sorted(self._excluded ^ excluding)):
+            is_here = port not in self._addresses or self._own(port)
+            if port in excluding or not (is_here and _is_wanted(port, ports.is_served)):
+                self._drop(port)
             elif port not in self._held:
                 self._missing[port] = None
         self._is_served, self._excluded = ports.is_served, excluding
 
+    def _drop(self, port: Port) -> None:
+        self._missing.pop(port, None)
+        if port in self._held:
+            self._held.pop(port).close()
+
+    def _own(self, port: Port) -> Sequence[str]:
+        """The addresses of this family that the port is limited to."""
+        return of_family(self._addresses.get(port, ()), is_ipv6=self._is_ipv6)
+
+    def _place(self, port: Port) -> str:
+        """The address to bind."""
+        own = self._own(port)
+        return own[0] if len(own) == 1 and "/" not in own[0] else _ALL[self._is_ipv6]
+
+    def _is_rival(self, address: str, port: Port) -> bool:
+        """Whether a socket at this address gets clients that the published port would get."""
+        if address in ("*", _ALL[self._is_ipv6]):
+            return True
+        own = self._own(port)
+        return matches(own, address) if own else (":" in address) == self._is_ipv6
+
     async def _hold(self, port: Port, plane: DataPlane) -> Sequence[PortUser]:
         """Who has the port."""
         try:
-            self._held[port] = self._kernel.hold_port(*port, is_ipv6=self._is_ipv6)
+            self._held[port] = self._kernel.hold_port(*port, self._place(port))
         except OSError as error:
             # A connection of ours to somewhere may come from this port: that is nobody's service.
             users = await self._kernel.port_users(*port)
-            own = [a for n in plane.networks for a in n.node_addresses(plane.node_id)]
-            others = [user for user in users if _is_rival(user, own, is_ipv6=self._is_ipv6)]
+            inner = plane.own_addresses()
+            others = [
+                u for u in users if u.address not in inner and self._is_rival(u.address, port)
+            ]
             if not others:
                 log.debug(
                     "could not reserve a published port", extra={"port": port, "reason": str(error)}
@@ -125,16 +158,8 @@ class Reservations:
             log.info("published port is free again", extra={"port": f"{number}/{protocol}"})
 
 
-def _is_rival(user: PortUser, own: Collection[str], *, is_ipv6: bool) -> bool:
-    """Whether a socket gets clients of this address family.
-
-    `own` are this node's addresses in cluster networks, which only containers reach.
-    """
-    return user.address == "*" or ((":" in user.address) == is_ipv6 and user.address not in own)
-
-
-def _is_inside(user: PortUser) -> bool:
-    return user.address != "*" and ipaddress.ip_address(user.address).is_loopback
+def _is_loopback(address: str) -> bool:
+    return address != "*" and ipaddress.ip_network(address).is_loopback
 
 
 def _is_wanted(port: Port, is_served: Mapping[Port, bool]) -> bool:

@@ -1,7 +1,7 @@
 """The routing mesh of one host as tables of nftables: one for IPv4, one for bridges.
 
-A published port answers on every address of the node and on 127.0.0.1, whether its tasks are here
-or elsewhere, and tasks see the client's address:
+A published port answers on every address of the node and on 127.0.0.1, or on those that it is limited
+to, whether its tasks are here or elsewhere.  Tasks see the client's address:
 
 *Forward.*  A connection to a local address and a published port is translated to a backend in the
 ingress network.  A backend elsewhere is routed *via its node's bridge* (`routes`), so that its host
@@ -26,7 +26,7 @@ from functools import lru_cache
 import msgspec
 from msgspec.structs import replace
 
-from swarmd.ingress.balance import ipv4, to_ports
+from swarmd.ingress.balance import IPV4, ipv4, to_ports
 from swarmd.ingress.entering import entry_chains, unserved
 from swarmd.ingress.marks import (
     COUNTER_PREFIX,
@@ -57,6 +57,7 @@ from swarmd.model.devices import (
 )
 from swarmd.model.ids import ServiceID
 from swarmd.model.planechanges import TasksHere, is_same_but_tasks, tasks_here
+from swarmd.model.port_addresses import of_family
 
 
 class _Led(msgspec.Struct, frozen=True):
@@ -79,8 +80,8 @@ class _Led(msgspec.Struct, frozen=True):
         come: list[Part] = [*_leading(new), *map(_counter, left)]
         come.append(Set("ports", "type inet_proto . inet_service : verdict", jumps))
         if ports.refused != self.ports.refused:
-            gone += unserved(self.ports.refused)
-            come += unserved(ports.refused)
+            gone += unserved(self.ports.refused, IPV4)
+            come += unserved(ports.refused, IPV4)
         table = self.table.having(come, instead_of=gone)
         return _Led(table, ports, taken, jumps, edited(self.services, counts, left))
 
@@ -169,10 +170,18 @@ def _leading(ways: Iterable[Way]) -> Iterator[Chain | Set]:
         name, count = _chain_name(port), f'counter name "{_counter(way.service_id).name}"'
         if addresses:
             rules = to_ports(name, port.protocol, addresses, port.target_port, slots).rules
-            yield Chain(name, (count, *rules))
+            yield Chain(name, (*_limit(port), count, *rules))
             yield from slots.maps(name)
         else:
-            yield Chain(name, (count, "drop"))
+            yield Chain(name, (*_limit(port), count, "drop"))
+
+
+def _limit(port: PlanePort) -> Iterator[str]:
+    """The rule that leaves a port to the host on all addresses but its own."""
+    if port.addresses:
+        relay = [RELAY_ENTRY] if of_family(port.addresses, is_ipv6=True) else []
+        own = of_family((*port.addresses, *relay), is_ipv6=False)
+        yield f"ip daddr != {{ {', '.join(own)} }} accept"
 
 
 def _frame(
@@ -218,7 +227,11 @@ def _guards(plane: DataPlane, left: Collection[int]) -> Iterator[Chain | Set]:
     forwarded.append("oifname vmap @bridges")
     # From elsewhere only what somebody published.
     inward = f"iifname != {overlay} oifname {overlay}"
-    forwarded += "ct state established accept", f"{inward} ct status dnat accept"
+    forwarded.append("ct state established accept")
+    # A neighbour can route packets for 127.0.0.1 here.  NAT, the engine's too, would hide that.
+    # Under WSL, `loopback0` is the loopback of Windows.
+    forwarded.append('ct original ip daddr 127.0.0.0/8 iifname != "loopback0" drop')
+    forwarded.append(f"{inward} ct status dnat accept")
     forwarded.append(f"{inward} ct state new drop")
     # The engine may leave these open to all, other networks of the swarm too (`overlay.quirks`).
     yield Chain("guard_open", ("ct state related accept", "ct status dnat accept", "drop"))
@@ -258,7 +271,7 @@ def _by_bridge(plane: DataPlane) -> Iterator[Chain | Set]:
 
 def _questions(plane: DataPlane) -> Iterator[Chain]:
     """Containers ask this node's resolver at port 53 of its addresses."""
-    own = ipv4(a for network in plane.networks for a in network.node_addresses(plane.node_id))
+    own = ipv4(plane.own_addresses())
     if own:
         asked = f'ip daddr {{ {", ".join(own)} }} iifname "{BRIDGE_PREFIX}*"'
         rule = f"th dport 53 meta l4proto {{ tcp, udp }} {asked} dnat to :{RESOLVER_PORT}"

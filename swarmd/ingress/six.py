@@ -6,11 +6,13 @@ program uses, is left to the host, as in `rules`.
 
 from collections.abc import Collection, Iterable, Iterator
 
+from swarmd.ingress.balance import IPV6
 from swarmd.ingress.entering import entry_chains, unserved
 from swarmd.ingress.marks import RELAY_NET, RELAY_PORT, TABLE, relay_address
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Published, Taken, Way
 from swarmd.lib.layered import Members
 from swarmd.lib.ruleset import Chain, Set, Table, hook
+from swarmd.model.port_addresses import of_family
 
 IP6TABLES = ("ip6tables", "-w", "5")
 #: The command whose output is read here.
@@ -31,7 +33,7 @@ _RELAYED = ("tcp", "udp")
 class SixRules:
     """Builds the IPv6 table for each change of the published ports.
 
-    A port is one element of a map, so it changes no rule.
+    A port is one element of a map, so it changes no rule.  Only a port with addresses has a rule.
     """
 
     def __init__(self) -> None:
@@ -51,16 +53,26 @@ class SixRules:
         kind = "type inet_service : ipv6_addr"
         maps = (Set(f"relay_{p}", kind, elements) for p, elements in self._elements.items())
         statements = [f"dnat to {p} dport map @relay_{p}:{RELAY_PORT}" for p in _RELAYED]
+        statements += _limited(ports, taken)
         leading = entry_chains(statements, "ip6 daddr ::1", taken.inside)
         # Only who was led there arrives at the relay.
         outside = f'iifname != "lo" ip6 daddr {RELAY_NET} drop'
         guard = Chain("guard_relay", (outside,), hook("filter", "prerouting", -300))
-        return NO_TABLE.having([guard, *unserved(ports.refused), *maps, *leading])
+        return NO_TABLE.having([guard, *unserved(ports.refused, IPV6), *maps, *leading])
 
 
 def _to_relay(ways: Iterable[Way], protocol: str) -> Iterator[str]:
-    numbers = (way.port.published_port for way in ways if way.port.protocol == protocol)
-    return (f"{number} : {relay_address(number)}" for number in numbers)
+    ports = (way.port for way in ways if way.port.protocol == protocol and not way.port.addresses)
+    return (f"{port.published_port} : {relay_address(port.published_port)}" for port in ports)
+
+
+def _limited(ports: Published, taken: Taken) -> Iterator[str]:
+    """A statement for each served port that is limited to some IPv6 addresses."""
+    for (protocol, number), addresses in sorted(ports.addresses.items()):
+        is_served = ports.is_served[protocol, number] and (protocol, number) not in taken.everywhere
+        if is_served and protocol in _RELAYED and (own := of_family(addresses, is_ipv6=True)):
+            asked = f"{protocol} dport {number} ip6 daddr {{ {', '.join(own)} }}"
+            yield f"{asked} dnat to [{relay_address(number)}]:{RELAY_PORT}"
 
 
 def firewall_changes(listed: str, *, is_wanted: bool) -> list[tuple[str, ...]]:

@@ -17,6 +17,7 @@ The other packages share these types.
     sameness      whether two specs are equivalent
     capabilities  Linux capabilities to add and drop
     settings      swarmd's own settings, stored in labels
+    port_addresses  the addresses on which published ports answer, stored in a label
     per_slot      expands the mount option `per=slot`
     dependencies  what a service waits for
     container_options  devices, privileges and sharing, stored in container labels

@@ -142,6 +142,8 @@ class PlanePort(Record, frozen=True, kw_only=True, gc=False):
     target_port: int
     #: without a backend, count and drop first packets: the service scales up, and the client retries
     wakes: bool = False
+    #: a node answers only on its addresses that match one of these; none = on all
+    addresses: tuple[str, ...] = ()
 
 
 class PlaneService(Record, frozen=True, kw_only=True):
@@ -179,6 +181,10 @@ class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
     def ingress(self) -> PlaneNetwork | None:
         """The network of published ports, if this node takes part in it."""
         return next((network for network in self.networks if network.is_ingress), None)
+
+    def own_addresses(self) -> list[str]:
+        """This node's addresses in cluster networks, which only containers reach."""
+        return [a for network in self.networks for a in network.node_addresses(self.node_id)]
 
     def data_paths(self) -> Mapping[NodeID, str]:
         """Where VXLAN of each node is sent."""

@@ -6,6 +6,7 @@ A node says its level when it describes itself.
 import re
 
 from swarmd.model.container_options import NO_OPTIONS, options_of
+from swarmd.model.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
 
 #: The level of a node that reports none.
@@ -77,6 +78,8 @@ PORT_MAP_LEVEL = 7
 IPV6_VIP_LEVEL = 7
 #: Adds to the status of an ended task how long it ran.
 RUN_TIMES_LEVEL = 7
+#: Adds the addresses of published ports, which an older node would ignore.
+PORT_ADDRESSES_LEVEL = 8
 
 
 def feature_level_needed(spec: ServiceSpec) -> int:
@@ -90,6 +93,7 @@ def feature_level_needed(spec: ServiceSpec) -> int:
         NODE_LOCAL_LEVEL if has_local else FIRST_LEVEL,
         CONTAINER_OPTIONS_LEVEL if options_of(spec) != NO_OPTIONS else FIRST_LEVEL,
         STATEFUL_LEVEL if _uses_ordinal(spec) else FIRST_LEVEL,
+        PORT_ADDRESSES_LEVEL if host_bindings(spec) else FIRST_LEVEL,
         ENCRYPTION_LEVEL if spec.is_encrypted else FIRST_LEVEL,
     )
 

@@ -28,6 +28,7 @@ _OF_THE_SERVICE = (
     settings.STRATEGY,
     settings.TOLERATE,
     settings.MIN_RUNNING,
+    settings.PUBLISH_ON,
 )
 #: Targets beyond these are more likely percentages that lack their sign.
 _MANY_CORES = 20

@@ -71,6 +71,8 @@ class ServicePart(Record, frozen=True, kw_only=True, tag="s"):
     stack: str = ""
     part: ServiceNetwork | None = None
     ports: tuple[PlanePort, ...] = ()
+    #: those with addresses; an older node does not see this field, and so does not publish them
+    limited_ports: tuple[PlanePort, ...] = ()
     #: place among the service's networks
     position: int = 0
 
@@ -251,8 +253,9 @@ class _Service:
         if not headers:
             return None
         first, networks = headers[0], tuple(map(self._part, headers))
+        ports = first.ports + first.limited_ports
         return PlaneService(
-            id=first.id, name=first.name, stack=first.stack, networks=networks, ports=first.ports
+            id=first.id, name=first.name, stack=first.stack, networks=networks, ports=ports
         )
 
     def _part(self, header: ServicePart) -> ServiceNetwork:

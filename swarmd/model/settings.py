@@ -57,6 +57,8 @@ SHARE_IMAGE = "swarmd.share-image"
 PRUNE_IMAGES = "swarmd.prune-images"
 #: Ports of the virtual address that lead to other ports of the tasks: `80:8080,53:5353/udp`.
 PORT_MAP = "swarmd.port-map"
+#: The addresses of a node on which published ports answer; see `port_addresses`.
+PUBLISH_ON = "swarmd.publish-on"
 #: `yes` or `no`: whether the service has a virtual IPv6 address in dual-stack networks.
 IPV6_VIP = "swarmd.ipv6"
 _LAST_PORT = 65535

@@ -18,6 +18,7 @@ from swarmd.model.constraints import check_placement, parse_preferences
 from swarmd.model.container_options import check_options
 from swarmd.model.dependencies import parse_dependencies
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
+from swarmd.model.port_addresses import check_addresses
 from swarmd.model.schedule import check_schedule, check_zone, overlaps_runs
 from swarmd.model.settings import (
     ORDERED,
@@ -165,6 +166,7 @@ def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     _check_words(spec)
     _check_name(spec.name)
     _check_labels(spec, stored)
+    check_addresses(spec, stored)
     _check_task(spec.task_template)
     if spec.mode.kind.is_job and spec.update_config is not None:
         raise InvalidArgumentError("Jobs may not have an update config")

@@ -42,6 +42,8 @@ T = TypeVar("T")
 _COMMAND_S = 30.0
 #: Commands at once: more only make each other slower, and the daemon with them.
 _PROCESSES = 4
+#: linux/in.h: a socket of either family may bind an address that the host lacks.
+_FREEBIND = 15
 
 
 class LinuxKernel:
@@ -199,14 +201,14 @@ class LinuxKernel:
         """Write a setting such as `net/ipv4/conf/swb4096/rp_filter`, if this kernel has it."""
         _write_setting(Path("/proc/sys", name), value)
 
-    def hold_port(self, protocol: str, port: int, *, is_ipv6: bool = False) -> socket.socket:
+    def hold_port(self, protocol: str, port: int, address: str) -> socket.socket:
         """Reserve a port by binding it.  A TCP socket does not listen, so connections are refused."""
-        return _bound(protocol, port, is_ipv6=is_ipv6)
+        return _bound(protocol, port, address)
 
-    def is_port_served(self, protocol: str, port: int, *, is_ipv6: bool = False) -> bool:
+    def is_port_served(self, protocol: str, port: int, address: str) -> bool:
         """Whether a program has bound the port.  Connections in TIME_WAIT do not count."""
         try:
-            _bound(protocol, port, socket.SO_REUSEADDR, is_ipv6=is_ipv6).close()
+            _bound(protocol, port, address, socket.SO_REUSEADDR).close()
         except OSError:
             return True
         return False
@@ -277,16 +279,18 @@ class LinuxKernel:
                     await asyncio.wait([running])
 
 
-def _bound(protocol: str, port: int, *options: int, is_ipv6: bool) -> socket.socket:
+def _bound(protocol: str, port: int, address: str, *options: int) -> socket.socket:
     """Raises OSError if the port is in use."""
     kind = socket.SOCK_DGRAM if protocol == "udp" else socket.SOCK_STREAM
+    is_ipv6 = ":" in address
     held = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, kind)
     try:
         if is_ipv6:
             held.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         for option in options:
             held.setsockopt(socket.SOL_SOCKET, option, 1)
-        held.bind(("::" if is_ipv6 else "0.0.0.0", port))  # noqa: S104  nothing is served there
+        held.setsockopt(socket.IPPROTO_IP, _FREEBIND, 1)
+        held.bind((address, port))
     except OSError:
         held.close()
         raise

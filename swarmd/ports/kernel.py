@@ -203,11 +203,11 @@ class Kernel(Protocol):
         """Write /proc/sys/`name` (slashes); no error if the file does not exist."""
         ...
 
-    def hold_port(self, protocol: str, port: int, *, is_ipv6: bool = False) -> HeldPort:
-        """Bind a port of all addresses of a family without serving it.  OSError if it is in use."""
+    def hold_port(self, protocol: str, port: int, address: str) -> HeldPort:
+        """Bind a port without serving it; the host may lack the address.  OSError if it is in use."""
         ...
 
-    def is_port_served(self, protocol: str, port: int, *, is_ipv6: bool = False) -> bool:
+    def is_port_served(self, protocol: str, port: int, address: str) -> bool:
         """Whether a program might be using the port.  A cheap check."""
         ...
 

@@ -6,6 +6,7 @@ from swarmd.model.ids import ServiceID
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.node import Availability, Node, NodeState, Role
 from swarmd.model.service import Service
+from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.spec import ContainerSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.sim.jobs import unfinished
@@ -108,6 +109,7 @@ def _differs(view: View, service: Service, wish: ServiceWish) -> str:
         "networks": tuple(one.target for one in template.networks),
         "host ports": tuple(host_ports(spec)),
         "published ports": tuple(port.published_port for port in service.ports if port.is_ingress),
+        "addresses of ports": spec.labels.get(PUBLISH_ON, ""),
         "replicas": spec.slots,
         "files": names_newest(view, template.container_spec or ContainerSpec()),
     }
@@ -118,6 +120,7 @@ def _differs(view: View, service: Service, wish: ServiceWish) -> str:
         "networks": (network,) if network else (),
         "host ports": (wish.host_port,) if wish.host_port else (),
         "published ports": (wish.published_port,) if wish.published_port else (),
+        "addresses of ports": wish.publish_on,
         "replicas": wish.replicas,
         "files": wish.files,
     }

@@ -322,14 +322,14 @@ class SimKernel:
         """As `Kernel.sysctl`: nobody reads it back."""
         assert name, value
 
-    def hold_port(self, protocol: str, port: int, *, is_ipv6: bool = False) -> _Bound:
+    def hold_port(self, protocol: str, port: int, address: str) -> _Bound:
         """As `Kernel.hold_port`: no other program runs here."""
-        assert protocol, (port, is_ipv6)
+        assert protocol, (port, address)
         return _Bound()
 
-    def is_port_served(self, protocol: str, port: int, *, is_ipv6: bool = False) -> bool:
+    def is_port_served(self, protocol: str, port: int, address: str) -> bool:
         """As `Kernel.is_port_served`."""
-        assert protocol, (port, is_ipv6)
+        assert protocol, (port, address)
         return False
 
     def has_ipv6(self) -> bool:

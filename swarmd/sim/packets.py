@@ -17,6 +17,7 @@ from swarmd.sim.kernel import KernelState
 from swarmd.sim.world import Machine
 
 _PUBLISHED = re.compile(r"tcp \. (\d+) : goto (\w+)")
+_LIMIT = re.compile(r"tcp_(\d+) ip daddr != \{ (.*) \} accept")
 _VIRTUAL = re.compile(r"([\d.]+) : goto (\w+)")
 _BACKEND = re.compile(r"\d+ : ([\d.]+)(?: \. (\d+))?[, ]")
 _ONLY = re.compile(r"dnat to ([\d.]+)(?::(\d+))?$")
@@ -38,6 +39,11 @@ def published(kernel: KernelState) -> Mapping[int, list[Backend]]:
     """The backends of each published TCP port, according to the host's rules."""
     text = kernel.tables[0]
     return {int(port): _chain(text, chain) for port, chain in _PUBLISHED.findall(text)}
+
+
+def limits(kernel: KernelState) -> set[str]:
+    """`ADDRESS:PORT` for each published TCP port that the host's rules limit to an address."""
+    return {f"{address}:{port}" for port, address in _LIMIT.findall(kernel.tables[0])}
 
 
 def virtual(kernel: KernelState, container: Container) -> Mapping[str, list[Backend]]:

@@ -9,9 +9,10 @@ from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.network import Network
 from swarmd.model.node import Node
 from swarmd.model.service import Service
+from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.task import Task
 from swarmd.ports import Container
-from swarmd.sim.packets import Backend, Wire, ask, published, virtual
+from swarmd.sim.packets import Backend, Wire, ask, limits, published, virtual
 from swarmd.sim.world import Machine
 from swarmd.store.view import View
 
@@ -67,6 +68,10 @@ def _ports(view: View, machine: Machine, wire: Wire) -> str:
     }
     if rules != owed:
         return f"published ports lead to {rules}, not {owed}"
+    served = (one for one in view.services().values() if _backends(view, one, ingress))
+    limited = {view.spec(service).labels.get(PUBLISH_ON, "") for service in served} - {""}
+    if limits(machine.host.kernel) != limited:
+        return f"ports are limited to {sorted(limits(machine.host.kernel))}, not {sorted(limited)}"
     for port, leads in rules.items():
         for backend in leads:
             container = wire.routed(machine, ingress, backend.address)

@@ -31,6 +31,12 @@ class ServiceWish(msgspec.Struct, frozen=True, kw_only=True):
     files: tuple[str, ...] = ()
     is_removed: bool = False
 
+    @property
+    def publish_on(self) -> str:
+        """The label that limits the published port to an address; empty = it answers on all."""
+        address = ("", "127.0.0.1", "", "192.0.2.0/24")[self.mark % 4]
+        return f"{address}:{self.published_port}" if address and self.published_port else ""
+
 
 class JobWish(msgspec.Struct, frozen=True, kw_only=True):
     """The expected state of a job."""

@@ -7,6 +7,7 @@ from random import Random
 import msgspec
 
 from swarmd.errors import ConflictError, NotFoundError, SwarmError
+from swarmd.model.settings import PUBLISH_ON
 from swarmd.sim.client import Client, Found
 from swarmd.sim.history import UnansweredError
 from swarmd.sim.jobs import JOBS, JobClients
@@ -204,6 +205,7 @@ def _spec(name: str, wish: ServiceWish, files: Mapping[str, object]) -> bytes:
     return json.dumps(
         {
             "Name": name,
+            "Labels": {PUBLISH_ON: wish.publish_on} if wish.publish_on else {},
             "TaskTemplate": {
                 "ContainerSpec": {"Image": "busybox", "Env": [f"MARK={wish.mark}"], **files},
                 "Resources": {"Reservations": reserved},

@@ -10,6 +10,8 @@ before the start; they derive the MAC address from the address as we do.
 Source: moby daemon/cluster/executor/container/container.go.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
 from swarmd.errors import InvalidArgumentError
@@ -26,6 +28,7 @@ from swarmd.model.labels import (
     TASK_NAME_LABEL,
 )
 from swarmd.model.node import Node, NodeDescription
+from swarmd.model.port_addresses import Key, host_bindings, on_host
 from swarmd.model.spec import (
     SECOND,
     ContainerSpec,
@@ -156,7 +159,7 @@ def container_request(
         healthcheck=container.healthcheck,
         stop_signal=container.stop_signal,
         stop_timeout=_stop_timeout(container),
-        exposed_ports={key: {} for key in _port_bindings(spec)},
+        exposed_ports={key: {} for key in host_config.port_bindings},
     )
     return ContainerRequest(
         name=task_name(task, spec.name),
@@ -314,7 +317,7 @@ def _host_config(
         oom_score_adj=container.oom_score_adj,
         security_opt=security_options(container.privileges),
         log_config=_log_config(spec.task_template.log_driver or task.log_driver),
-        port_bindings=_port_bindings(spec),
+        port_bindings=_port_bindings(spec, networks.host_addresses),
         isolation="" if container.isolation == "default" else container.isolation,
     )
 
@@ -358,14 +361,20 @@ def _log_config(driver: Driver | None) -> LogConfig | None:
     return None if driver is None else LogConfig(driver.name, driver.options)
 
 
-def _port_bindings(spec: ServiceSpec) -> dict[str, tuple[PortBinding, ...]]:
-    """Ports of mode=host; 0 lets the engine choose.  One target may be published several times."""
+def _port_bindings(spec: ServiceSpec, own: Sequence[str]) -> dict[str, tuple[PortBinding, ...]]:
+    """Ports of mode=host; 0 lets the engine choose.  One target may be published several times.
+
+    A port with addresses is bound on those of `own` that match, which may be none.
+    """
     bindings: dict[str, tuple[PortBinding, ...]] = {}
+    limited = host_bindings(spec)
     for port in spec.ports:
         if not port.is_ingress:
             key = f"{port.target_port}/{port.protocol or 'tcp'}"
             published = str(port.published_port) if port.published_port else ""
-            bindings[key] = (*bindings.get(key, ()), PortBinding(published))
+            addresses = limited.get(Key.of(port.protocol, port.published_port, port.target_port))
+            for address in on_host(addresses, own) if addresses else ("",):
+                bindings[key] = (*bindings.get(key, ()), PortBinding(published, address))
     return bindings
 
 

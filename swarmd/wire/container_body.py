@@ -18,10 +18,12 @@ class LogConfig(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"
     config: Labels = NO_LABELS
 
 
-class PortBinding(msgspec.Struct, frozen=True, rename="pascal"):
+class PortBinding(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
     """The host's port for one of the container's; empty = the engine chooses."""
 
     host_port: str
+    #: empty = all addresses
+    host_ip: str = ""
 
 
 class RestartPolicy(msgspec.Struct, frozen=True, rename="pascal"):

@@ -14,8 +14,9 @@ from swarmd.errors import BadRequestError, UnsupportedError
 from swarmd.lib.remembered import Remembered
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import Network
+from swarmd.model.port_addresses import Addresses, addresses_of, port_addresses
 from swarmd.model.service import JobStatus, Service, UpdateStatus
-from swarmd.model.settings import has_ipv6_vip
+from swarmd.model.settings import PUBLISH_ON, has_ipv6_vip
 from swarmd.model.spec import (
     DNSConfig,
     EndpointSpec,
@@ -189,13 +190,29 @@ def _endpoint(
     if spec.uses_vip:
         configs = spec.task_template.networks
         ips += tuple(_VirtualIP(network_id=one.target) for one in configs if one.node_local)
-    ports = _known(service.ports)
+    ports = _with_addresses(_known(service.ports), spec)
     if not (service.ports or ips):
         return _UNUSED
     return _Endpoint(
         spec=encoded(spec.endpoint_spec) if spec.endpoint_spec else _BY_VIP,
         ports=encoded(ports) if ports else None,
         virtual_ips=ips,
+    )
+
+
+class _Port(PortConfig, frozen=True, kw_only=True):
+    #: not in Docker's API
+    host_ips: Addresses = msgspec.field(name="HostIPs", default=())
+
+
+def _with_addresses(ports: tuple[PortConfig, ...], spec: ServiceSpec) -> tuple[PortConfig, ...]:
+    if PUBLISH_ON not in spec.labels:
+        return ports
+    asked = {mode: port_addresses(spec, is_ingress=mode) for mode in (True, False)}
+    return tuple(
+        _Port(**msgspec.structs.asdict(port), host_ips=addresses)
+        for port in ports
+        if (addresses := addresses_of(asked[port.is_ingress], port)) is not None
     )
 
 

@@ -12,6 +12,7 @@ import msgspec
 
 from swarmd.model.ids import NetworkID, ServiceID, Version
 from swarmd.model.network import Network
+from swarmd.model.port_addresses import Addresses, addresses_of, port_addresses
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Attachment, HostPort, Task, TaskStatus
 from swarmd.wire.codec import encoded
@@ -35,6 +36,8 @@ class _Port(msgspec.Struct, frozen=True, rename="pascal", gc=False):
     target_port: int
     published_port: int
     publish_mode: str = "host"
+    #: not in Docker's API
+    host_ips: Addresses | msgspec.UnsetType = msgspec.field(name="HostIPs", default=msgspec.UNSET)
 
 
 class _PortStatus(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
@@ -101,7 +104,7 @@ class TaskEncoder:
                 service_id=task.service_id,
                 slot=task.shown_slot,
                 node_id=task.node_id,
-                status=_status(task.status),
+                status=_status(task.status, spec),
                 desired_state=task.desired_state.value,
                 networks_attachments=list(self._attachments(_places(task, spec))),
                 generic_resources=encoded(task.generic_resources)
@@ -138,7 +141,7 @@ def _places(task: Task, spec: ServiceSpec) -> Iterable[Attachment]:
             yield Attachment(network_id=NetworkID(config.target), addresses=())
 
 
-def _status(status: TaskStatus) -> _Status:
+def _status(status: TaskStatus, spec: ServiceSpec) -> _Status:
     container = status.container
     return _Status(
         timestamp=rfc3339(status.timestamp),
@@ -151,11 +154,14 @@ def _status(status: TaskStatus) -> _Status:
         )
         if container
         else (_NO_CONTAINER if status.state.is_terminal else None),
-        port_status=_PortStatus(tuple(map(_port, status.host_ports)))
+        port_status=_PortStatus(tuple(_ports(status.host_ports, spec)))
         if status.host_ports
         else _NO_PORTS,
     )
 
 
-def _port(port: HostPort) -> _Port:
-    return _Port(port.protocol, port.target_port, port.published_port)
+def _ports(ports: Iterable[HostPort], spec: ServiceSpec) -> Iterable[_Port]:
+    asked = port_addresses(spec, is_ingress=False)
+    for port in ports:
+        addresses = addresses_of(asked, port) or msgspec.UNSET
+        yield _Port(port.protocol, port.target_port, port.published_port, host_ips=addresses)

@@ -31,3 +31,5 @@ class TaskNetworks(Record, frozen=True, kw_only=True):
     dns_options: tuple[str, ...] = ()
     #: names of services, which the engine is not to answer by itself
     names: tuple[str, ...] = ()
+    #: those of the node, outside cluster networks
+    host_addresses: tuple[str, ...] = ()

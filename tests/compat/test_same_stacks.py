@@ -65,7 +65,10 @@ def test_a_file_becomes_the_same_services(twins: Twins, name: str) -> None:
         assert outs[0] == outs[1] == outs[2]
         assert specs[0]
         assert specs[0] == specs[1]
-        if name == "foreign.yml":  # Docker ignores depends_on
+        if name == "foreign.yml":  # Docker ignores depends_on, and a port's address
+            assert (
+                specs[2]["st_wordpress"]["Labels"].pop("swarmd.publish-on") == "127.0.0.1:7000/udp"
+            )
             assert specs[2]["st_wordpress"]["Labels"].pop("swarmd.depends-on") == "st_db:started"
         assert specs[0] == specs[2]
     finally:
@@ -95,9 +98,11 @@ def test_a_file_and_its_env_file_are_read_alike_as_windows_saves_them(
 
 
 def _plain(value: Any) -> Any:
-    """Without the order of keys, what is empty, and how an image is built, which has no effect."""
+    """Without the order of keys, what is empty, and what has no effect in Docker."""
     if isinstance(value, dict):
-        return {k: _plain(part) for k, part in value.items() if k != "build"} or None
+        return {
+            k: _plain(part) for k, part in value.items() if k not in ("build", "host_ip")
+        } or None
     return [_plain(part) for part in value] if isinstance(value, list) else value
 
 

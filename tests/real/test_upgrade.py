@@ -171,6 +171,32 @@ def test_hosts_can_be_downgraded_until_the_last_manager_is_upgraded(
     assert "shop_web" in _swarmd(swarm, 2, "history")
 
 
+@pytest.mark.parametrize("swarm", [PREVIOUS], indirect=True, ids=["level 5"])
+def test_no_older_node_opens_a_port_that_has_an_address(swarm: RealSwarm) -> None:
+    mesh = (*CREATE, "mesh", "--replicas=3", "-p", "127.0.0.1:8080:80", *SERVE)
+    assert "cannot limit a port" in _swarmd(swarm, 1, *mesh, status=1)
+    _upgrade(swarm, 2)
+    for leader in (1, 2):
+        swarm.awaited("it leads", partial(_lead, swarm, leader))
+        refusal = _swarmd(swarm, 2, *mesh, status=1)
+        assert f"too old for ports with an address: {swarm.host(1)}." in refusal
+    _upgrade(swarm, 1)
+    swarm.awaited("the level rises", partial(_swarmd, swarm, 1, *mesh))
+    host = "mode=host,host_ip=127.0.0.1,published=8081,target=80"
+    _swarmd(swarm, 1, *CREATE, "host", "--mode=global", "-p", host, *SERVE)
+    swarm.docker(1, *CREATE, "open", "-p", "8082:80", *SERVE)
+    assert {task.place for task in swarm.settled("host", 2)} == {1, 2}
+    swarm.settled("mesh", 3)
+    for number, port in ((1, 8080), (1, 8081), (3, 8082)):
+        swarm.eventually("it answers", partial(swarm.answers, number, "127.0.0.1", port))
+    for port in (8080, 8081):
+        assert not any(swarm.answers(4, swarm.ip(number), port) for number in swarm.numbers)
+        assert not swarm.answers(3, "127.0.0.1", port)
+    _upgrade(swarm, 3)
+    for port in (8080, 8081):
+        swarm.eventually("it answers", partial(swarm.answers, 3, "127.0.0.1", port))
+
+
 def _lead(swarm: RealSwarm, number: int) -> int:
     if swarm.leader(number) != number:
         _swarmd(swarm, number, "swarm", "transfer-leadership", swarm.host(number))

@@ -18,6 +18,7 @@ import msgspec
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.constraints import topology_terms
 from swarmd.model.ids import NO_NODE, NodeID, TaskID, Version, task_id
+from swarmd.model.port_addresses import host_bindings
 from swarmd.model.sameness import in_one_order
 from swarmd.model.service import Service
 from swarmd.model.spec import Driver, Placement, ServiceSpec, TaskSpec
@@ -264,7 +265,7 @@ class Cleanliness:
 def _compare(old: ServiceSpec, new: ServiceSpec) -> tuple[bool, bool]:
     """(equal, equal but for placement) of what a task is made from."""
     old, new = in_one_order(old), in_one_order(new)
-    if old.endpoint_spec != new.endpoint_spec:
+    if old.endpoint_spec != new.endpoint_spec or host_bindings(old) != host_bindings(new):
         return False, False
     if not set(topology_terms(new)) <= set(topology_terms(old)):
         return False, False  # the node alone cannot tell whether the task may stay

@@ -35,6 +35,11 @@ def a_port_that_leads_to_one_task(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(rules, "to_ports", part)
 
 
+@breaks("a port answers only on its addresses", Seed(0, CALM), "ports are limited to")
+def a_loopback_port_that_is_open(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(rules, "_limit", lambda _port: ())
+
+
 @breaks("a name resolves only within its network", Seed(5, CALM), "resolves to")
 def names_told_to_everybody(patch: pytest.MonkeyPatch) -> None:
     """A resolver that does not look from which network it is asked."""

@@ -148,8 +148,9 @@ def test_ports_have_a_short_and_a_long_syntax(text: str, wanted: list[object]) -
     [
         ("foo", "invalid containerPort: foo"),
         ("a:80", "invalid hostPort: a"),
-        ("1.2.3.4:80:80", "hostip is not supported"),
-        ("[::1]:80:80", "hostip is not supported"),
+        ("localhost:80:80", "invalid IP address: localhost"),
+        ("[fe80::1%eth0]:80:80", "invalid IP address"),
+        ("127.0.0.1:80", "invalid hostPort: 127.0.0.1"),
         ("1.2.3:80:80", "invalid IP address: 1.2.3"),
         ("80:", "no port specified: 80:<empty>"),
         ("80/x", "invalid proto: x"),

@@ -1,7 +1,7 @@
 import pytest
 
 from swarmd.compose.document import Json
-from tests.unit.compose.files import loaded, refusal, service, spec
+from tests.unit.compose.files import loaded, refusal, service, spec, stack
 
 
 def _ports(*written: str) -> list[tuple[int, int, str, str]]:
@@ -60,7 +60,7 @@ def test_long_ports_stay_as_written() -> None:
         ("0", "invalid containerPort: 0"),
         ("'2-1:80'", "invalid hostPort: 2-1"),
         ("'80/icmp'", "invalid proto: icmp"),
-        ("'1:2:3:4'", "invalid port: 1:2:3:4"),
+        ("'1:2:3:4'", "such as 127.0.0.1, [::1] or 10.0.0.0/8"),
         (
             "'1-3:1-2'",
             "invalid ranges specified for container and host Ports: 1-2 and 1-3",
@@ -86,3 +86,35 @@ def test_ports_of_an_endpoint_are_sorted_by_published_port() -> None:
         {"Protocol": "tcp", "TargetPort": 1, "PublishedPort": 100, "PublishMode": "ingress"},
     ]
     assert spec("ports: ['100:1', '20:2', '9']", "EndpointSpec", "Ports") == wanted
+
+
+@pytest.mark.parametrize(
+    ("written", "label", "count"),
+    [
+        ("'127.0.0.1:5432:5432', 80:80", "127.0.0.1:5432", 2),
+        ("'127.0.0.1:53:53/udp', '[::1]:53:53/udp'", "127.0.0.1:53/udp,[::1]:53/udp", 1),
+        ("'::1:6000:6000'", "[::1]:6000", 1),
+        ("'10.1.2.3/8:8000-8002:80-82'", "10.0.0.0/8:8000-8002", 3),
+        ("'[FD00::]/8:80:80', '[fd00::/8]:81:81'", "[fd00::/8]:80-81", 2),
+        ("'127.0.0.1::80'", "127.0.0.1::80", 1),
+        ("{target: 80, published: 81, host_ip: '::1', mode: host}", "[::1]:81", 1),
+        ("'0.0.0.0:80:80', '[::]:81:81', {target: 82, host_ip: 0.0.0.0}", None, 3),
+    ],
+)
+def test_addresses_go_into_the_label(written: str, label: str | None, count: int) -> None:
+    found = spec(f"ports: [{written}]")
+    assert found["Labels"].get("swarmd.publish-on") == label
+    assert len(found["EndpointSpec"]["Ports"]) == count
+    assert "HostIP" not in str(found)
+
+
+def test_a_later_file_replaces_all_addresses_of_a_port_and_keeps_those_of_others() -> None:
+    base = service("ports: ['80:80', '127.0.0.1:53:53', '[::1]:53:53']")
+    found = stack(base, service("ports: ['127.0.0.1:80:80']")).services["shop_web"]
+    assert found["Labels"]["swarmd.publish-on"] == "127.0.0.1:53,127.0.0.1:80,[::1]:53"
+    assert len(found["EndpointSpec"]["Ports"]) == 2
+
+
+def test_a_port_is_not_both_limited_and_open() -> None:
+    error = refusal(service("ports: ['127.0.0.1::80', '80']"))
+    assert "the port to 80/tcp is published on 127.0.0.1 and on all addresses" in str(error)

@@ -248,12 +248,6 @@ def test_forbidden_keys_have_dockers_advice(key: str, advice: str) -> None:
             "networks.default.ipv4_address",
             "addresses are chosen by the swarm",
         ),
-        (
-            "ports: ['127.0.0.1:8080:80']",
-            "ignored",
-            "ports.0",
-            "ignoring IP-address (127.0.0.1:8080:80/tcp) service will listen on '0.0.0.0'",
-        ),
         ("volumes: ['aa:/b:z']", "ignored", "volumes.0", "unknown volume option z"),
         (
             "volumes: ['~/a:/b']",

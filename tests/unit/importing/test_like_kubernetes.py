@@ -122,3 +122,9 @@ def test_an_autoscaler_may_name_the_container() -> None:
 def test_an_autoscaler_does_not_start_a_stopped_workload() -> None:
     metric = {"resource": {"name": "cpu", "target": {"averageValue": 1}}}
     assert (autoscaled(0, metric), autoscaled(1, metric)) == (None, "cpu=1")
+
+
+def test_a_host_port_keeps_its_address() -> None:
+    text = f"{POD}    ports: [{{containerPort: 80, hostPort: 8080, hostIP: 127.0.0.1}}]\n"
+    (port,) = imported(text)[0]["a"]["ports"]
+    assert (port["host_ip"], port["published"], port["mode"]) == ("127.0.0.1", 8080, "host")

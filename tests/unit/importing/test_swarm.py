@@ -91,3 +91,15 @@ def test_a_variable_without_a_value_does_not_read_the_shell(
     text = stack_file(stack)
     assert yaml.safe_load(text)["services"]["db"].get("environment", []) == kept
     assert "because it has no value" in text
+
+
+def test_a_port_keeps_its_addresses_with_its_assigned_number() -> None:
+    (service,) = SWARM["services"]
+    spec = {**service["Spec"], "Labels": {"swarmd.publish-on": "127.0.0.1::80,[::1]::80"}}
+    stack = Stack("files")
+    import_swarm(stack, {**SWARM, "services": [{**service, "Spec": spec}]}, "")
+    text = stack_file(stack)
+    ports = yaml.safe_load(text)["services"]["db"]["ports"]
+    found = [(port["host_ip"], port["published"]) for port in ports]
+    assert found == [("127.0.0.1", 30007), ("::1", 30007)]
+    assert "publish-on" not in text

@@ -124,16 +124,16 @@ class Recorder:
             return self.datagrams
         return "-N DOCKER-USER" if argv[0] == "iptables" else ""
 
-    def hold_port(self, protocol: str, port: int, *, is_ipv6: bool = False) -> "Held":
-        assert not is_ipv6
+    def hold_port(self, protocol: str, port: int, address: str) -> "Held":
+        assert ":" not in address
         if (protocol, port) in self.taken:
             raise OSError(98, "Address already in use")
         held = Held(self, (protocol, port))
         self.held.add((protocol, port))
         return held
 
-    def is_port_served(self, protocol: str, port: int, *, is_ipv6: bool = False) -> bool:
-        assert not is_ipv6
+    def is_port_served(self, protocol: str, port: int, address: str) -> bool:
+        assert ":" not in address
         return (protocol, port) in self.taken
 
     def has_ipv6(self) -> bool:

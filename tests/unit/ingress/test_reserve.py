@@ -1,6 +1,7 @@
 """A program that listens at a published port keeps it."""
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.ingress.published import NO_PORTS
 from swarmd.ingress.reserve import Reservations
@@ -47,3 +48,26 @@ async def test_a_program_keeps_its_port_where_it_gets_clients(addresses, is_ipv6
     assert (f"nginx (pid 7) on {addresses and addresses[-1]}" in str(reservations.warnings)) == (
         kept == "everywhere"
     )
+
+
+@pytest.mark.parametrize(
+    ("limit", "address", "is_kept"),
+    [
+        ("127.0.0.1", "127.0.0.1", True),
+        ("127.0.0.1", "0.0.0.0", True),
+        ("127.0.0.1", "127.0.0.53", False),
+        ("127.0.0.1", "192.0.2.7", False),
+        ("192.0.2.0/24", "192.0.2.7", True),
+        ("192.0.2.0/24", "127.0.0.1", False),
+        ("::1", "0.0.0.0", False),
+    ],
+)
+async def test_a_port_with_an_address_meets_only_the_programs_there(limit, address, is_kept):
+    whole = plane()
+    services = tuple(
+        replace(one, ports=tuple(replace(port, addresses=(limit,)) for port in one.ports))
+        for one in whole.services
+    )
+    ports = NO_PORTS.following(replace(whole, services=services))
+    taken = await Reservations(Busy([address])).take(ports)
+    assert (PORT in taken.everywhere, PORT in taken.inside) == (is_kept, False)

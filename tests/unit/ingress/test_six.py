@@ -107,13 +107,13 @@ class SixRecorder(Recorder):
     async def run(self, *argv: str) -> int:
         return 1 if argv[0] == "test" else await super().run(*argv)
 
-    def hold_port(self, protocol: str, port: int, *, is_ipv6: bool = False):
-        assert is_ipv6
-        return super().hold_port(protocol, port)
+    def hold_port(self, protocol: str, port: int, address: str):
+        assert ":" in address
+        return super().hold_port(protocol, port, "")
 
-    def is_port_served(self, protocol: str, port: int, *, is_ipv6: bool = False) -> bool:
-        assert is_ipv6
-        return super().is_port_served(protocol, port)
+    def is_port_served(self, protocol: str, port: int, address: str) -> bool:
+        assert ":" in address
+        return super().is_port_served(protocol, port, "")
 
 
 async def told(loop: RelayLoop, wanted: DataPlane, *, is_look: bool = False) -> None:

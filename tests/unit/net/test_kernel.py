@@ -61,8 +61,8 @@ def test_a_held_port_is_refused_to_others_and_to_clients_and_is_free_again() -> 
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         with pytest.raises(OSError, match="in use"):
-            kernel.hold_port("tcp", port)
-    held = kernel.hold_port("tcp", port)
+            kernel.hold_port("tcp", port, "0.0.0.0")
+    held = kernel.hold_port("tcp", port, "0.0.0.0")
     with pytest.raises(OSError, match="in use"):
         socket.create_server(("127.0.0.1", port))
     with pytest.raises(ConnectionRefusedError):
@@ -75,10 +75,10 @@ def test_a_port_is_held_on_addresses_of_one_family() -> None:
     kernel = LinuxKernel()
     with socket.create_server(("::1", 0), family=socket.AF_INET6) as server:
         port = server.getsockname()[1]
-        kernel.hold_port("tcp", port).close()
-        assert kernel.is_port_served("tcp", port, is_ipv6=True)
+        kernel.hold_port("tcp", port, "0.0.0.0").close()
+        assert kernel.is_port_served("tcp", port, "::")
         with pytest.raises(OSError, match="in use"):
-            kernel.hold_port("tcp", port, is_ipv6=True)
+            kernel.hold_port("tcp", port, "::")
 
 
 async def test_tasks_that_stop_together_share_a_sweep_of_conntrack(monkeypatch) -> None:

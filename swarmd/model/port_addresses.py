@@ -1,0 +1,270 @@
+"""The addresses of a node on which a published port answers.
+
+Docker's ports have no field for them, so they are in the service label `swarmd.publish-on`:
+`127.0.0.1:5432,[::1]:5432,10.0.0.0/8:8000-8002/udp`.  `127.0.0.1::80` means the port to target 80
+whose number the swarm chooses.  A port that the label does not name answers on all addresses.
+"""
+
+import ipaddress
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.settings import PUBLISH_ON
+
+if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
+    from swarmd.model.spec import PortConfig, ServiceSpec
+    from swarmd.model.task import HostPort
+
+#: Addresses and prefixes in normal form; none = all addresses.
+Addresses: TypeAlias = tuple[str, ...]
+#: A port as in Docker's API.  It may have one address under `HOST_IP`.
+_Json: TypeAlias = Mapping[str, Any]
+HOST_IP = "HostIP"
+
+_SHORT = re.compile(r"(.*):([^:\[\]]*:[^:\[\]]*)")
+_ENTRY = re.compile(
+    r"(\[[^\]]+\]|[^:\[\]]+):(:?)([1-9][0-9]{0,4})(?:-([1-9][0-9]{0,4}))?(?:/(tcp|udp|sctp))?"
+)
+_LAST_PORT = 65535
+#: For one port, and in one label.
+_MOST_OF_PORT, _MOST = 32, 65536
+#: For all ports of a service whose label an older leader stored unchecked.
+_IF_INVALID = ("127.0.0.1",)
+
+
+class Key(NamedTuple):
+    """How the label names a port: by its published number, or else by its target."""
+
+    protocol: str
+    is_target: bool
+    number: int
+
+    @classmethod
+    def of(cls, protocol: str | None, published: int | None, target: int) -> "Key":
+        """The key of a port in a spec."""
+        return cls((protocol or "tcp").lower(), not published, published or target)
+
+    def __str__(self) -> str:
+        return f"{'the port to ' if self.is_target else 'port '}{self.number}/{self.protocol}"
+
+
+def split_short(text: str) -> tuple[str, str]:
+    """The address in a port's short syntax, or "", and the rest."""
+    found = _SHORT.fullmatch(text)
+    return (found[1], found[2]) if found else ("", text)
+
+
+def normal_address(text: str) -> str:
+    """An address or prefix in normal form; empty if it stands for all, as `0.0.0.0` does.
+
+    Raises InvalidArgumentError.
+    """
+    bare = re.sub(r"\A\[(.*)\](/[0-9]+)?\Z", r"\1\2", text)
+    try:
+        network = ipaddress.ip_network(bare or "::", strict=False)
+    except ValueError:
+        network = None
+    if network is None or "%" in bare or getattr(network.network_address, "ipv4_mapped", None):
+        raise InvalidArgumentError(
+            f"invalid IP address: {text}: write an address or a prefix, such as 127.0.0.1, [::1] "
+            "or 10.0.0.0/8"
+        )
+    if network.num_addresses > 1:
+        return str(network)
+    return "" if network.network_address.is_unspecified else str(network.network_address)
+
+
+def bracketed(address: str) -> str:
+    """An address or prefix as it stands before a port."""
+    return f"[{address}]" if ":" in address else address
+
+
+def of_family(addresses: Iterable[str], *, is_ipv6: bool) -> list[str]:
+    """The addresses of one family, with overlapping ones merged."""
+    networks: list[Any] = [ipaddress.ip_network(a) for a in addresses if (":" in a) == is_ipv6]
+    merged = ipaddress.collapse_addresses(networks)
+    return [str(one if one.num_addresses > 1 else one.network_address) for one in merged]
+
+
+def matches(addresses: Iterable[str], address: str) -> bool:
+    """Whether one of the addresses or prefixes has `address`."""
+    own = ipaddress.ip_address(address)
+    return any(own in ipaddress.ip_network(one) for one in addresses)
+
+
+def on_host(addresses: Addresses, own: Iterable[str]) -> list[str]:
+    """The addresses that a host with the addresses `own` can bind."""
+    found = {one for one in own if matches(addresses, one)}
+    # A host lists only the first of its loopback addresses.  A link-local one would need a zone.
+    found |= {one for one in addresses if "/" not in one and ipaddress.ip_address(one).is_loopback}
+    return sorted(one for one in found if not one.startswith("fe80:"))
+
+
+# ---- the label
+
+
+@lru_cache(maxsize=16)
+def _parsed(label: str) -> Mapping[Key, Addresses]:
+    """Raises InvalidArgumentError."""
+    found: dict[Key, set[str]] = {}
+    count = 0
+    for entry in label.replace(",", " ").split():
+        address, keys = _entry(entry)
+        for key in keys:
+            count += 1
+            found.setdefault(key, set()).add(address)
+            if count > _MOST or len(found[key]) > _MOST_OF_PORT:
+                raise InvalidArgumentError(
+                    f"a port may have {_MOST_OF_PORT} addresses, and a service {_MOST} in all: "
+                    "use prefixes"
+                )
+    return {key: tuple(sorted(addresses)) for key, addresses in found.items()}
+
+
+def _entry(entry: str) -> tuple[str, Iterator[Key]]:
+    if (found := _ENTRY.fullmatch(entry)) and (address := normal_address(found[1])):
+        first, last = int(found[3]), int(found[4] or found[3])
+        if first <= last <= _LAST_PORT:
+            protocol, is_target = found[5] or "tcp", bool(found[2])
+            return address, (Key(protocol, is_target, n) for n in range(first, last + 1))
+    raise InvalidArgumentError(
+        f"{entry} is not one address and a published port: write 127.0.0.1:5432 or "
+        "[::1]:8000-8002/udp"
+    )
+
+
+def _named(labels: Mapping[str, str], keys: Iterable[Key]) -> dict[Key, Addresses]:
+    try:
+        named = _parsed(labels.get(PUBLISH_ON, ""))
+    except InvalidArgumentError:
+        return dict.fromkeys(keys, _IF_INVALID)
+    return {key: named.get(key, ()) for key in keys}
+
+
+def _entries(ports: Iterable[tuple[str, Key]]) -> Iterator[str]:
+    """Consecutive ports of one address become a range."""
+    wanted = set(ports)
+    for address, key in sorted(wanted):
+        if (address, key._replace(number=key.number - 1)) not in wanted:
+            last = key.number
+            while (address, key._replace(number=last + 1)) in wanted:
+                last += 1
+            numbers = f"{key.number}-{last}" if last > key.number else last
+            protocol = "" if key.protocol == "tcp" else f"/{key.protocol}"
+            yield f"{bracketed(address)}:{':' * key.is_target}{numbers}{protocol}"
+
+
+# ---- for clients
+
+
+def to_label(
+    ports: Iterable[_Json], given: str = ""
+) -> tuple[list[dict[str, Any]], dict[str, str]]:
+    """Move the ports' addresses into the label; a port with several addresses becomes one.
+
+    Returns the ports, and the label if there is one.  `given` is a label that the user wrote.
+    Raises InvalidArgumentError.
+    """
+    plain: dict[object, dict[str, Any]] = {}
+    limited: list[tuple[str, Key]] = []
+    unlimited: set[Key] = set()
+    for place, port in enumerate(ports):
+        rest = {name: value for name, value in port.items() if name != HOST_IP}
+        if address := port.get(HOST_IP):
+            limited.append((address, key_of(port)))
+            same = key_of(port), port["TargetPort"], port.get("PublishMode") or "ingress"
+            plain.setdefault(same, rest)
+        else:
+            unlimited.add(key_of(port))
+            plain[place] = rest
+    for address, key in limited:
+        if key in unlimited:
+            raise InvalidArgumentError(
+                f"{key} is published on {address} and on all addresses: remove one of the two"
+            )
+    label = ",".join(filter(None, (given, *_entries(limited))))
+    return list(plain.values()), {PUBLISH_ON: label} if label else {}
+
+
+def from_label(ports: Sequence[_Json], labels: Mapping[str, str]) -> list[dict[str, Any]]:
+    """The reverse of `to_label`: a port with addresses is listed once for each."""
+    named = _named(labels, map(key_of, ports))
+    return [
+        {**port, HOST_IP: address} if address else dict(port)
+        for port in ports
+        for address in named[key_of(port)] or ("",)
+    ]
+
+
+def key_of(port: _Json) -> Key:
+    """The key of a port as Docker's API has it."""
+    return Key.of(port.get("Protocol"), port.get("PublishedPort"), port.get("TargetPort", 0))
+
+
+# ---- for the daemon
+
+
+def port_addresses(spec: "ServiceSpec", *, is_ingress: bool) -> dict[Key, Addresses]:
+    """The addresses of each port that the spec has in one mode."""
+    ports = (port for port in spec.ports if port.is_ingress == is_ingress)
+    return _named(spec.labels, [Key.of(p.protocol, p.published_port, p.target_port) for p in ports])
+
+
+def addresses_of(ports: Mapping[Key, Addresses], port: "PortConfig | HostPort") -> Addresses | None:
+    """Look up a port whose number may have been chosen since; None if the spec lacks the port."""
+    unnumbered = ports.get(Key.of(port.protocol, 0, port.target_port))
+    return ports.get(Key.of(port.protocol, port.published_port, port.target_port), unnumbered)
+
+
+def host_bindings(spec: "ServiceSpec") -> dict[Key, Addresses]:
+    """The ports of mode host that have addresses.  The engine binds them for a container's life."""
+    if PUBLISH_ON not in spec.labels:
+        return {}
+    return {key: one for key, one in port_addresses(spec, is_ingress=False).items() if one}
+
+
+def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
+    """Raise InvalidArgumentError if a new label is invalid, or names a port that the spec lacks.
+
+    Docker's command keeps the label when it removes a port.
+    """
+    if stored and stored.labels.get(PUBLISH_ON) == spec.labels.get(PUBLISH_ON):
+        return
+    try:
+        named = _parsed(spec.labels.get(PUBLISH_ON, ""))
+    except InvalidArgumentError as error:
+        raise InvalidArgumentError(f"label {PUBLISH_ON}: {error}") from error
+    if unknown := named.keys() - _all_ports(spec).keys():
+        raise InvalidArgumentError(
+            f"label {PUBLISH_ON} names {min(unknown)}, which the service does not publish: give "
+            "the published port, not the target"
+        )
+
+
+def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
+    """A warning if an update opens a target that had addresses, as `docker stack deploy` does."""
+    before, after = _by_target(old), _by_target(new)
+    for (protocol, target), addresses in before.items():
+        if all(addresses) and not all(after.get((protocol, target), ())):
+            text = (
+                f"target port {target}/{protocol} was published only on {', '.join(addresses[0])}, "
+                "and is now open on all addresses"
+            )
+            return [text]
+    return []
+
+
+def _by_target(spec: "ServiceSpec") -> dict[tuple[str, int], list[Addresses]]:
+    named = _all_ports(spec)
+    found: dict[tuple[str, int], list[Addresses]] = {}
+    for port in spec.ports:
+        key = Key.of(port.protocol, port.published_port, port.target_port)
+        found.setdefault((key.protocol, port.target_port), []).append(named[key])
+    return found
+
+
+def _all_ports(spec: "ServiceSpec") -> dict[Key, Addresses]:
+    return port_addresses(spec, is_ingress=True) | port_addresses(spec, is_ingress=False)
