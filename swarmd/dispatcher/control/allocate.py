@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 import msgspec
 
 from swarmd.dispatcher.control.addresses import (
+    DYNAMIC_PORTS,
     free_addresses,
     free_port,
     next_vni,
@@ -241,23 +242,31 @@ def no_address(view: View, network: Network) -> str:
 
 def allocate_ports(view: View, service: Service, spec: ServiceSpec) -> tuple[PortConfig, ...]:
     """The spec's ports with published ports filled in; earlier allocations are kept."""
-    before = {_port_key(port): port.published_port for port in service.ports}
-    asks = [p for p in spec.ports if p.is_ingress and not p.published_port]
+    numbers = _kept_numbers(service, spec)
     taken: dict[str, set[int]] = {}
-    if any(_port_key(port) not in before for port in asks):
+    if any(port.is_ingress and not n for port, n in zip(spec.ports, numbers, strict=True)):
         taken = _taken_ports(view, service)
-        for port in spec.ports:
-            kept = port.published_port or before.get(_port_key(port), 0)
-            taken.setdefault(port.protocol, set()).add(kept)
+        for port, number in zip(spec.ports, numbers, strict=True):
+            taken.setdefault(port.protocol, set()).add(number)
     ports = []
-    for port in spec.ports:
-        published = port.published_port or before.get(_port_key(port), 0)
+    for port, number in zip(spec.ports, numbers, strict=True):
+        published = number
         if port.is_ingress and not published:
             used = taken.setdefault(port.protocol, set())
             published = free_port(used) or 0
             used.add(published)
         ports.append(msgspec.structs.replace(port, published_port=published))
     return tuple(ports)
+
+
+def _kept_numbers(service: Service, spec: ServiceSpec) -> list[int]:
+    """For each port of the spec its own number, else one that it had and no other has, else 0."""
+    asked = {(port.protocol, port.published_port) for port in spec.ports}
+    had: dict[tuple[str, str, int, str], list[int]] = {}
+    for port in sorted(service.ports, key=lambda port: port.published_port not in DYNAMIC_PORTS):
+        if (port.protocol, port.published_port) not in asked:
+            had.setdefault(_port_key(port), []).append(port.published_port)
+    return [port.published_port or (had.get(_port_key(port)) or [0]).pop(0) for port in spec.ports]
 
 
 def _port_key(port: PortConfig) -> tuple[str, str, int, str]:

@@ -105,3 +105,11 @@ async def test_a_plan_shows_the_address_before_the_port(api: Api):
     fields = of_spec(view, view.spec(view.service_named("web")))
     ports = [item for name, item in fields if name == "ports"]
     assert ports == ["127.0.0.1:5432:5433/tcp", "[::1]::80/tcp"]
+
+
+async def test_a_chosen_number_stays_beside_other_ports_to_the_same_target(api: Api):
+    await allocated(api, "", WEB, WEB, {**WEB, "PublishedPort": 8080})
+    view = api.cluster.view()
+    web = view.service_named("web")
+    assert [port.published_port for port in web.ports] == [30000, 30001, 8080]
+    assert allocate_ports(view, web, view.spec(web)) == web.ports
