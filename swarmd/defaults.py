@@ -9,6 +9,8 @@ USER_HEADER = "x-swarmd-user"
 DEPLOYMENT_HEADER = "x-swarmd-deployment"
 #: In the answer to a ping: the feature level of the daemon.
 LEVEL_HEADER = "swarmd-feature-level"
+#: The longest message of a deployment.
+MESSAGE_CHARS = 200
 
 #: TCP port for calls between nodes.
 NODE_PORT = 2377

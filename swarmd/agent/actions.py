@@ -64,6 +64,8 @@ class Create(_Tagged, frozen=True, kw_only=True):
     spec: ServiceSpec
     #: the spec's, with its digest if that is known
     image: str
+    #: the id of an image to use instead, if it is still here and has lost that name to another
+    local_image: str = ""
     networks: TaskNetworks
     #: folder of its secrets and configs; empty if it has none
     files_at: str = ""
@@ -140,6 +142,8 @@ class Created(_Tagged, frozen=True, kw_only=True):
     """The container is there, with all its endpoints."""
 
     container_id: str
+    #: the id of the version's local image, if that is gone and the tag stands in for it
+    lost_image: str = ""
 
 
 class Inspected(_Tagged, frozen=True, kw_only=True):

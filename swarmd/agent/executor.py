@@ -229,12 +229,13 @@ class Executor:
         place = self._place()
         if place is None:
             return _NO_PLACE
+        image = await self._image(action)
         request = container_request(
             action.task,
             action.spec,
             place,
             action.networks,
-            image=action.image,
+            image=image or action.image,
             files_at=action.files_at,
         )
         for mount in request.volumes:
@@ -242,7 +243,17 @@ class Executor:
             if there is not None and (conflict := volume_conflict(mount, there)):
                 raise PreconditionError(conflict)
         async with self._networks.local.standing(request.node_local):
-            return Created(container_id=await self._made(action.task, request))
+            container_id = await self._made(action.task, request)
+        return Created(container_id=container_id, lost_image="" if image else action.local_image)
+
+    async def _image(self, action: Create) -> str:
+        """The name or id of the version's image; empty if its local image is gone."""
+        if action.local_image:
+            named = await self._engine.inspect_image(action.image)
+            if named is None or named.id != action.local_image:
+                is_here = await self._engine.inspect_image(action.local_image)
+                return action.local_image if is_here else ""
+        return action.image
 
     async def _made(self, task: Task, request: ContainerRequest) -> str:
         """The container's id."""

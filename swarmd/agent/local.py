@@ -75,6 +75,10 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     image_id: str = ""
     #: the digest that the first node pulled for this spec version; empty = unknown or unavailable
     digest: str = ""
+    #: a digest that could not be pulled, or a local image that is gone: the tag stands in for it
+    lost_image: str = ""
+    #: without a digest: the id of the image that this version has run here; empty = none yet
+    local_image: str = ""
     #: value of X-Registry-Auth; None = needed, but lost with the last process
     registry_auth: str | None = ""
     networks: TaskNetworks | None = None
@@ -90,10 +94,10 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     exit_code: int | None = None
     #: the container was seen unstarted, and no start was requested since
     is_unstarted: bool = False
-    #: another program signalled the container, which has not been seen running since
-    is_signalled: bool = False
-    #: the container ended because the engine or the host stopped
+    #: the engine went away, and the container has not been seen running since
     is_cut_off: bool = False
+    #: the container was started before the host's last boot
+    is_of_earlier_boot: bool = False
     #: the engine's error message if it refused the start
     start_error: str = ""
     #: actions that failed in a row, and the time before which none is tried again
@@ -129,6 +133,11 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
         """The image reference to pull and run, pinned to its digest if that is known."""
         image = container_spec(self.spec).image
         return f"{image}@{self.digest}" if self.digest and is_mutable(image) else image
+
+    @property
+    def pinned_image(self) -> str:
+        """The id of the local image to run, if there is one.  A job's run takes the newest build."""
+        return "" if self.digest or self.spec.mode.kind.is_job else self.local_image
 
     @property
     def reference(self) -> str:

@@ -30,7 +30,7 @@ _SETTLE_S = 1.0
 _RETRY_MOST_S = 1.0
 
 #: What may change a task's status; health is "health_status: healthy" and the like.
-_TELLING = ("start", "die", "destroy", "oom", "pause", "unpause", "health_status", "rename", "kill")
+_TELLING = ("start", "die", "destroy", "oom", "pause", "unpause", "health_status", "rename")
 
 
 #: What changes who is in a network, or under which name.
@@ -66,34 +66,56 @@ class EngineWatch:
         self._suspicion.ring()
 
     async def run(self, worker: Worker, changed: Callable[[], None]) -> None:
-        """Watch the engine until cancelled.  Calls `changed` after notifying the worker."""
-        backoff = Backoff(
-            self._random.uniform, first_s=self._config.retry_first_s, most_s=_RETRY_MOST_S
-        )
+        """Watch the engine until cancelled.  Calls `changed` after notifying the worker.
+
+        An engine that shuts down refuses calls first, then stops the containers, and ends its event
+        stream last.  A slow engine keeps the stream open.  So only its end shows a restart,
+        or the engine's start id if this process was not there to see that.
+        """
+        backoff = self._backoff()
         loop = asyncio.get_running_loop()
         while True:
-            if await self._ask():
-                self.finds += 1
-                worker.engine_found()
-                changed()
-                began = loop.time()
-                failure = await first_end(
-                    self._follow_events(worker, changed),
-                    self._look_again(worker, changed),
-                    self._check_health(),
-                    expected=(EngineError, TimeoutError),
-                )
-                worker.engine_silent()
-                log.info(
-                    "lost the engine's events, subscribing again",
-                    extra={"reason": str(failure or "no answer")},
-                )
-                if loop.time() - began > self._config.look_s:
-                    backoff.reset()
-            else:
-                worker.engine_lost()
-                changed()
+            await self._await_answer(worker, changed)
+            began = loop.time()
+            failure = await first_end(
+                self._follow_events(worker, changed),
+                self._follow_health(worker, changed),
+                expected=(EngineError,),
+            )
+            has_ended = isinstance(failure, EngineError) and failure.is_unreachable
+            if has_ended and not (self.info and self.info.has_live_restore):
+                worker.engine_stopped()
+            log.info("lost the engine's events, subscribing again", extra={"reason": str(failure)})
+            if loop.time() - began > self._config.look_s:
+                backoff.reset()
             await asyncio.sleep(backoff.next_s())
+
+    async def _follow_health(self, worker: Worker, changed: Callable[[], None]) -> None:
+        """Inspect the containers while the engine answers, and wait for it while it does not."""
+        while True:
+            self.finds += 1
+            is_restored = self.info is None or self.info.has_live_restore
+            worker.engine_found(self.info.start_id if self.info and not is_restored else "")
+            changed()
+            await first_end(
+                self._look_again(worker, changed),
+                self._check_health(),
+                expected=(EngineError, TimeoutError),
+            )
+            if self.is_reachable:  # a call failed, and the next one may
+                await asyncio.sleep(_RETRY_MOST_S)
+            await self._await_answer(worker, changed)
+
+    async def _await_answer(self, worker: Worker, changed: Callable[[], None]) -> None:
+        backoff = self._backoff()
+        while not await self._ask():
+            worker.engine_lost()
+            changed()
+            await asyncio.sleep(backoff.next_s())
+
+    def _backoff(self) -> Backoff:
+        first_s = self._config.retry_first_s
+        return Backoff(self._random.uniform, first_s=first_s, most_s=_RETRY_MOST_S)
 
     async def _ask(self) -> bool:
         """Whether the engine answers; remembers what it said."""
@@ -165,8 +187,6 @@ def _pass_on(event: EngineEvent, worker: Worker) -> None:
     task_id, exit_code = TaskID(event.labels[TASK_ID_LABEL]), event.labels.get("exitCode", "")
     if event.action == "start":
         worker.started(task_id)
-    elif event.action == "kill":
-        worker.signalled(task_id)
     elif event.action == "die" and exit_code.isdecimal():
         worker.died(task_id, event.id, int(exit_code))
     else:

@@ -21,8 +21,8 @@ class Outbox:
         #: nanoseconds that a status which nobody waits for may wait
         self._patience = patience
         self._statuses: dict[TaskID, TaskStatus] = {}
-        #: digests of images, which go along with the next report
-        self._images: dict[SpecKey, str] = {}
+        #: digests and ids of images, which go along with the next report
+        self._images: dict[SpecKey, FoundImage] = {}
         #: when the next report is due; None = nothing is queued
         self.due_at: Timestamp | None = None
 
@@ -40,16 +40,16 @@ class Outbox:
             due_at = now + self._patience // 4
         self.due_at = due_at if self.due_at is None else min(self.due_at, due_at)
 
-    def found(self, version: SpecKey, digest: str) -> None:
-        """Queue the digest of the image that was pulled for a spec version."""
-        self._images[version] = digest
+    def found(self, version: SpecKey, *, digest: str = "", image_id: str = "") -> None:
+        """Queue the digest that was pulled for a spec version, or else the id of its local image."""
+        if digest or version not in self._images:
+            self._images[version] = FoundImage(
+                service_id=version[0], version=version[1], digest=digest, image_id=image_id
+            )
 
     def images(self) -> tuple[FoundImage, ...]:
-        """The queued image digests.  They stay queued until acknowledged."""
-        return tuple(
-            FoundImage(service_id=service_id, version=version, digest=digest)
-            for (service_id, version), digest in self._images.items()
-        )
+        """The queued images.  They stay queued until acknowledged."""
+        return tuple(self._images.values())
 
     def take(self, count: int) -> tuple[StatusUpdate, ...]:
         """Up to `count` statuses, oldest first.  They stay queued until acknowledged."""
@@ -61,7 +61,8 @@ class Outbox:
     ) -> None:
         """Drop what a manager has received.  Statuses that changed meanwhile stay queued."""
         for image in images:
-            self._images.pop((image.service_id, image.version), None)
+            if self._images.get(version := (image.service_id, image.version)) == image:
+                del self._images[version]
         for update in updates:
             if self._statuses.get(update.task_id) == update.status:
                 del self._statuses[update.task_id]

@@ -67,8 +67,8 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
             change = {"networks": networks}
         case FilesReady(files_at=files_at):
             change = {"files_at": files_at}
-        case Created(container_id=container_id):
-            change = _created(local, container_id)
+        case Created(container_id=container_id, lost_image=lost):
+            change = _created(local, container_id) | {"lost_image": lost or local.lost_image}
         case Inspected(container=container):
             change = _inspected(local, container, rules)
         case Done():
@@ -86,7 +86,7 @@ def _pulled(local: Local, pulled: Pulled) -> dict[str, object]:
         return {"image": Image.TRIED if pulled.digest == local.digest else Image.MISSING}
     if local.digest and (pulled.error or pulled.is_late):
         # The registry has it no more, or is away: the name alone has to do.
-        return {"digest": "", "image": Image.ASSUMED}
+        return {"digest": "", "lost_image": local.digest, "image": Image.ASSUMED}
     image = Image.ASSUMED if pulled.is_late else Image.TRIED
     return {"image": image, "pull_error": pulled.error}
 
@@ -103,7 +103,6 @@ def _created(local: Local, container_id: str) -> dict[str, object]:
         "conflict": "",
         "is_doubtful": False,
         "is_unstarted": True,
-        "is_signalled": False,
         "is_cut_off": False,
         "start_error": "",
         # It was there.  If both are removed before the start, it is pulled again.
@@ -130,8 +129,8 @@ def _inspected(local: Local, container: Container | None, rules: Rules) -> dict[
         "conflict": "",
         "is_name_foreign": False,
         "is_doubtful": not known and is_half_made,
-        "is_signalled": local.is_signalled and has_ended,
-        "is_cut_off": local.is_cut_off and has_ended,
+        "is_cut_off": local.is_cut_off
+        and (has_ended or bool(local.start_error or container.error)),
         "is_unstarted": container.status == "created"
         or (is_going(container) and not container.started_at),
     }

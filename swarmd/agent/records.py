@@ -36,6 +36,8 @@ class SavedMemories(Record, frozen=True, kw_only=True):
     cluster_id: ClusterID
     #: the host's boot id when this was written
     boot: str = ""
+    #: `EngineInfo.start_id` then
+    engine_start: str = ""
     memories: tuple[Memory, ...] = ()
 
 

@@ -7,10 +7,15 @@ from swarmd.agent.local import Local
 from swarmd.agent.payloads import RegistryCredentials
 from swarmd.agent.records import FORMAT, Saved, SavedAssignments, SavedMemories
 from swarmd.agent.task import Rules, not_behind
+from swarmd.model.task import TaskState
 
 
 def to_save(
-    tasks: Iterable[Local], assigned: AssignedSet, credentials: RegistryCredentials, rules: Rules
+    tasks: Iterable[Local],
+    assigned: AssignedSet,
+    credentials: RegistryCredentials,
+    rules: Rules,
+    engine_start: str,
 ) -> Saved:
     """The records from which the worker can continue after a restart."""
     assignments = SavedAssignments(
@@ -25,6 +30,7 @@ def to_save(
         format=FORMAT,
         cluster_id=rules.cluster_id,
         boot=rules.boot,
+        engine_start=engine_start,
         memories=tuple(local.memory for local in tasks),
     )
     # Before the first complete set there is nothing that would be safe to act on.
@@ -43,11 +49,14 @@ def restored(
     boot = saved.boot if saved else ""
     for task in assigned.tasks.values():
         stored = assigned.spec_of(task)
+        memory = not_behind(memories.get(task.id), task)
+        has_begun = memory.status.state.rank >= TaskState.STARTING.rank
         yield Local(
             task=task,
             spec=stored.spec,
             digest=stored.digest,
-            memory=not_behind(memories.get(task.id), task),
+            local_image=stored.local_images.get(task.node_id, ""),
+            memory=memory,
             registry_auth=credentials.registry_auth(task.service_id, stored.spec.image),
-            is_cut_off=bool(boot) and boot != rules.boot,
+            is_of_earlier_boot=has_begun and boot not in ("", rules.boot),
         )

@@ -37,6 +37,9 @@ from swarmd.ports import Random
 
 log = logging.getLogger(__name__)
 
+#: Statuses in the request for a session.  A leader of feature level 7 refuses a request past 256 KiB.
+_MOST_INTERRUPTED = 500
+
 T = TypeVar("T")
 
 #: A removal is believed this long after a manager's last refusal.  If all others are lost later, a
@@ -167,9 +170,11 @@ class SessionLoop:
         """One session; why it ended."""
         client = await self._first(self._connect())
         try:
+            queued = self._worker.outbox.take(_MOST_INTERRUPTED)
             request = SessionRequest(
                 description=self._node.describe(),
                 engine_reachable=self._node.is_engine_reachable(),
+                interrupted=tuple(_as_shown(u, clock) for u in queued if u.status.is_interrupted),
             )
             async with closing(client.open(request)) as stream:
                 message = await self._first(anext(stream, None))

@@ -47,7 +47,9 @@ KILL_AGAIN = SECOND
 UNHEALTHY = "dockerexec: unhealthy container"
 DESTROYED = "dockerexec: container destroyed"
 STOPPED = "the engine shut down and stopped the task before it finished"
+REBOOTED = "the host rebooted or lost power, which stopped the task"
 
+_BY_TAG = "runs this node's image of the tag, because {:.19} is not available"
 _ALIVE = ("running", "paused", "restarting")
 #: Somebody removes it, or could not to the end; its name is taken until it is gone.
 _GOING = ("removing", "dead")
@@ -87,6 +89,8 @@ def next_step(local: Local, now: Timestamp, rules: Rules) -> Step:
         return _rest(local, now, rules)
     if not local.is_wanted:
         return _shut_down(local, now, rules)
+    if local.is_of_earlier_boot:  # no engine is needed to tell
+        return _step(_interrupted(local, REBOOTED))
     if local.state.rank >= TaskState.STARTING.rank:
         return _run(local, now, rules)
     return _prepare(local, now, rules)
@@ -130,6 +134,7 @@ def _make(local: Local) -> Step:
         task=local.task,
         spec=local.spec,
         image=local.image_id or local.image_name,
+        local_image=local.pinned_image,
         networks=local.networks,
         files_at=local.files_at,
     )
@@ -139,7 +144,8 @@ def _make(local: Local) -> Step:
 def _pull(local: Local) -> Pull | None:
     """The pull that has to come before the create, if any."""
     is_missing, is_stale = local.image is Image.MISSING, local.image is Image.STALE
-    is_due = is_missing or (local.image is Image.UNASKED and is_mutable(local.image_name))
+    is_open = is_mutable(local.image_name) and not local.pinned_image
+    is_due = is_missing or (local.image is Image.UNASKED and is_open)
     if not (is_due or is_stale) or local.registry_auth is None:
         return None
     return Pull(
@@ -184,6 +190,7 @@ def _alive(local: Local, container: Container) -> Local:
     running = TaskStatus(
         state=TaskState.RUNNING,
         message="started",
+        err=local.lost_image and _BY_TAG.format(local.lost_image),
         container=process,
         host_ports=_host_ports(local.spec, container),
     )
@@ -200,6 +207,8 @@ def _check_output(local: Local, container: Container) -> str:
 def _start(local: Local, container: Container) -> Step:
     """A container that has never run: start it, unless that was tried."""
     if error := local.start_error or container.error:
+        if local.is_cut_off:
+            return _step(_interrupted(local, STOPPED))
         text = f"starting container failed: {error}"
         if found := _NO_MODULE.search(error):
             text += (
@@ -217,6 +226,8 @@ def _start(local: Local, container: Container) -> Step:
 
 def _removed(local: Local) -> Local:
     """The container is gone; how it ended may be known."""
+    if local.is_cut_off:
+        return _interrupted(local, STOPPED)
     if local.exit_code is None:
         return ended(local, TaskState.FAILED, DESTROYED)
     last = Container(
@@ -231,11 +242,11 @@ def _removed(local: Local) -> Local:
 
 def _exited(local: Local, container: Container) -> Local:
     """The process ended by itself, or because its check failed."""
+    if local.is_cut_off:
+        return _interrupted(local, STOPPED)
     code = container.exit_code
     stopping = local.memory.stopping
     is_unhealthy = stopping is not None and stopping.is_unhealthy
-    if code == 0 and local.is_cut_off:
-        return ended(local, TaskState.FAILED, STOPPED, container)
     if code == 0 and not is_unhealthy:
         status = TaskStatus(
             state=TaskState.COMPLETE,
@@ -249,6 +260,12 @@ def _exited(local: Local, container: Container) -> Local:
     cause = cause or ("out of memory" if container.oom_killed else "")
     text = f"task: non-zero exit ({code})" + (f": {cause}" if cause else "")
     return ended(local, TaskState.FAILED, text, container)
+
+
+def _interrupted(local: Local, err: str) -> Local:
+    """The task ended with its engine or host.  Whatever its exit code, it is no result."""
+    local = ended(local, TaskState.FAILED, err, local.container)
+    return with_status(local, msgspec.structs.replace(local.memory.status, is_interrupted=True))
 
 
 def _shut_down(local: Local, now: Timestamp, rules: Rules) -> Step:

@@ -70,6 +70,9 @@ class Worker:
         #: containers of this cluster that no task has
         self._strays: dict[str, None] = {}
         self._is_engine_here = False
+        #: `EngineInfo.start_id` as last seen, and whether that engine's end has been handled
+        self._engine_start = saved.memories.engine_start if saved and saved.memories else ""
+        self._is_stop_noted = False
         #: counts changes of what belongs on disk, and up to where the disk has them
         self._revision = 0
         self._saved_revision = 0
@@ -121,6 +124,7 @@ class Worker:
                 task=task,
                 spec=stored.spec,
                 digest=stored.digest,
+                local_image=stored.local_images.get(task.node_id, ""),
                 memory=Memory(task_id=task.id, status=task.status),
                 sighting=Sighting(container=None) if is_fresh else None,
             )
@@ -166,8 +170,14 @@ class Worker:
 
     # -- what is seen
 
-    def engine_found(self) -> None:
+    def engine_found(self, start_id: str = "") -> None:
         """Note that the engine is reachable (again), and inspect all containers afresh."""
+        if start_id != self._engine_start:
+            if start_id and self._engine_start and not self._is_stop_noted:
+                self.engine_stopped()
+            self._engine_start = start_id
+            self._revision += 1
+        self._is_stop_noted = False
         self._is_engine_here = True
         for task_id, local in self._tasks.items():
             self._tasks[task_id] = msgspec.structs.replace(local, networks=None)
@@ -177,10 +187,11 @@ class Worker:
         """The engine does not answer; no action is ordered until it does."""
         self._is_engine_here = False
 
-    def engine_silent(self) -> None:
-        """Note that the engine's events ended: it may be stopping the containers it signalled."""
+    def engine_stopped(self) -> None:
+        """Note that the engine has ended, and with it every container that it ran."""
+        self._is_stop_noted = True
         for task_id, local in self._tasks.items():
-            if local.is_signalled:
+            if local.state.rank >= TaskState.STARTING.rank:
                 self._tasks[task_id] = msgspec.structs.replace(local, is_cut_off=True)
 
     def look_again(self) -> None:
@@ -205,13 +216,6 @@ class Worker:
         if local is not None and local.memory.container_id == container_id:
             self._tasks[task_id] = msgspec.structs.replace(local, exit_code=exit_code)
         self.look(task_id)
-
-    def signalled(self, task_id: TaskID) -> None:
-        """A task's container was sent a signal, as by an engine that is about to stop."""
-        local = self._tasks.get(task_id)
-        if local is not None and local.memory.stopping is None and not local.is_condemned:
-            self._tasks[task_id] = msgspec.structs.replace(local, is_signalled=True)
-            self.look(task_id)
 
     def started(self, task_id: TaskID) -> None:
         """Note that a task's container started.
@@ -255,7 +259,7 @@ class Worker:
         if isinstance(action, Pull) and isinstance(outcome, Pulled) and is_mutable(action.image):
             self._asked.add(action.version)
             if outcome.digest and not local.digest:
-                self.outbox.found(action.version, outcome.digest)
+                self.outbox.found(action.version, digest=outcome.digest)
         changed = after(local, action, outcome, now=now, rules=self._rules)
         is_doubtful = task_id in self._look_unless_alive and not is_alive(changed.container)
         self._look_unless_alive.pop(task_id, None)
@@ -350,6 +354,7 @@ class Worker:
             if not local.is_condemned:
                 self._report(task_id, before.memory.status, status, now)
                 self._reached.append(StatusUpdate(task_id=task_id, status=status))
+                self._report_image(local)
         self._tasks[task_id] = local
         self._presence.show(local)
         if local.sighting is not None:
@@ -367,6 +372,12 @@ class Worker:
         else:
             more_start = status.state is TaskState.RUNNING and self._is_starting_any()
             self.outbox.put(task_id, status, now, more_start=more_start)
+
+    def _report_image(self, local: Local) -> None:
+        """A name without a digest may be given to another image, and a rollback needs this one."""
+        is_open = is_mutable(local.image_name) and not local.local_image
+        if is_open and local.container and local.container.image_id:
+            self.outbox.found(_version_of(local.task), image_id=local.container.image_id)
 
     def _is_starting_any(self) -> bool:
         return any(isinstance(action, Create | Start) for action in self._in_flight.values())
@@ -400,7 +411,8 @@ class Worker:
     def snapshot(self) -> tuple[int, Saved]:
         """The revision to pass to `saved`, and the state to write to disk."""
         tasks = self._tasks.values()
-        return self._revision, to_save(tasks, self._assigned, self._credentials, self._rules)
+        saved = to_save(tasks, self._assigned, self._credentials, self._rules, self._engine_start)
+        return self._revision, saved
 
     def saved(self, revision: int) -> None:
         """Everything up to `revision` is on disk: what waited for it may go on."""

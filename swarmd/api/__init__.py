@@ -40,7 +40,7 @@ Endpoints beyond Docker's:
     usage metrics         what nodes and services use, as JSON and for Prometheus
     offline               the same predictions from a backup
     history               past events and past states
-    stacks                revisions of stacks, with `decide_rollback` and `decide_cleanup`
+    stacks                revisions of stacks, with `decide_rollback`, `decide_atomic` and `decide_cleanup`
     saved_plans           saves plans, and applies each as one `transaction`
     state_index           tells pollers whether anything has changed
     users                 accounts of the web console

@@ -6,15 +6,21 @@ sends their requests there.
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Protocol, TypeAlias
+from urllib.parse import unquote
 
 import msgspec
 
+from swarmd.api.levels import check_level
 from swarmd.api.message import Request, Response
-from swarmd.defaults import DEPLOYMENT_HEADER
+from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
 from swarmd.dispatcher.stacks.recording import Author, recorded
+from swarmd.errors import BadRequestError
+from swarmd.lib.golang import nanoseconds
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.dataplane import PlaneNetwork
+from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.ids import NodeID, RequestID, Version
+from swarmd.model.stack import AtomicState
 from swarmd.model.task import Task
 from swarmd.ports import CertificateFacts, Timestamp
 from swarmd.store.entry import Change
@@ -122,7 +128,7 @@ class Call:
         #: index of the state that shows what was written; 0 = nothing
         self.index = Version(0)
         #: for the revision that the write makes, if it changes a stack
-        self.author = Author(_principal(request), request.header(DEPLOYMENT_HEADER))
+        self.author = _author(request)
 
     @property
     def view(self) -> View:
@@ -134,6 +140,8 @@ class Call:
         assert not self.index, "a request is one write"
 
         def with_revisions(view: View, now: Timestamp) -> Sequence[Change]:
+            if self.author.message or self.author.atomic:
+                check_level(view, DEPLOYMENTS_LEVEL, "atomic deployments and messages")
             changes = decide(view, now)
             return recorded(view, changes, now, self.author)
 
@@ -154,9 +162,25 @@ class Call:
         return times[-1]
 
 
-def _principal(request: Request) -> str:
-    """Who asked and from where, for the log: "uid=0@unix"."""
-    return f"{request.principal}@{request.origin}"
+def _author(request: Request) -> Author:
+    """Who asked and from where ("uid=0@unix"), and the terms of the deployment (docs/api.md)."""
+    principal = f"{request.principal}@{request.origin}"
+    if not (header := request.header(DEPLOYMENT_HEADER)):
+        return Author(principal)
+    deployment, *parts = (part.strip() for part in header.split(";"))
+    terms = {name: unquote(value) for name, _, value in (part.partition("=") for part in parts)}
+    if len(terms.get("message", "")) > MESSAGE_CHARS:
+        raise BadRequestError(f"the message has more than {MESSAGE_CHARS} characters: shorten it")
+    try:
+        timeout = max(0, nanoseconds(terms.get("timeout", "0")))
+    except ValueError as error:
+        raise BadRequestError(f"timeout of the deployment: {error}") from error
+    if terms.get("atomic") or ("atomic" in terms and not deployment):
+        raise BadRequestError('write an atomic deployment as "ID; atomic", without a value')
+    atomic = AtomicState.SENDING if "atomic" in terms else None
+    return Author(
+        principal, deployment, message=terms.get("message", ""), atomic=atomic, timeout=timeout
+    )
 
 
 #: Answers a call on the leader; raises SwarmError for every refusal.

@@ -11,19 +11,24 @@ from msgspec.structs import replace
 from swarmd.api import decide_network, decide_payload, decide_service
 from swarmd.api.network_views import SERVICE_NETWORKS
 from swarmd.api.transaction import Transaction
-from swarmd.dispatcher.control.revisions import outdated, with_ids
-from swarmd.dispatcher.control.rollback import registry_for
-from swarmd.dispatcher.stacks.content import content_at, live, members
+from swarmd.dispatcher.control.logins import login_for
+from swarmd.dispatcher.control.revisions import outdated
+from swarmd.dispatcher.control.versions import last_good, missing, with_image_of
+from swarmd.dispatcher.stacks.content import content_at, live, members, written_since
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.model.autoscale import policy_of
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
-from swarmd.model.payload import Payload, PayloadReference, payload_references
-from swarmd.model.service import Service
+from swarmd.model.payload import Payload, PayloadReference, payload_references, with_ids
+from swarmd.model.port_addresses import opened
+from swarmd.model.schedule import is_scheduled
+from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackObject, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec
 from swarmd.store.find import find_newest
+from swarmd.store.stacks import network_names
 from swarmd.store.view import View
 
 
@@ -33,7 +38,11 @@ class RollbackDecision:
     Attributes:
         retired_networks: ids of networks that can be removed only after their tasks have stopped.
         images: the images that services return to.
-        warnings: the objects that stay although the revision lacks them.
+        warnings: the objects that stay although the revision lacks them, the specs that never
+            worked, and the ports that open on all addresses.
+
+    With `avoids_untried`, a service that has changed since, and whose spec had not worked then,
+    gets its last good one.
     """
 
     def __init__(
@@ -44,9 +53,13 @@ class RollbackDecision:
         request_id: RequestID,
         *,
         keeps_secrets: bool,
+        avoids_untried: bool = False,
     ) -> None:
         self._target, self._request_id, self._keeps_secrets = target, request_id, keeps_secrets
-        self._wanted = content_at(view, target.stack, target.number)
+        self._wanted = dict(content_at(view, target.stack, target.number))
+        self.warnings: list[str] = []
+        if avoids_untried:
+            self._avoid_untried(view)
         self._extra = {
             k: one for k, one in members(view, target.stack).items() if k not in self._wanted
         }
@@ -55,7 +68,13 @@ class RollbackDecision:
         self._problems: list[str] = []
         self.retired_networks: list[str] = []
         self.images: list[str] = []
-        self.warnings: list[str] = []
+
+    def _avoid_untried(self, view: View) -> None:
+        changed = written_since(view, self._target.stack, self._target.number)
+        for key, one in self._wanted.items():
+            if one.object_id in changed and (good := _that_worked(view, one)) is not one:
+                self._wanted[key] = good
+                self.warnings.append(f"{one.name} gets its last good version instead")
 
     def decide(self) -> Sequence[Change]:
         """The changes.  Raises ConflictError, which lists what is missing or in the way."""
@@ -192,12 +211,19 @@ class RollbackDecision:
         for one, spec, service in pending:
             if service is not None:
                 view.put_service(service)
-            if service is None or view.spec(service).image != spec.image:
-                self.images.append(spec.image)
+            self._note(one, view.spec(service) if service else None, spec)
             try:
                 self._restore_service(one, spec, service)
             except SwarmError as error:
                 self._problems.append(f"service {one.name}: {error}")
+
+    def _note(self, one: StackObject, now: ServiceSpec | None, spec: ServiceSpec) -> None:
+        if now is None or now.image != spec.image:
+            self.images.append(spec.image)
+        if now is not None:
+            self.warnings += [f"service {one.name}: {text}" for text in opened(now, spec)]
+        if _that_worked(self._view, one) is not one:
+            self.warnings.append(f"service {one.name} never worked in this revision")
 
     def _restore_service(
         self, one: StackObject, spec: ServiceSpec, service: Service | None
@@ -205,8 +231,8 @@ class RollbackDecision:
         view, now, registry = self._view, self._write.now, registry_of(spec.image)
         # Current credentials come first: the former ones may have been revoked.
         auth = one.registry_auth if one.registry in ("", registry) else ""
-        if service is not None and registry_for(view, service) == registry:
-            auth = service.registry_auth or auth
+        if service is not None:
+            auth = login_for(view, service, registry) or auth
         if service is not None and view.spec(service).mode.kind is spec.mode.kind:
             decide = decide_service.update(service.id, view.index, spec, auth, auth_from="spec")
         else:
@@ -218,12 +244,13 @@ class RollbackDecision:
     def _pinned(
         self, changes: Sequence[Change], one: StackObject, spec: ServiceSpec
     ) -> Iterator[Change]:
-        """With the former digest, secrets and configs, where an update would take the newest."""
+        """With the former image, secrets and configs, where an update would take the newest."""
         assert one.service is not None
         declined = tuple(dict.fromkeys(new.id for new in outdated(self._view, spec).values()))
+        newest = [change for change in changes if isinstance(change, PutSpec)][-1]
         for change in changes:
-            if isinstance(change, PutSpec):
-                stored = change.record
+            if change is newest:
+                stored = newest.record
                 template = replace(
                     stored.spec.task_template, container_spec=spec.task_template.container_spec
                 )
@@ -231,9 +258,7 @@ class RollbackDecision:
                 exact = (
                     stored.spec if spec.mode.kind.is_job else replace(spec, task_template=template)
                 )
-                yield PutSpec(
-                    record=replace(stored, spec=exact, digest=one.service.digest or stored.digest)
-                )
+                yield PutSpec(record=_as_before(replace(stored, spec=exact), one.service))
             elif isinstance(change, PutService):
                 yield PutService(record=replace(change.record, declined=declined))
             else:
@@ -264,3 +289,30 @@ class RollbackDecision:
         except PreconditionError:
             self.retired_networks.append(identity)
             self.warnings.append(f"network {name} is removed when its last container has stopped")
+
+
+def _as_before(stored: StoredSpec, former: StoredSpec) -> StoredSpec:
+    """A restored version with the image that it ran then, and the proof that it worked."""
+    if former.digest or former.local_images:
+        stored = with_image_of(former, stored)
+    return replace(stored, proven_at=stored.proven_at or former.proven_at or stored.proven_at)
+
+
+def _that_worked(view: View, one: StackObject) -> StackObject:
+    """A service's version in a revision; its last good one instead if that version never worked."""
+    service = view.service(one.object_id)
+    if service is None or one.service is None or is_scheduled(one.service.spec.labels):
+        return one
+    # The revision's copy may be older than the proof.
+    stored = view.stored_spec(service.id, one.service.version) or one.service
+    good = last_good(view, service)
+    if good is None or not stored.is_untried or missing(view, good.spec):
+        return one
+    if stored.spec.slots == 0 or policy_of(stored.spec):
+        return one  # it may have had no task to show that it works
+    return replace(
+        one,
+        service=good,
+        network_names=network_names(view, good.spec),
+        registry=one.registry or registry_of(stored.spec.image),
+    )

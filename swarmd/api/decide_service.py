@@ -14,11 +14,13 @@ from swarmd.api.cluster import Decide
 from swarmd.api.decide_payload_refs import check_there
 from swarmd.api.levels import check_level, check_port_addresses
 from swarmd.api.network_views import SERVICE_NETWORKS
-from swarmd.dispatcher.control.jobs import first_run, is_same_work, updated_job
+from swarmd.dispatcher.control.jobs import first_run, updated_job
+from swarmd.dispatcher.control.logins import login_for, registry_for, with_other_logins
 from swarmd.dispatcher.control.published import own_port, taken_port
 from swarmd.dispatcher.control.reap import outlived
-from swarmd.dispatcher.control.revisions import Chosen, choose, digest_of, next_version
-from swarmd.dispatcher.control.rollback import BY_REQUEST, obstacle, registry_for, rolled_back
+from swarmd.dispatcher.control.revisions import Chosen, choose, outdated
+from swarmd.dispatcher.control.rollback import BY_REQUEST, obstacle, rolled_back
+from swarmd.dispatcher.control.versions import last_good, previous, successor, untried
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
 from swarmd.errors import (
     InvalidArgumentError,
@@ -32,6 +34,7 @@ from swarmd.model.autoscale import policy_of, read_policy
 from swarmd.model.constraints import parse, parse_preferences
 from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.features import (
+    ATTEMPTS_LEVEL,
     CONTAINER_OPTIONS_LEVEL,
     IMAGES_LEVEL,
     IPV6_VIP_LEVEL,
@@ -48,6 +51,8 @@ from swarmd.model.features import (
 )
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
+from swarmd.model.payload import payload_ids
+from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.schedule import overlaps_runs
 from swarmd.model.segments import clear_text_problem
 from swarmd.model.service import Service, StoredSpec
@@ -62,7 +67,9 @@ from swarmd.model.settings import (
     priority,
     prune_threshold,
     rebalance_moves,
+    restart_max_delay,
     shares_image,
+    time_limit,
 )
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
@@ -96,7 +103,7 @@ def create(request_id: RequestID, spec: ServiceSpec, registry_auth: str) -> Deci
         if view.id_by_name("service", named.name) is not None:
             raise NameInUseError("service", named.name)
         check_new(view, Kind.SERVICE, identity)
-        stored = StoredSpec(service_id=identity, version=FIRST_VERSION, spec=chosen.spec)
+        stored = untried(view, identity, FIRST_VERSION, chosen.spec)
         service = Service(
             id=identity,
             name=resolved.name,
@@ -134,18 +141,28 @@ def update(
             resolved = msgspec.structs.replace(resolved, mode=old.mode)
         _check_ports(view, service.id, (*service.ports, *old.ports), resolved)
         _check_label_levels(view, spec)
-        if service.job is None or not is_same_work(old, resolved):
+        if (
+            service.job is None
+            or not is_same_work(old, resolved)
+            or _has_new_files(view, old, resolved)
+        ):
             chosen = choose(view, resolved, service, version, now)
         else:  # the run goes on with the files that it has
             running = msgspec.structs.replace(resolved, task_template=old.task_template)
             chosen = Chosen(spec=running, declined=service.declined)
         check_there(view, chosen.spec)
-        newest = next_version(view, service)
+        stored = successor(view, service, chosen.spec)
+        is_scaled = _is_only_scaled(old, chosen.spec)
+        # More replicas do not mend what has failed.  They get the last good version.
+        status = service.update_status
+        stays_paused = (
+            is_scaled and spec.replicas > old.replicas and status and status.state.is_paused
+        )
         changed = msgspec.structs.replace(
             service,
-            spec_version=newest,
+            spec_version=stored.version,
             previous_spec_version=service.spec_version,
-            update_status=None,
+            update_status=status if stays_paused else None,
             registry_auth=registry_auth or kept_auth,
             registry="" if registry_auth else kept_registry,
             previous_registry=service.registry,
@@ -155,15 +172,37 @@ def update(
             declined=chosen.declined,
             client_version=None,
             scaling=service.scaling if stays_autoscaled else None,
-            job=updated_job(view, service, resolved, now),
+            job=updated_job(view, service, chosen.spec, now),
         )
-        # Whoever only scales a service gets more of the same.
-        is_same = is_same_work(old, chosen.spec)
-        digest = digest_of(view, service) if is_same else ""
-        stored = StoredSpec(service_id=service.id, version=newest, spec=chosen.spec, digest=digest)
-        return [PutSpec(record=stored), PutService(record=changed), *outlived(view, changed)]
+        changed = with_other_logins(view, changed, changed.registry or registry_of(spec.image))
+        scaled = _good_scaled(view, service, chosen.spec) if is_scaled else ()
+        return [
+            *scaled,
+            PutSpec(record=stored),
+            PutService(record=changed),
+            *outlived(view, changed),
+        ]
 
     return decide
+
+
+def _has_new_files(view: View, old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether a client names newer revisions of secrets or configs than the service has."""
+    newer = {payload.id for payload in outdated(view, old).values()}
+    return not newer.isdisjoint(payload_ids(new))
+
+
+def _is_only_scaled(old: ServiceSpec, new: ServiceSpec) -> bool:
+    return old.replicas != new.replicas and old.labels == new.labels and is_equivalent(old, new)
+
+
+def _good_scaled(view: View, service: Service, spec: ServiceSpec) -> list[Change]:
+    """Scale the last good version too: a rollback of the release must not take the scaling back."""
+    good = last_good(view, service)
+    if good is None or is_equivalent(good.spec, spec):
+        return []
+    scaled = msgspec.structs.replace(good.spec, mode=spec.mode)
+    return [PutSpec(record=msgspec.structs.replace(good, spec=scaled))]
 
 
 def _check_label_levels(view: View, spec: ServiceSpec) -> None:
@@ -178,25 +217,31 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
             read_policy(_resolved(view, spec))  # a node-local network has no virtual address
     if rebalance_moves(spec.labels):
         check_level(view, SCALING_LEVEL, "rebalancing")
+    _check_network_levels(view, spec)
+    if pre_pull_timeout(spec.labels) or shares_image(spec.labels) or prune_threshold(spec.labels):
+        check_level(view, IMAGES_LEVEL, "image settings")
+    if time_limit(spec.labels) or restart_max_delay(spec.labels):
+        check_level(view, ATTEMPTS_LEVEL, "time limits and growing restart delays")
+
+
+def _check_network_levels(view: View, spec: ServiceSpec) -> None:
     if port_map(spec.labels):
         check_level(view, PORT_MAP_LEVEL, "port maps")
     if spec.labels.get(PUBLISH_ON):
         check_port_addresses(view)
     if has_ipv6_vip(spec.labels):
         check_level(view, IPV6_VIP_LEVEL, "virtual IPv6 addresses")
-    if pre_pull_timeout(spec.labels) or shares_image(spec.labels) or prune_threshold(spec.labels):
-        check_level(view, IMAGES_LEVEL, "image settings")
 
 
 def _kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:
     """The credentials for a spec that comes without any, and the registry that they are for."""
     if auth_from == "previous-spec":
-        stored = view.stored_spec(service.id, service.previous_spec_version or Version(0))
-        if stored is None:
+        before = previous(view, service)
+        if before is None:
             raise UnclassifiedError("service does not have a previous spec")
         if service.previous_registry_auth is not None:
-            registry = service.previous_registry or registry_of(stored.spec.image)
-            return service.previous_registry_auth, registry
+            registry = service.previous_registry or registry_of(before.spec.image)
+            return login_for(view, service, registry), registry
     return service.registry_auth, registry_for(view, service)
 
 
@@ -206,14 +251,40 @@ def roll_back(reference: str, version: int) -> Decide:
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         service = find_service(view, reference)
         check_version(view, service.seen_version, version)
-        if service.previous_spec_version is None:
+        if (before := previous(view, service)) is None:
             raise PreconditionError(f"service {service.id} does not have a previous spec")
-        reason = obstacle(view, service)
-        if reason:
-            raise PreconditionError(f"service {service.name} cannot be rolled back: {reason}")
-        return [PutService(record=rolled_back(view, service, now, BY_REQUEST, is_manual=True))]
+        return _returned(view, service, before, now)
 
     return decide
+
+
+def return_to_last_good(reference: str, version: int) -> Decide:
+    """The write that returns a service to its last good version."""
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        service = find_service(view, reference)
+        check_version(view, service.seen_version, version)
+        good = last_good(view, service)
+        if good is None or good is view.current(service):
+            why = (
+                "has no version that was seen to work"
+                if good is None
+                else "has its last good version already"
+            )
+            raise PreconditionError(
+                f"service {service.name} {why}. To see its earlier specs: swarmd history {service.name}"
+            )
+        return _returned(view, service, good, now)
+
+    return decide
+
+
+def _returned(view: View, service: Service, to: StoredSpec, now: Timestamp) -> list[Change]:
+    if reason := obstacle(view, service, to):
+        raise PreconditionError(f"service {service.name} cannot be rolled back: {reason}")
+    return [
+        PutService(record=rolled_back(view, service, to, now, message=BY_REQUEST, is_manual=True))
+    ]
 
 
 def remove(reference: str) -> Decide:

@@ -85,6 +85,8 @@ _OURS = """
     GET    /swarmd/history/state      history_state
     GET    /swarmd/whatif             whatif
     POST   /swarmd/services/{id}/run  service_run
+    GET    /swarmd/services/{id}/versions  service_versions
+    POST   /swarmd/services/{id}/rollback  service_rollback
     GET    /swarmd/rebalance          rebalance
     POST   /swarmd/rebalance          rebalance
     POST   /swarmd/whatif             whatif
@@ -96,6 +98,7 @@ _OURS = """
     GET    /swarmd/stacks/{id}/revisions  stack_history
     DELETE /swarmd/stacks/{id}/revisions  stack_purge
     GET    /swarmd/stacks/{id}/revisions/{number}  stack_revision
+    GET    /swarmd/stacks/{id}/progress  stack_progress
     GET    /swarmd/stacks/{id}/diff      stack_diff
     GET    /swarmd/stacks/{id}/rollback  stack_rollback_plan
     POST   /swarmd/stacks/{id}/rollback  stack_rollback

@@ -26,7 +26,7 @@ from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.payload import KEY_BYTES, NONCE, seal
 from swarmd.model.spec import SECOND
-from swarmd.model.stack import SavedPlan, StackFile
+from swarmd.model.stack import AtomicState, SavedPlan, StackFile
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutPlan
 from swarmd.store.find import check_new
@@ -137,7 +137,10 @@ class SavedPlans:
             return [*write(view, now), Delete(kind=Kind.PLAN, id=plan.id)]
 
         call.author = call.author._replace(
-            deployment=call.request_id, action=f"deploy of plan {plan.id}", files=body.files
+            deployment=call.request_id,
+            action=f"deploy of plan {plan.id}",
+            files=body.files,
+            atomic=call.author.atomic and AtomicState.WATCHED,
         )
         await call.write(decide)
         return written(call)
@@ -154,7 +157,8 @@ class SavedPlans:
             transaction = Transaction(view, now)
             for write in writes:
                 changes = write(transaction.view, now)
-                if all(name != stack for name, _ in touched_stacks(transaction.view, changes)):
+                touched = touched_stacks(transaction.view, changes)
+                if changes and all(name != stack for name, _ in touched):
                     raise BadRequestError(f"this plan can change only objects of stack {stack}")
                 transaction.add(changes)
             return transaction.changes

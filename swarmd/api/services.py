@@ -11,14 +11,15 @@ from swarmd.api.message import Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
+from swarmd.dispatcher.control.versions import last_good, previous
 from swarmd.errors import UnclassifiedError
 from swarmd.model.autoscale import policy_of
-from swarmd.model.names import NAMESPACE_LABEL, invented_name
+from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.node import NodeState
 from swarmd.model.pitfalls import pitfalls
 from swarmd.model.port_addresses import opened
-from swarmd.model.schedule import schedule_of
-from swarmd.model.service import Service
+from swarmd.model.schedule import is_scheduled, schedule_of
+from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import autoscaled_hint
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
@@ -97,9 +98,14 @@ async def update(call: Call) -> Response:
     view = call.view
     service = view.service_named(spec.name)
     _check(spec, view.spec(service) if service else None)
-    warnings = [] if is_rollback else [*pitfalls(spec), *_ignored_replicas(view, service, spec)]
-    if service and not is_rollback:
-        warnings += opened(view.spec(service), spec)
+    warnings = (
+        _untried_previous(view, service)
+        if is_rollback
+        else [*pitfalls(spec), *_ignored_replicas(view, service, spec)]
+    )
+    before = previous(view, service) if service and is_rollback else None
+    if service:
+        warnings += opened(view.spec(service), before.spec if before else spec)
     reference = request.params["id"]
     decide = (
         decide_service.roll_back(reference, version)
@@ -111,6 +117,50 @@ async def update(call: Call) -> Response:
     await call.write(decide)
     warnings += _no_run(call, service)
     return respond.json({"Warnings": warnings or None})
+
+
+def _untried_previous(view: View, service: Service | None) -> list[str]:
+    """A warning for a client that rolls back to a spec which has never worked."""
+    before, good = (previous(view, service), last_good(view, service)) if service else (None, None)
+    if not (service and before and good and before.is_untried) or is_scheduled(before.spec.labels):
+        return []
+    warning = (
+        f"the previous spec of {service.name} has never worked. To return to the last one that did "
+        f"({short_image(good.spec.image)}): swarmd service rollback --last-good {service.name}"
+    )
+    return [warning]
+
+
+async def roll_back(call: Call) -> Response:
+    """Return a service to its last good version."""
+    version = read_object_version(call.request, "service")
+    service = find_service(call.view, call.request.params["id"])
+    good = last_good(call.view, service)
+    warnings = opened(call.view.spec(service), good.spec) if good else []
+    await call.write(decide_service.return_to_last_good(service.id, version))
+    return respond.json({"Warnings": warnings or None})
+
+
+async def versions(call: Call) -> Response:
+    """A service's current, previous and last good version; null for one that it lacks."""
+    view = call.view
+    service = find_service(view, call.request.params["id"])
+    found = {
+        "Current": view.current(service),
+        "Previous": previous(view, service),
+        "LastGood": last_good(view, service),
+    }
+    return respond.json({name: one and _version(one) for name, one in found.items()})
+
+
+def _version(stored: StoredSpec) -> Mapping[str, object]:
+    return {
+        "Number": stored.version,
+        "Image": stored.spec.image,
+        "Digest": stored.digest,
+        "LocalImages": stored.local_images,
+        "HasWorked": None if stored.proven_at is None else bool(stored.proven_at),
+    }
 
 
 def _no_run(call: Call, before: Service | None) -> list[str]:
@@ -154,6 +204,8 @@ HANDLERS: Mapping[str, CallHandler] = {
     "service_inspect": inspect,
     "service_update": update,
     "service_remove": remove,
+    "service_rollback": roll_back,
+    "service_versions": versions,
 }
 
 
@@ -185,12 +237,11 @@ def _encode(
     counts: ServiceCounts | None = None,
 ) -> bytes:
     spec = view.scaled_spec(service)
-    version = service.previous_spec_version
-    previous = None if version is None else view.stored_spec(service.id, version)
+    before = previous(view, service)
     return encode(
         service,
         with_defaults(spec) if fill_defaults else spec,
-        None if previous is None else previous.spec,
+        None if before is None else before.spec,
         view.networks(),
         counts,
     )
@@ -204,7 +255,7 @@ def counted(view: View, service: Service) -> ServiceCounts:
     tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]
     done = {key_of(task) for task in tasks if task.has_completed}
     left = {key_of(task) for task in tasks if task.is_wanted} - done
-    failed = {key_of(t) for t in tasks if t.state in (TaskState.FAILED, TaskState.REJECTED)}
+    failed = {key_of(t) for t in tasks if t.has_failed}
     mode = view.spec(service).mode.replicated_job
     return ServiceCounts(
         running_tasks=sum(task.is_running and task.is_wanted for task in tasks),

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.decide_atomic import failed
 from swarmd.api.decide_rollback import RollbackDecision
 from swarmd.api.levels import check_level
 from swarmd.api.message import Response
@@ -14,18 +15,21 @@ from swarmd.api.planning import forecast_of
 from swarmd.api.read import read_json
 from swarmd.dispatcher.stacks.compare import compared
 from swarmd.dispatcher.stacks.content import (
+    AUTOMATIC_ROLLBACK,
     changed_in,
     content_at,
     everything,
     find_revision,
     forked,
+    open_deployment,
     revisions,
 )
 from swarmd.dispatcher.stacks.outcome import outcome
+from swarmd.dispatcher.stacks.progress import judged
 from swarmd.dispatcher.stacks.recording import catch_up, purged
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
-from swarmd.model.features import STACKS_LEVEL
-from swarmd.model.stack import StackFile, StackRevision
+from swarmd.model.features import DEPLOYMENTS_LEVEL, STACKS_LEVEL
+from swarmd.model.stack import AtomicState, StackFile, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Kind, PutStackRevision
 from swarmd.store.view import View
@@ -126,7 +130,7 @@ def _rollback(call: Call, view: View, now: Timestamp) -> tuple[StackRevision, Ro
 def _previous(view: View, stack: str) -> StackRevision:
     """The revision before a client's last change, so never a deployment that has just failed."""
     kept = revisions(view, stack)
-    while kept and not kept[-1].principals:
+    while kept and (not kept[-1].principals or kept[-1].action.startswith(AUTOMATIC_ROLLBACK)):
         kept.pop()
     if len(kept) < 2:
         raise ConflictError(f"stack {stack} has no earlier revision")
@@ -147,15 +151,32 @@ async def report(call: Call) -> Response:
     if not call.author.deployment:
         raise BadRequestError("name the deployment in the header X-Swarmd-Deployment")
 
-    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
         revision = _made_by(view, call.request.params["id"], call.author.deployment)
         if revision is None:
             return ()
-        result = f"failed: {told.error[:_ERROR_LENGTH]}" if told.error else revision.outcome
-        return [PutStackRevision(record=replace(revision, files=told.files, outcome=result))]
+        revision, atomic = replace(revision, files=told.files), revision.atomic
+        is_sending = atomic is not None and atomic.state is AtomicState.SENDING
+        if told.error and (atomic is None or is_sending):
+            return [failed(revision, told.error[:_ERROR_LENGTH], now)]
+        if atomic and is_sending:
+            revision = replace(revision, atomic=replace(atomic, state=AtomicState.WATCHED))
+        return [PutStackRevision(record=revision)]
 
     await call.write(decide)
-    return respond.empty()
+    made = _made_by(call.view, call.request.params["id"], call.author.deployment)
+    return respond.json({"Revision": _summary(call.view, made) if made else None})
+
+
+async def progress(call: Call) -> Response:
+    """How far each service of a stack is, and `revision`: by default the one that is watched."""
+    now, view = await call.time(), call.view
+    check_level(view, DEPLOYMENTS_LEVEL, "the progress of deployments")
+    stack, number = call.request.params["id"], call.request.query.get("revision", "")
+    is_named = number and stack in view.stacks()
+    revision = _named(view, stack, number) if is_named else open_deployment(view, stack)
+    services = judged(view, view.services_in(stack), now)
+    return respond.json({"Services": services, "Revision": revision and _summary(view, revision)})
 
 
 async def purge(call: Call) -> Response:
@@ -204,7 +225,18 @@ def _summary(view: View, revision: StackRevision) -> Mapping[str, object]:
         "FileNames": [file.name for file in revision.files],
         "Changed": [{"Kind": one.kind, "Name": one.name, "ID": one.object_id} for one in changed],
         "Outcome": outcome(view, revision),
+        "Message": revision.message,
+        "Images": sorted({one.service.spec.image for one in changed if one.service}),
+        "Atomic": _atomic(view, revision),
     }
+
+
+def _atomic(view: View, revision: StackRevision) -> Mapping[str, object] | None:
+    if (atomic := revision.atomic) is None:
+        return None
+    watched = open_deployment(view, revision.stack)
+    is_replaced = atomic.state.is_open and (watched is None or watched.number != revision.number)
+    return {"State": "superseded" if is_replaced else atomic.state, "To": atomic.to}
 
 
 HANDLERS: Mapping[str, CallHandler] = {
@@ -215,5 +247,6 @@ HANDLERS: Mapping[str, CallHandler] = {
     "stack_rollback_plan": plan_rollback,
     "stack_rollback": rollback,
     "stack_report": report,
+    "stack_progress": progress,
     "stack_purge": purge,
 }

@@ -26,6 +26,7 @@
     stack_files stack files, with the .env and env_files beside them
     stack_history stack_revision   read and restore the revisions of a stack; make a new one
     leave_plan  the dry run of `swarm leave`
+    stack_wait  waits for a deployment, and reports its end
     stack_check reports how each key is handled
 
 Pure, with table-driven tests:

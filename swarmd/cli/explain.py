@@ -148,7 +148,9 @@ def _summary(found: Json) -> Iterator[str]:
             yield f"It is not scaled down while a metric is missing: {auto['Problem']}."
     if found["Update"]:
         yield f"Its update has stopped: {found['Update']}."
-    if found.get("IsRolledBack"):
+    if cause := found.get("RollbackCause"):
+        yield f"Its last update was rolled back, because {cause}."
+    elif found.get("IsRolledBack"):
         yield "Its last update was rolled back."
 
 

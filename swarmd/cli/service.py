@@ -72,12 +72,12 @@ def listed_services(
 def service_list(services: Sequence[Json], *, format_: str, is_quiet: bool) -> str:
     """Services by name, as `service ls` and `stack services` print them."""
     ordered = sorted(services, key=lambda service: natural_key(service["Spec"]["Name"]))
-    rows = [service_row(service, has_job_state=format_ in ("", "table")) for service in ordered]
+    rows = [service_row(service, has_state=format_ in ("", "table")) for service in ordered]
     return listed(rows, _HEADINGS, format_=format_, default=_COLUMNS, is_quiet=is_quiet, raw=_RAW)
 
 
-def service_row(service: Json, *, has_job_state: bool = False) -> Row:
-    """A service's columns.  Without the state of a job they are Docker's, which scripts parse."""
+def service_row(service: Json, *, has_state: bool = False) -> Row:
+    """A service's columns.  Without the state of a job or an update they are Docker's, which scripts parse."""
     spec = service["Spec"]
     mode = spec.get("Mode", {})
     image = spec.get("TaskTemplate", {}).get("ContainerSpec", {}).get("Image", "")
@@ -85,17 +85,24 @@ def service_row(service: Json, *, has_job_state: bool = False) -> Row:
         "ID": short_id(service["ID"]),
         "Name": spec["Name"],
         "Mode": next((words for key, words in _MODES.items() if key in mode), ""),
-        "Replicas": _replicas(service, mode, has_job_state=has_job_state),
+        "Replicas": _replicas(service, mode, has_state=has_state)
+        + (_update_note(service) if has_state else ""),
         "Image": image_name(image),
         "Ports": published_ports(service.get("Endpoint", {}).get("Ports") or []),
     }
 
 
-def _replicas(service: Json, mode: Json, *, has_job_state: bool) -> str:
+def _update_note(service: Json) -> str:
+    """The tasks that are counted may then have another image than the one in the row."""
+    state = (service.get("UpdateStatus") or {}).get("State", "")
+    return {"paused": " (update paused)", "rollback_paused": " (rollback paused)"}.get(state, "")
+
+
+def _replicas(service: Json, mode: Json, *, has_state: bool) -> str:
     status = service.get("ServiceStatus") or {}
     running, desired = status.get("RunningTasks", 0), status.get("DesiredTasks", 0)
     completed = status.get("CompletedTasks", 0)
-    state = f", {status['JobState']}" if has_job_state and "JobState" in status else ""
+    state = f", {status['JobState']}" if has_state and "JobState" in status else ""
     if "ReplicatedJob" in mode:
         total = mode["ReplicatedJob"].get("TotalCompletions", 0)
         return f"{running}/{desired} ({completed}/{total} completed{state})"
@@ -269,7 +276,9 @@ def scale(session: Session, args: list[str], *, detach: bool) -> None:
             problems.append(f"{reference}: {error}")
             continue
         click.echo(f"{reference} scaled to {replicas}")
-        if not is_scheduled(spec):
+        if _update_note(session.client.get(path("services", reference))):
+            click.echo(f"its update stays paused: swarmd service explain {reference}", err=True)
+        elif not is_scheduled(spec):
             scaled.append(reference)
     for reference in () if detach else scaled:
         try:

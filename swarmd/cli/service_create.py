@@ -70,10 +70,13 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
 @command("rollback", "SERVICE", count=(1, 1))
 @switch("-d", "--detach", text="Exit immediately instead of waiting for the service to converge")
 @switch("-q", "--quiet", text="Suppress progress output")
-def rollback(session: Session, args: list[str], *, detach: bool, quiet: bool) -> None:
+@switch("--last-good", text="Return to the last version that worked, not to the previous spec")
+def rollback(
+    session: Session, args: list[str], *, detach: bool, quiet: bool, last_good: bool
+) -> None:
     """Revert changes to a service's configuration."""
     service = session.client.get(path("services", args[0]))
-    spec = _roll_back(session.client, service)
+    spec = (_return_to_last_good if last_good else _roll_back)(session.client, service)
     click.echo(args[0])
     if not (detach or is_scheduled(spec)):
         wait_on_service(session.client, args[0], is_quiet=quiet, is_rollback=True)
@@ -110,6 +113,15 @@ def _roll_back(client: Client, service: Json) -> Json:
     query = {"registryAuthFrom": "spec", "rollback": "previous"}
     post_update(client, service, service["Spec"], query)
     restored: Json = service.get("PreviousSpec") or {}
+    return restored
+
+
+def _return_to_last_good(client: Client, service: Json) -> Json:
+    """Roll back, and return the restored spec."""
+    query = {"version": str(service["Version"]["Index"])}
+    target = path("swarmd", "services", service["ID"], "rollback")
+    show_warnings(client.post(target, query=query), "")
+    restored: Json = client.get(path("services", service["ID"]))["Spec"]
     return restored
 
 

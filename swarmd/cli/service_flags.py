@@ -46,6 +46,7 @@ _COMMON_SWITCHES = (
     ("--sticky", "Keep each slot on the node where it was first placed"),
     ("--share-image", "Copy the image from another node if a pull fails"),
     ("--ipv6", "Add a virtual IPv6 address in dual-stack networks"),
+    ("--one-shot", "Tasks do their work and exit; an update waits for that"),
     ("--ordered", "Start slots in ascending order, and scale down in descending order"),
     ("--catch-up", "Start a missed run of a scheduled job late"),
     ("--read-only", "Mount the container's root filesystem as read only"),
@@ -92,6 +93,8 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
         'Restart when condition is met ("none", "on-failure", "any")',
     ),
     ("--restart-delay", _DURATION, "Delay between restart attempts (ns|us|ms|s|m|h)"),
+    ("--restart-max-delay", _TEXT, 'Double the delay with each crash in a row, up to this ("5m")'),
+    ("--time-limit", _TEXT, 'Fail a job that has not completed after this long ("30m")'),
     ("--restart-max-attempts", _UINT, "Maximum number of restarts before giving up"),
     (
         "--restart-window",

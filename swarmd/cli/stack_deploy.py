@@ -14,6 +14,7 @@ from swarmd import compose
 from swarmd.cli.client import ApiError, Client, filters, path
 from swarmd.cli.command import (
     Function,
+    Parsed,
     Session,
     command,
     given_names,
@@ -22,15 +23,19 @@ from swarmd.cli.command import (
 )
 from swarmd.cli.files import payload_data
 from swarmd.cli.output import Json
+from swarmd.cli.parse import positive_duration
 from swarmd.cli.payload import named, with_ids
 from swarmd.cli.registry import Digests, auth_header, tagged
-from swarmd.cli.service import post_update, show_warnings
+from swarmd.cli.service import is_scheduled, post_update, show_warnings
 from swarmd.cli.stack import remove_services, valid_name
 from swarmd.cli.stack_files import load_with_files
-from swarmd.cli.stack_revision import DeploymentClient, apply_plan, wait_for
+from swarmd.cli.stack_revision import DeploymentClient, apply_plan, terms_of
+from swarmd.cli.stack_wait import Deployment, has_progress, wait_for
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.names import NAMESPACE_LABEL
+
+_WITH_A_PLAN = {"plan", "detach", "quiet", "atomic", "timeout", "message"}
 
 
 def _add_flags(function: Function) -> Function:
@@ -60,23 +65,40 @@ def _add_flags(function: Function) -> Function:
     text="Exit immediately instead of waiting for the stack services to converge (default true)",
 )
 @switch("-q", "--quiet", text="Suppress progress output")
+@switch("--atomic", text="Wait, and take the whole stack back if the deployment fails")
+@click.option(
+    "--timeout",
+    type=Parsed("duration", positive_duration),
+    help='Wait at most this long ("10m"); with --atomic, the stack is then taken back',
+)
+@click.option("-m", "--message", default="", help="A note for `stack history`")
 @click.option("--plan", help="Apply a plan that `stack plan` has saved, instead of files")
 @click.pass_context
 def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: Any) -> None:
     """Deploy a new stack or update an existing stack."""
-    stack = valid_name(args[0])
+    stack, timeout = valid_name(args[0]), flags["timeout"] or 0
+    if flags["detach"] is None and (flags["atomic"] or timeout):
+        flags["detach"] = False
+    if flags["detach"] and timeout and not flags["atomic"]:
+        raise InvalidArgumentError("--timeout bounds the wait: leave out --detach, or add --atomic")
+    terms = terms_of(flags["message"], is_atomic=flags["atomic"], timeout=timeout)
+    if (terms or timeout) and not has_progress(session.client, stack):
+        raise PreconditionError(
+            "--atomic, --timeout and --message need a current swarmd on all managers: upgrade them"
+        )
+    client = DeploymentClient(session.client.host, terms)
     if flags["plan"] is None:
         loaded, files = load_with_files(flags["compose_file"], flags["profile"])
-        client = DeploymentClient(session.client.host)
         with client.reporting(stack, files):
             service_ids = _deploy(client, stack, loaded, flags)
-    elif others := sorted((flags.keys() & given_names(ctx)) - {"plan", "detach", "quiet"}):
+        sent = Deployment(stack=stack, service_ids=service_ids, revision=client.revision)
+    elif others := sorted((flags.keys() & given_names(ctx)) - _WITH_A_PLAN):
         flag = others[0].replace("_", "-")
         raise InvalidArgumentError(f"--{flag} conflicts with --plan: give it to `stack plan`")
     else:
-        service_ids = apply_plan(session.client, stack, flags["plan"])
+        sent = apply_plan(client, stack, flags["plan"])
     if flags["detach"] is False:
-        wait_for(session.client, service_ids, is_quiet=flags["quiet"])
+        wait_for(session.client, sent, is_quiet=flags["quiet"], timeout=timeout)
 
 
 @command("plan", "STACK", count=(1, 1))
@@ -141,7 +163,11 @@ def _deploy(
         prune=flags["prune"],
         resolve_image=flags["resolve_image"],
     )
-    deployer = _Deployer(client, specs, sends_auth=flags["with_registry_auth"])
+    # The wait shows the services that really change.
+    names_services = flags["detach"] is not False or not has_progress(client, stack)
+    deployer = _Deployer(
+        client, specs, sends_auth=flags["with_registry_auth"], names_services=names_services
+    )
     return [found for operation in operations if (found := deployer.carry_out(operation))]
 
 
@@ -173,11 +199,14 @@ def _check_manager(client: Client) -> None:
 class _Deployer:
     """Carries out operations, one call each."""
 
-    def __init__(self, client: Client, specs: compose.StackSpecs, *, sends_auth: bool) -> None:
+    def __init__(
+        self, client: Client, specs: compose.StackSpecs, *, sends_auth: bool, names_services: bool
+    ) -> None:
         self._client = client
         self._specs = specs
         self._sends_auth = sends_auth
         self._digests = Digests(client)
+        self._names_services = names_services
 
     def carry_out(self, operation: compose.Operation) -> str | None:
         """Do one operation; the id of the service that it made or changed."""
@@ -200,11 +229,13 @@ class _Deployer:
             case compose.CreateService(name=name):
                 return self._make("service", name, lambda: self._create(operation))
             case compose.UpdateService(name=name, id=service_id):
-                click.echo(f"Updating service {name} (id: {service_id})")
+                if self._names_services:
+                    click.echo(f"Updating service {name} (id: {service_id})")
                 return self._try("update", f"service {name}", lambda: self._update(operation))
 
     def _make(self, kind: str, name: str, call: Callable[[], str]) -> str:
-        click.echo(in_lines(f"Creating {kind} {name}"))
+        if kind != "service" or self._names_services:
+            click.echo(in_lines(f"Creating {kind} {name}"))
         return self._try("create", f"{kind} {name}", call)
 
     def _try(self, verb: str, what: str, call: Callable[[], str]) -> str:
@@ -240,9 +271,33 @@ class _Deployer:
     def _update(self, operation: compose.UpdateService) -> str:
         headers = self._headers(operation.spec)
         spec, warning = self._pinned(operation, headers)
+        if operation.resolves_image and self._was_rebuilt(operation.id, spec):
+            template = spec["TaskTemplate"]
+            spec = {
+                **spec,
+                "TaskTemplate": {**template, "ForceUpdate": template["ForceUpdate"] + 1},
+            }
         service: Json = {"ID": operation.id, "Version": {"Index": operation.version}}
         post_update(self._client, service, spec, headers=headers, warning=warning)
         return operation.id
+
+    def _was_rebuilt(self, service_id: str, spec: Json) -> bool:
+        """Whether an image that no registry knows has been built again on this node.
+
+        A scheduled job's next run takes the new build anyway.
+        """
+        image = spec["TaskTemplate"]["ContainerSpec"]["Image"]
+        if "@" in image or is_scheduled(spec):
+            return False
+        local = self._client.find(path("images", image, "json"))
+        versions = local and self._client.find(path("swarmd", "services", service_id, "versions"))
+        if not (local and versions and versions["Current"]["Image"] == image):
+            return False
+        node_id = self._client.get("/info")["Swarm"]["NodeID"]
+        ran_id = versions["Current"]["LocalImages"].get(node_id, local["Id"])
+        # In the containerd store, each build has another id, even if it changes nothing.
+        ran = local if ran_id == local["Id"] else self._client.find(path("images", ran_id, "json"))
+        return ran is None or any(ran.get(part) != local.get(part) for part in ("RootFS", "Config"))
 
     def _headers(self, spec: Mapping[str, Any]) -> dict[str, str]:
         if not self._sends_auth:

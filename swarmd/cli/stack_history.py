@@ -14,11 +14,13 @@ from swarmd.cli.output import Json, age, table, utc_now
 from swarmd.cli.planned import print_lines, show
 from swarmd.cli.registry import auth_header
 from swarmd.cli.stack import valid_name
-from swarmd.cli.stack_revision import announce, wait_for
+from swarmd.cli.stack_revision import announce
+from swarmd.cli.stack_wait import wait_for
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import in_lines, one_line
+from swarmd.model.names import short_image
 
-_HEADINGS = ("REVISION", "CREATED", "BY", "ACTION", "CHANGED", "OUTCOME")
+_HEADINGS = ("REVISION", "CREATED", "BY", "ACTION", "CHANGED", "OUTCOME", "IMAGES", "MESSAGE")
 #: Objects named in one row.
 _NAMED = 3
 
@@ -41,17 +43,23 @@ def history(session: Session, args: list[str], /, **flags: bool) -> None:
 def _row(stack: str, revision: Json, now: float) -> list[str]:
     changed = sorted(revision["Changed"], key=lambda one: one["Kind"] != "service")
     names = [one["Name"].removeprefix(f"{stack}_") for one in changed]
-    if len(names) > _NAMED + 1:
-        names[_NAMED:] = [f"{len(names) - _NAMED} more"]
+    images = [short_image(image) for image in revision.get("Images", ())]
     cells = (
         str(revision["Number"]),
         age(revision["CreatedAt"], now),
         ", ".join(revision["Principals"]) or "swarmd",
         revision["Action"],
-        ", ".join(names),
+        _some(names),
         revision["Outcome"],
+        _some(list(dict.fromkeys(images))),
+        revision.get("Message", ""),
     )
     return [one_line(cell) for cell in cells]
+
+
+def _some(names: Sequence[str]) -> str:
+    is_long = len(names) > _NAMED + 1
+    return ", ".join((*names[:_NAMED], f"{len(names) - _NAMED} more") if is_long else names)
 
 
 def _print_files(stack: str, revision: Json) -> None:
@@ -109,9 +117,9 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
         click.echo(one_line(warning), err=True)
     if flags["dry_run"]:
         return show(planned, is_json=flags["json"])
-    service_ids = announce(stack, client.post(target, query={**query, "to": str(planned["To"])}))
+    sent = announce(stack, client.post(target, query={**query, "to": str(planned["To"])}))
     if not flags["detach"]:
-        wait_for(client, service_ids, is_quiet=flags["quiet"])
+        wait_for(client, sent, is_quiet=flags["quiet"])
     return 0
 
 

@@ -6,22 +6,22 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import click
 
-from swarmd.cli.client import ApiError, Client, Response, path
-from swarmd.cli.command import SeveralError
+from swarmd.cli.client import ApiError, Client, Response, path, quoted
 from swarmd.cli.output import Json
-from swarmd.cli.service import is_scheduled
-from swarmd.cli.wait import wait_on_service
-from swarmd.defaults import DEPLOYMENT_HEADER
-from swarmd.errors import SwarmError
+from swarmd.cli.stack_wait import Deployment
+from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
+from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
 
 
 class DeploymentClient(Client):
     """A client whose writes form one revision, however long they take."""
 
-    def __init__(self, host: str) -> None:
+    def __init__(self, host: str, terms: Sequence[str] = ()) -> None:
         super().__init__(host)
-        self._id = os.urandom(12).hex()
+        self._header = "; ".join((os.urandom(12).hex(), *terms))
+        #: the revision that the writes have made, once it is reported; None if there is none
+        self.revision: Json | None = None
         self._has_written = False
 
     def call(
@@ -33,7 +33,7 @@ class DeploymentClient(Client):
         body: object = None,
     ) -> Response:
         """As `Client.call`, with the id of the deployment."""
-        headers = {**(headers or {}), DEPLOYMENT_HEADER: self._id}
+        headers = {**(headers or {}), DEPLOYMENT_HEADER: self._header}
         response = super().call(method, path, query, headers, body)
         self._has_written |= method != "GET"
         return response
@@ -43,8 +43,8 @@ class DeploymentClient(Client):
         """Send the files after the block, with the block's error if it raises one."""
         try:
             yield
-        except SwarmError as error:
-            self._report(stack, {"Files": files, "Error": str(error)})
+        except (SwarmError, KeyboardInterrupt) as error:
+            self._report(stack, {"Files": files, "Error": str(error) or "it was interrupted"})
             raise
         self._report(stack, {"Files": files})
 
@@ -52,17 +52,33 @@ class DeploymentClient(Client):
         if not self._has_written:
             return
         try:
-            self.post(path("swarmd", "stacks", stack, "report"), body)
+            answer = self.post(path("swarmd", "stacks", stack, "report"), body)
         except SwarmError as error:
-            # Docker and earlier versions of swarmd keep no revisions.
-            if not (isinstance(error, ApiError) and error.is_not_found):
+            if isinstance(error, ApiError) and error.is_not_found:
+                return  # Docker and earlier versions of swarmd keep no revisions
+            if not body["Files"]:
                 click.echo(
-                    one_line(f"The files were not saved with the revision: {error}"), err=True
+                    one_line(f"The end of the deployment was not reported: {error}"), err=True
                 )
+                return
+            click.echo(one_line(f"The files were not saved with the revision: {error}"), err=True)
+            self._report(stack, {**body, "Files": []})  # an atomic deployment waits for its report
+        else:
+            self.revision = answer.get("Revision") if isinstance(answer, dict) else None
 
 
-def apply_plan(client: Client, stack: str, plan_id: str) -> list[str]:
-    """Apply a saved plan, and return the ids of the services that it created or changed."""
+def terms_of(message: str, *, is_atomic: bool, timeout: int) -> list[str]:
+    """What a deployment tells the leader with each request (docs/api.md)."""
+    if len(message) > MESSAGE_CHARS:
+        raise InvalidArgumentError(
+            f"the message has more than {MESSAGE_CHARS} characters: shorten it"
+        )
+    terms = [f"message={quoted(message)}"] if message else []
+    return [*terms, "atomic", f"timeout={timeout}ns"] if is_atomic else terms
+
+
+def apply_plan(client: Client, stack: str, plan_id: str) -> Deployment:
+    """Apply a saved plan."""
     try:
         answer = client.post(path("swarmd", "stacks", stack, "apply"), query={"plan": plan_id})
     except ApiError as error:
@@ -73,13 +89,13 @@ def apply_plan(client: Client, stack: str, plan_id: str) -> list[str]:
     return announce(stack, answer)
 
 
-def announce(stack: str, answer: object) -> list[str]:
-    """Print the revision that a request made, and return the ids of its changed services."""
+def announce(stack: str, answer: object) -> Deployment:
+    """Print the revision that one request has made."""
     assert isinstance(answer, dict)
     revision = answer["Revision"]
     if revision is None:
         click.echo("Nothing had to change.")
-        return []
+        return Deployment(stack=stack, service_ids=(), revision=None)
     for one in revision["Changed"]:
         click.echo(
             one_line(f"{'Deployed' if one['ID'] else 'Removed'} {one['Kind']} {one['Name']}")
@@ -87,17 +103,5 @@ def announce(stack: str, answer: object) -> list[str]:
     click.echo(
         one_line(f"Stack {stack} is at revision {revision['Number']} ({revision['Action']}).")
     )
-    return [one["ID"] for one in revision["Changed"] if one["Kind"] == "service" and one["ID"]]
-
-
-def wait_for(client: Client, service_ids: Sequence[str], *, is_quiet: bool) -> None:
-    """Wait until the services have converged.  Raises SeveralError for those that fail."""
-    problems: list[str] = []
-    for service_id in service_ids:
-        try:
-            if not is_scheduled(client.get(path("services", service_id))["Spec"]):
-                wait_on_service(client, service_id, is_quiet=is_quiet)
-        except SwarmError as error:
-            problems.append(f"{service_id}: {error}")
-    if problems:
-        raise SeveralError(problems)
+    ids = [one["ID"] for one in revision["Changed"] if one["Kind"] == "service" and one["ID"]]
+    return Deployment(stack=stack, service_ids=ids, revision=revision)

@@ -248,6 +248,8 @@ class Service(TypedDict, total=False):
     options: dict[str, Labels]
     #: service → condition
     waits_for: dict[str, str]
+    #: another service waits for it to complete, and it is no job
+    is_one_shot: bool
     network_of: str
     is_on_host_network: bool
 

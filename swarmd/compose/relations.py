@@ -10,7 +10,7 @@ from swarmd.compose.notes import Severity
 from swarmd.compose.translation import Translation
 from swarmd.model.container_options import NETWORK_OF, VOLUMES_FROM
 from swarmd.model.dependencies import Condition
-from swarmd.model.settings import DEPENDS_ON
+from swarmd.model.settings import DEPENDS_ON, ONE_SHOT
 
 Services = Mapping[str, Translation]
 
@@ -64,9 +64,10 @@ def in_start_order(services: Mapping[str, model.Service]) -> list[str]:
 
 
 def service_labels(service: model.Service, stack: str) -> model.Labels:
-    """The service label for its dependencies."""
+    """The service labels for its dependencies, and for being one."""
     entries = [f"{stack}_{name}:{until}" for name, until in service.get("waits_for", {}).items()]
-    return {DEPENDS_ON: ",".join(sorted(entries))} if entries else {}
+    labels = {DEPENDS_ON: ",".join(sorted(entries))} if entries else {}
+    return labels | {ONE_SHOT: "yes"} if service.get("is_one_shot") else labels
 
 
 def container_labels(service: model.Service, stack: str) -> model.Labels:
@@ -111,6 +112,7 @@ def _depend(one: Translation, name: str, entry: Mapping[str, Json], services: Se
     one.service.setdefault("waits_for", {})[name] = condition.value
     if condition is Condition.COMPLETED:
         _let_finish(services[name], f"{one.name} waits for it to complete")
+        services[name].service["is_one_shot"] = _runs_once(services[name].service)
 
 
 def _let_finish(one: Translation, why: str) -> None:
@@ -120,6 +122,16 @@ def _let_finish(one: Translation, why: str) -> None:
     if not is_decided and not deploy.get("mode", "").endswith("-job"):
         deploy["restart_policy"] = {"condition": "on-failure"}
         one.moved["restart"] = f"deploy.restart_policy (on-failure, because {why})"
+
+
+def _runs_once(service: model.Service) -> bool:
+    """Whether it is no job, and is not restarted after it has exited with 0."""
+    deploy = service.get("deploy", {})
+    if "restart_policy" in deploy:
+        is_once = deploy["restart_policy"].get("condition") in ("none", "on-failure")
+    else:
+        is_once = service.get("restart", "").startswith("on-failure")
+    return is_once and not deploy.get("mode", "").endswith("-job")
 
 
 def _share_network(one: Translation, services: Services) -> None:

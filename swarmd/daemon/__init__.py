@@ -70,6 +70,7 @@ Managers:
     locking       applies autolock changes to the disk
     gossip_keys   rotates the gossip key twice a day, and all keys after a removal
     secret_keys   destroys the keys of removed secrets
+    atomic_deployments  watches them, and takes failed ones back
     stack_cleanup deletes expired plans and the revisions of removed stacks
 
 Networking:

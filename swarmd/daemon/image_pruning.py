@@ -1,6 +1,8 @@
 """Removes images that swarmd pulled and no spec needs, when the engine's disk fills.
 
 Only images in this node's own list are candidates.  If the list is lost, they stay.
+The list also has the names by which the node keeps local images for rollbacks.  Those go as soon as
+no spec needs their image.
 """
 
 import logging
@@ -30,7 +32,7 @@ class _Entry(msgspec.Struct, frozen=True, kw_only=True):
     reference: str
     #: its tags after the pull; any other was added by somebody else
     tags: tuple[str, ...]
-    #: percent of the disk
+    #: percent of the disk; 0 for a name from `Engine.keep_image`
     prune_at: int
 
 
@@ -45,7 +47,7 @@ class Pruner:
         ask_leader: Callable[[bytes], Awaitable[bytes]],
     ) -> None:
         self._engine, self._disk, self._meters, self._ask = engine, disk, meters, ask_leader
-        #: by image id, oldest first
+        #: by image id or kept name, oldest first
         self._pulled: dict[str, _Entry] = {}
         self._bell = Bell()
 
@@ -55,6 +57,13 @@ class Pruner:
         self._pulled[image.id] = entry
         await self._save()
         self._bell.ring()
+
+    async def keep(self, reference: str) -> None:
+        """Keep the image that has this tag now, as long as a spec needs it."""
+        if (name := await self._engine.keep_image(reference)) and name not in self._pulled:
+            self._pulled[name] = _Entry(reference=name, tags=(), prune_at=0)
+            await self._save()
+            self._bell.ring()
 
     async def run(self) -> None:
         """Prune after each pull and once a period, until cancelled."""
@@ -86,7 +95,7 @@ class Pruner:
             await self._save()
 
     async def _is_needed(self, image: EngineImage, entry: _Entry) -> bool:
-        if not set(image.tags) <= set(entry.tags):
+        if entry.prune_at and not set(image.tags) <= set(entry.tags):
             return True
         for reference in unpack(await self._ask(pack([short_name(entry.reference)])), list[str]):
             found = await self._engine.inspect_image(reference)

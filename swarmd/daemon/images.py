@@ -60,6 +60,8 @@ class Images:
         # A digest that a worker reported could name the copy of another service's image.
         if pull.is_shared and pull.is_pinned and (image_id := await self.copies.find(pull.image)):
             return Pulled(image_id=image_id)
+        if is_mutable(pull.image):  # the task runs it if the pull fails
+            await self._pruner.keep(pull.image)
         before = await self._engine.list_images() if pull.prune_at else ()
         pulled = await self._pull_or_copy(pull, answered)
         if pull.prune_at:
@@ -78,7 +80,23 @@ class Images:
             if not pull.is_shared or await self._engine.inspect_image(pull.image):
                 raise
             return Pulled(image_id=await self._copy(pull, error))
+        if digest and is_mutable(pull.image):
+            await self._name_by_digest(pull, digest)
         return Pulled(digest=digest)
+
+    async def _name_by_digest(self, pull: Pull, digest: str) -> None:
+        """The containerd image store records only the name that was pulled, and a tag may move.
+
+        In that store, an image's id is its digest.
+        """
+        image = f"{pull.image}@{digest}"
+        try:
+            found = await self._engine.inspect_image(image)
+            if found is not None and found.id == digest:
+                await self._engine.pull_image(image, pull.registry_auth, lambda: None)
+        except EngineError as error:
+            extra = {"image": image, "reason": error.message}
+            log.warning("a rollback to this image will need its registry", extra=extra)
 
     async def _copy(self, pull: Pull, refusal: EngineError) -> str:
         problems: list[str] = []

@@ -2,6 +2,7 @@
 
 import asyncio
 
+from swarmd.daemon.atomic_deployments import AtomicDeployments
 from swarmd.daemon.autoscaling import Autoscaling
 from swarmd.daemon.gossip_keys import GossipKeys
 from swarmd.daemon.hooks import ManagingHooks
@@ -26,7 +27,9 @@ class Leading:
         self.term = term
         effects = DispatcherPorts(clock=ports.clock, random=ports.random, crypto=ports.crypto)
         self.dispatcher = Dispatcher(store, effects, term, node.witness)
-        self._control = ControlLoop(store)
+        self._control = ControlLoop(store, self.dispatcher.is_silent)
+        self.dispatcher.on_heard = self._control.heard
+        self._deployments = AtomicDeployments(store, self.dispatcher.is_silent)
         self._usage = node.usage
         self._store = store
         self._membership = Membership(store, raft)
@@ -48,6 +51,7 @@ class Leading:
                 ("gossip keys", self._gossip_keys.run),
                 ("root rotation", self._rotating.run),
                 ("stack cleanup", lambda: clean_up(self._store)),
+                ("atomic deployments", self._deployments.run),
                 ("summons", self.summoning.run),
                 ("autoscaling", self.autoscaling.run),
                 ("pre-pulls", self.pre_pulls.run),

@@ -8,10 +8,11 @@ from collections.abc import Iterable
 
 import msgspec
 
-from swarmd.dispatcher.control.rollback import registry_for
+from swarmd.dispatcher.control.logins import login_for
 from swarmd.lib.discreet import discreet
 from swarmd.model.assignment import Assignments
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version
+from swarmd.model.names import registry_of
 from swarmd.model.service import StoredSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.store.view import View
@@ -43,7 +44,7 @@ class AssignmentFeed:
         self._sequence = 0
         #: what the agent has
         self._told: dict[TaskID, _Told] = {}
-        #: with the digest of its image, which may become known later
+        #: with the digest or id of its image, which may become known later
         self._specs: dict[tuple[ServiceID, Version], str] = {}
         self._credentials: dict[ServiceID, _Credentials] = {}
 
@@ -60,7 +61,7 @@ class AssignmentFeed:
         self._told = {task_id: _told(task) for task_id, task in tasks.items()}
         specs = self._new_specs(view, changed)
         needed = {(task.service_id, task.spec_version) for task in tasks.values()}
-        self._specs = {key: digest for key, digest in self._specs.items() if key in needed}
+        self._specs = {key: image for key, image in self._specs.items() if key in needed}
         return Assignments(
             term=self._term,
             sequence=self._sequence,
@@ -77,8 +78,11 @@ class AssignmentFeed:
         for task in tasks:
             key = (task.service_id, task.spec_version)
             stored = view.stored_spec(*key)
-            if stored is not None and self._specs.get(key) != stored.digest:
-                self._specs[key] = stored.digest
+            if stored is None:
+                continue
+            image = stored.digest or stored.local_images.get(self._node_id, "")
+            if self._specs.get(key) != image:
+                self._specs[key] = image
                 new.append(stored)
         return new
 
@@ -88,15 +92,20 @@ class AssignmentFeed:
         Empty credentials make the agent forget those that it has.
         """
         starting = (t for t in tasks if t.is_active and not t.is_running)
-        services = {t.service_id: view.service(t.service_id) for t in starting}
-        wanted = {
-            i: _Credentials(service.registry_auth, registry_for(view, service))
-            for i, service in services.items()
-            if service and service.registry_auth
-        }
+        # If two versions with different registries start here at once, the newer one wins.
+        newest = {t.service_id: t for t in sorted(starting, key=lambda t: t.spec_version)}
+        wanted = {i: one for i, task in newest.items() if (one := _credentials(view, task)).auth}
         told, self._credentials = self._credentials, wanted
         now = dict.fromkeys(told, _Credentials()) | wanted
         return {i: one for i, one in now.items() if told.get(i) != one}
+
+
+def _credentials(view: View, task: Task) -> _Credentials:
+    service = view.service(task.service_id)
+    if service is None or not (service.registry_auth or service.other_logins):
+        return _Credentials()
+    registry = registry_of(view.spec_of(task).image)
+    return _Credentials(login_for(view, service, registry), registry)
 
 
 def is_assigned(task: Task) -> bool:

@@ -10,6 +10,7 @@ import msgspec
 
 from swarmd.dispatcher.autoscaler.scaler import current_scaling
 from swarmd.dispatcher.control.slots import Cleanliness, key_of
+from swarmd.dispatcher.control.versions import way_back
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Refusal
@@ -22,7 +23,7 @@ from swarmd.model.schedule import is_scheduled, schedule_of, skips_runs, unknown
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.settings import TIME_ZONE
 from swarmd.model.spec import SECOND
-from swarmd.model.task import Task, TaskState
+from swarmd.model.task import FAILED_STATES, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
@@ -33,7 +34,6 @@ _FAILURES = 5
 _SLOW_START = 5 * SECOND
 #: So many alternative changes are suggested.
 _CHANGES = 3
-_FAILED = frozenset((TaskState.FAILED, TaskState.REJECTED))
 #: What is another for each container in an engine's words: its name as a task (`web.3.<id>`), ids, the
 #: ends of its links, the source port of a query.  Digests say which image.
 _OF_ONE = re.compile(
@@ -90,6 +90,8 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     update: str = ""
     #: the service runs its previous spec again, after an update
     is_rolled_back: bool = False
+    #: why the leader took the last update back
+    rollback_cause: str = ""
     #: tasks of a job's latest run that have completed; None if it is no job
     completed: int | None = None
     #: asked only where tasks wait
@@ -116,7 +118,6 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
     nodes = refusing_nodes(view, service, waiting)
     status = service.update_status
     state = status.state if status is not None else None
-    can_go_back = state is UpdateState.PAUSED and service.previous_spec_version is not None
     blocked = _blocked(view, service, waiting)
     troubled = [task for task in tasks if not task.is_running and task.status.err != blocked]
     return Explanation(
@@ -130,11 +131,23 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         nodes=nodes,
         autoscaling=_autoscaled(view, service),
         changes=cheapest_changes(nodes),
+        rollback_cause=status.failure.cause
+        if status and status.failure and service.was_rolled_back
+        else "",
         cause=blocked or _cause(view, service, now or view.time) or _no_run(view, service),
         failures=_failures(view, service, troubled),
         remedy=shortest_remedy(nodes)
-        or (f"swarmd service rollback {service.name}" if can_go_back else ""),
+        or (_way_back(view, service) if state is UpdateState.PAUSED else ""),
     )
+
+
+def _way_back(view: View, service: Service) -> str:
+    """The command that takes a paused update back; empty if there is none."""
+    to = way_back(view, service)
+    if to is None:
+        return ""
+    flag = "" if to.version == service.previous_spec_version else " --last-good"
+    return f"swarmd service rollback{flag} {service.name}"
 
 
 def with_next_run(found: Explanation, labels: Mapping[str, str], now: Timestamp) -> Explanation:
@@ -169,7 +182,7 @@ def _cause(view: View, service: Service, now: Timestamp) -> str:
         for task in sorted(tasks, key=lambda one: one.created_at)
         if key_of(task) not in good
         and task.status.err
-        and (task.is_wanted or task.state in _FAILED)
+        and (task.is_wanted or task.state in FAILED_STATES)
     }
     slow = [t for t in tasks if key_of(t) not in good and _is_slow(t, latest.get(key_of(t)), now)]
     for task in slow:
@@ -230,9 +243,8 @@ def _blocked(view: View, service: Service, waiting: Sequence[Task]) -> str:
     """Which other service holds up the pending tasks or the update; empty if none does."""
     if not waiting:
         status = service.update_status
-        return (
-            unmet(view, service, status.started_at) if status and status.state.is_under_way else ""
-        )
+        is_open = status is not None and (status.state.is_under_way or status.is_held)
+        return unmet(view, service, status.started_at) if status and is_open else ""
     holders = {i: node.hostname for node in view.nodes().values() for i in node.nominees}
     if priority_of(view, service.id) and all(task.id in holders for task in waiting):
         names = ", ".join(sorted({holders[task.id] for task in waiting}))
@@ -283,7 +295,7 @@ def _failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Fail
     for task in sorted(tasks, key=lambda one: one.observed_at):
         is_stuck = task.is_wanted and task.node_id and task.state is not TaskState.PENDING
         text = task.status.err
-        if text and (task.status.state in _FAILED or is_stuck):
+        if text and (task.status.state in FAILED_STATES or is_stuck):
             node, is_replaced = view.node(task.node_id), not clean.is_clean(task)
             kind = _OF_ONE.sub("…", text), is_replaced
             found[kind] = Failure(

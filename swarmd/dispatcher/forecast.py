@@ -147,7 +147,9 @@ class Forecast:
                 for name, condition in dependencies(stored.spec).items()
                 if condition is Condition.COMPLETED
             }
-        if task.service_id not in self._finite or not task.is_running:
+        spec = self._tables.spec_of(task)
+        is_one_shot = spec.runs_to_completion and task.job_iteration is None
+        if not (task.service_id in self._finite or is_one_shot) or not task.is_running:
             return None
         work = (task.service_id, task.spec_version, task.slot_key, task.job_iteration)
         is_first = work not in self._completed

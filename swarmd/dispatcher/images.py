@@ -4,9 +4,9 @@ from collections.abc import Container, Iterator, Sequence
 
 import msgspec
 
-from swarmd.dispatcher.control.rollback import registry_for
+from swarmd.dispatcher.control.logins import login_for
 from swarmd.model.ids import NodeID
-from swarmd.model.names import is_mutable, registry_of
+from swarmd.model.names import is_mutable, registry_of, short_image
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, StoredSpec
 from swarmd.store.entry import Change, PutService
@@ -39,8 +39,7 @@ def nodes_of(view: View, stored: StoredSpec) -> set[NodeID]:
 
 def credentials(view: View, service: Service) -> str:
     """The service's credentials, if they were given for its image's registry."""
-    matches = registry_for(view, service) == registry_of(view.spec(service).image)
-    return service.registry_auth if matches else ""
+    return login_for(view, service, registry_of(view.spec(service).image))
 
 
 def references(stored: StoredSpec) -> Iterator[str]:
@@ -53,10 +52,12 @@ def references(stored: StoredSpec) -> Iterator[str]:
 
 def short_name(reference: str) -> str:
     """The last part of the repository, which all spellings of a reference share."""
-    return reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
+    return short_image(reference).partition(":")[0]
 
 
 def needed(view: View, short_names: Container[str]) -> list[str]:
-    """The references of all stored specs that have one of these names, or are image ids."""
+    """The references of all stored specs that have one of these names, and the ids of images."""
     used = {reference for stored in view.all_specs() for reference in references(stored)}
+    named = (one for one in view.all_specs() if short_name(one.spec.image) in short_names)
+    used.update(image_id for one in named for image_id in one.local_images.values())
     return sorted(r for r in used if short_name(r) in short_names or r.startswith("sha256:"))

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from swarmd.dispatcher.statuses import accepted
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import int64_or_zero
 from swarmd.lib.printable import one_line
@@ -64,7 +65,7 @@ def check_description(size_bytes: int) -> None:
 def registered(
     view: View, node_id: NodeID, request: SessionRequest, host: str, now: Timestamp
 ) -> Sequence[Change]:
-    """The changes that record a node's status and description when its session begins."""
+    """The changes that record what a node says of itself and its tasks when its session begins."""
     node = view.node(node_id)
     if node is None:
         return ()
@@ -83,7 +84,8 @@ def registered(
     )
     _check_data_path(view, node, request.description, status.addr)
     description = _readable(view, node, request.description, status.addr)
-    return _put(node, status=status, description=description)
+    ended = accepted(view, node_id, request.interrupted)
+    return [*ended, *_put(node, status=status, description=description)]
 
 
 def described(view: View, node_id: NodeID, description: NodeDescription) -> Sequence[Change]:

@@ -96,6 +96,8 @@ class Dispatcher:
         self._witness = witness
         self._sessions = Sessions(heartbeat_period_s(store.view()))
         self._twins = Twins()
+        #: called when a node is no longer silent
+        self.on_heard: Callable[[], None] = lambda: None
         self.logs = LogBroker(self._wake_everybody)
         #: node → set when something changed that its streams may have to tell
         self._events: _Events = {}
@@ -209,6 +211,10 @@ class Dispatcher:
         """Whether the node's agent has found this leader."""
         return self._sessions.has(node_id)
 
+    def is_silent(self, node_id: NodeID) -> bool:
+        """Whether the stored statuses of the node's tasks may be out of date."""
+        return self._sessions.is_silent(node_id)
+
     # ---- who is told
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
@@ -259,8 +265,8 @@ class Dispatcher:
 
     async def session(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Open an agent's session: SessionRequest → stream of SessionMessage."""
-        check_description(len(payload))
         request = unpack(payload, SessionRequest)
+        check_description(len(pack(request.description)))
         node_id = NodeID(peer.node_id)
         session_id = id_of(self._random.token(16))
         old = self._sessions.register(node_id, session_id, self._clock.monotonic())
@@ -270,6 +276,8 @@ class Dispatcher:
             for event in self._plane_events.get(node_id, ()):
                 event.set()
         await self._write(lambda view, now: registered(view, node_id, request, peer.host, now))
+        self._sessions.recorded(node_id, session_id)
+        self.on_heard()
         log.info("a node opened a session", extra={"node": node_id, "session": session_id})
         if twin := self._twins.came(node_id, peer.host, self._clock.monotonic()):
             log.warning(
@@ -289,8 +297,11 @@ class Dispatcher:
         """Extend a session: Heartbeat → empty.  After NotPermittedError, register again."""
         beat = unpack(payload, Heartbeat)
         node_id = NodeID(peer.node_id)
+        was_silent = self.is_silent(node_id)
         if not self._sessions.beat(node_id, beat.session_id, self._clock.monotonic()):
             raise NotPermittedError("session invalid")
+        if was_silent:
+            self.on_heard()
         node = self._store.view().node(node_id)
         if node is not None and node.status.engine_reachable != beat.engine_reachable:
             await self._write(

@@ -54,6 +54,8 @@ class Session(msgspec.Struct, kw_only=True):
     deadline: Seconds
     last_beat: Seconds
     cause: Cause = Cause.SILENT
+    #: what the node said when it registered is in the store
+    is_recorded: bool = False
 
 
 class Expired(msgspec.Struct, frozen=True, kw_only=True):
@@ -115,6 +117,18 @@ class Sessions:
         """Whether the node has registered with this leader and is not down."""
         session = self._sessions.get(node_id)
         return session is not None and session.id != ""
+
+    def recorded(self, node_id: NodeID, session_id: str) -> None:
+        """Note that the store has what the node said when it opened this session."""
+        if self.is_current(node_id, session_id):
+            self._sessions[node_id].is_recorded = True
+
+    def is_silent(self, node_id: NodeID) -> bool:
+        """Whether the node has not reported to this leader, seems dead, or said that it stops."""
+        session = self._sessions.get(node_id)
+        if session is None or not session.is_recorded or session.cause is not Cause.SILENT:
+            return True
+        return self._last_tick is not None and session.deadline <= self._last_tick
 
     def leave(self, node_id: NodeID, session_id: str, now: Seconds) -> None:
         """Record an agent's orderly stop; it has `DISCONNECTED_S` to return."""

@@ -17,16 +17,26 @@ from swarmd.errors import NotPermittedError
 from swarmd.lib.golang import int64_or_zero
 from swarmd.model.assignment import FoundImage, StatusUpdate
 from swarmd.model.devices import engine_name
-from swarmd.model.features import DIGESTS_LEVEL, HISTORY_LEVEL, RUN_TIMES_LEVEL, SCALING_LEVEL
+from swarmd.model.features import (
+    DIGESTS_LEVEL,
+    GOOD_VERSIONS_LEVEL,
+    HISTORY_LEVEL,
+    INTERRUPTIONS_LEVEL,
+    RUN_TIMES_LEVEL,
+    SCALING_LEVEL,
+)
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.names import PROTOCOLS
+from swarmd.model.service import StoredSpec
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.task import TaskStatus
+from swarmd.model.task import TaskState, TaskStatus
 from swarmd.store.entry import Change, PatchTask, PutSpec, level_of
 from swarmd.store.view import View
 
 #: Maximum length of an error or message; the engine's longest ones fit.
 MOST_TEXT_CHARS = 4096
+#: Nodes whose local image a version remembers: each one writes the spec again.
+MOST_LOCAL_IMAGES = 32
 #: Of the id of a container.
 _ID_CHARS = 64
 _PORTS = range(1 << 16)
@@ -44,6 +54,7 @@ def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> It
         if task.node_id != node_id:
             raise NotPermittedError(f"task {task.id} is not assigned to node {node_id}")
         status = _cut(_with_network_names(view, update.status), level_of(view.cluster))
+        status = task.stopped_as(status)
         if status.host_ports:
             status = _with_own_ports(status, view.spec_of(task))
         if task.is_terminal and status.state is not task.state:
@@ -53,15 +64,25 @@ def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> It
 
 
 def first_images(view: View, node_id: NodeID, images: Iterable[FoundImage]) -> Iterator[Change]:
-    """Pin the first image digest that a node reports, for all tasks of that spec version."""
+    """Pin the images that a node reports: the first digest for all nodes, else its own image's id."""
     if not images or level_of(view.cluster) < DIGESTS_LEVEL:
         return
     here = {(task.service_id, task.spec_version) for task in view.tasks_on(node_id).values()}
-    for image in images:
+    for image in {(one.service_id, one.version): one for one in images}.values():
         stored = view.stored_spec(image.service_id, image.version)
         is_theirs = (image.service_id, image.version) in here
-        if stored and is_theirs and not stored.digest and _DIGEST.fullmatch(image.digest):
+        if stored is None or stored.digest or not is_theirs:
+            continue
+        if _DIGEST.fullmatch(image.digest):
             yield PutSpec(record=msgspec.structs.replace(stored, digest=image.digest))
+        elif _DIGEST.fullmatch(image.image_id) and _takes_local_image(view, stored, node_id):
+            ids = {**stored.local_images, node_id: image.image_id}
+            yield PutSpec(record=msgspec.structs.replace(stored, local_images=ids))
+
+
+def _takes_local_image(view: View, stored: StoredSpec, node_id: NodeID) -> bool:
+    has_room = len(stored.local_images) < MOST_LOCAL_IMAGES and node_id not in stored.local_images
+    return has_room and level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
 
 
 def _with_network_names(view: View, status: TaskStatus) -> TaskStatus:
@@ -106,4 +127,7 @@ def _cut(status: TaskStatus, level: int) -> TaskStatus:
         message=status.message[:MOST_TEXT_CHARS],
         container=container,
         ran_for=max(0, int64_or_zero(status.ran_for)) if level >= RUN_TIMES_LEVEL else 0,
+        is_interrupted=status.is_interrupted
+        and status.state is TaskState.FAILED
+        and level >= INTERRUPTIONS_LEVEL,
     )

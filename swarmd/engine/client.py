@@ -21,6 +21,7 @@ from swarmd.engine.content import containerd_dir, read_manifests
 from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
+from swarmd.model.names import short_image
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
 from swarmd.ports.engine import EngineImage
 
@@ -54,6 +55,11 @@ class DockerEngine:
         version = await self.api_version()
         info = await self._calls.call("GET", "/info")
         found = observe.info(info, await self._calls.call("GET", "/version"), str(version))
+        # The engine makes its default network anew at each start, unless containers live on.
+        bridge = await self.inspect_network("bridge")
+        found = msgspec.structs.replace(
+            found, start_id=observe.identifier(bridge) if bridge else ""
+        )
         if observe.keeps_images_outside(info):
             return msgspec.structs.replace(found, containerd_dir=await containerd_dir())
         return found
@@ -197,6 +203,18 @@ class DockerEngine:
                 return None
             raise
         return observe.image(data)
+
+    async def keep_image(self, reference: str) -> str:
+        """As `Engine.keep_image`.  In the containerd store, BuildKit drops the image that had a tag."""
+        image = await self.inspect_image(reference)
+        if image is None or not observe.has_containerd_store(
+            await self._calls.call("GET", "/info")
+        ):
+            return ""
+        repository = f"swarmd-kept/{short_image(reference).partition(':')[0]}"
+        query = {"repo": repository, "tag": image.id.partition(":")[2][:12]}
+        await self._calls.call("POST", f"/images/{_quoted(image.id)}/tag", query)
+        return f"{repository}:{query['tag']}"
 
     async def remove_image(self, image_id: str) -> bool:
         """Remove an image, but not its parents.  False if it is in use."""

@@ -100,6 +100,7 @@ class _Mount(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class _Inspected(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     id: str
     name: str = ""
+    image: str = ""
     state: _State = _State()
     config: _Config = _Config()
     host_config: _HostConfig = _HostConfig()
@@ -175,6 +176,7 @@ class _Info(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     swarm: _Swarm | None = None
     security_options: list[str] | None = None
     docker_root_dir: str = ""
+    live_restore_enabled: bool = False
     firewall_backend: _Firewall = _Firewall()
     generic_resources: list[_GenericResource] | None = None
 
@@ -257,6 +259,7 @@ def container(data: bytes) -> Container:
         started_at=timestamp(state.started_at),
         finished_at=timestamp(state.finished_at),
         image=seen.config.image,
+        image_id=seen.image,
         stop_signal=seen.config.stop_signal,
         addresses={n: e.ip_address for n, e in networks.items() if e and e.ip_address},
         ends={name: _end(seen.id, end) for name, end in networks.items() if end},
@@ -341,6 +344,7 @@ def info(data: bytes, version: bytes, api_version: str) -> EngineInfo:
         ),
         swarm_state=(seen.swarm.local_node_state if seen.swarm else "") or "inactive",
         security_options=tuple(seen.security_options or ()),
+        has_live_restore=seen.live_restore_enabled,
         root_dir=seen.docker_root_dir,
         has_nftables=seen.firewall_backend.driver.startswith("nftables"),
         generic_resources=tuple(
@@ -351,12 +355,17 @@ def info(data: bytes, version: bytes, api_version: str) -> EngineInfo:
     )
 
 
+def has_containerd_store(data: bytes) -> bool:
+    """Whether `GET /info` shows the containerd image store."""
+    status = decoded(data, _ImageStore).driver_status
+    return ["driver-type", "io.containerd.snapshotter.v1"] in (status or ())
+
+
 def keeps_images_outside(data: bytes) -> bool:
     """Whether `GET /info` shows the containerd store in the host's containerd, not the engine's."""
     seen = decoded(data, _ImageStore)
     address = seen.containerd.address if seen.containerd else ""
-    is_containerd = ["driver-type", "io.containerd.snapshotter.v1"] in (seen.driver_status or ())
-    return is_containerd and address.endswith("/run/containerd/containerd.sock")
+    return has_containerd_store(data) and address.endswith("/run/containerd/containerd.sock")
 
 
 def event(line: bytes) -> EngineEvent:

@@ -29,11 +29,20 @@ class ManagerAddress(Record, frozen=True, kw_only=True):
     address: str
 
 
+class StatusUpdate(Record, frozen=True, kw_only=True):
+    """The newest status of one task."""
+
+    task_id: TaskID
+    status: TaskStatus
+
+
 class SessionRequest(Record, frozen=True, kw_only=True):
     """Opens a session; an older one of the same node ends."""
 
     description: NodeDescription
     engine_reachable: bool = True
+    #: unreported ends of tasks that the host stopped: the leader must not take them for running
+    interrupted: tuple[StatusUpdate, ...] = ()
 
 
 class SessionMessage(Record, frozen=True, kw_only=True):
@@ -110,19 +119,15 @@ class PayloadData(Record, frozen=True, kw_only=True):
         return f"PayloadData({len(self.data)} bytes)"
 
 
-class StatusUpdate(Record, frozen=True, kw_only=True):
-    """The newest status of one task."""
-
-    task_id: TaskID
-    status: TaskStatus
-
-
 class FoundImage(Record, frozen=True, kw_only=True):
-    """The digest that an image name resolved to when a node pulled it for a spec version."""
+    """What the image name of a spec version resolved to on a node."""
 
     service_id: ServiceID
     version: Version
+    #: as the registry gave it; empty if the node ran a local image
     digest: str
+    #: the id of that local image
+    image_id: str = ""
 
 
 class StatusReport(Record, frozen=True, kw_only=True):

@@ -80,6 +80,14 @@ IPV6_VIP_LEVEL = 7
 RUN_TIMES_LEVEL = 7
 #: Adds the addresses of published ports, which an older node would ignore.
 PORT_ADDRESSES_LEVEL = 8
+#: Adds to the status of a task that its host or engine stopped it.
+INTERRUPTIONS_LEVEL = 8
+#: Adds to each version of a spec whether it has worked, and its local images; and held updates.
+GOOD_VERSIONS_LEVEL = 8
+#: Adds time limits of jobs, growing restart delays, and since when a slot's attempts fail.
+ATTEMPTS_LEVEL = 8
+#: Adds atomic deployments, and messages of revisions.
+DEPLOYMENTS_LEVEL = 8
 
 
 def feature_level_needed(spec: ServiceSpec) -> int:

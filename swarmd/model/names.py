@@ -121,3 +121,8 @@ def invented_name(seed: str, attempt: int) -> str:
     digest = hashlib.sha256(f"name\0{seed}\0{attempt}".encode()).digest()
     first, second = int.from_bytes(digest[:8], "big"), int.from_bytes(digest[8:16], "big")
     return f"{_ADJECTIVES[first % len(_ADJECTIVES)]}_{_SURNAMES[second % len(_SURNAMES)]}"
+
+
+def short_image(image: str) -> str:
+    """An image without its registry, path and digest: `shop:4`."""
+    return image.partition("@")[0].rpartition("/")[2]

@@ -6,8 +6,10 @@ says which data its tasks run with.  An older revision lives as long as a spec n
 """
 
 import hmac
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple, TypeAlias
+
+import msgspec
 
 from swarmd.errors import WireError
 from swarmd.model.base import Labels, Record
@@ -90,6 +92,22 @@ def payload_ids(spec: ServiceSpec) -> tuple[str, ...]:
     if container is None or not (container.secrets or container.configs):
         return ()
     return tuple(dict.fromkeys(one.id for one in payload_references(container) if one.id))
+
+
+def with_ids(spec: ServiceSpec, ids: Mapping[str, str]) -> ServiceSpec:
+    """The spec with its secret and config ids replaced according to `ids`."""
+    container = spec.task_template.container_spec
+    if container is None or not ids:
+        return spec
+    replace = msgspec.structs.replace
+    secrets = tuple(
+        replace(one, secret_id=ids.get(one.secret_id, one.secret_id)) for one in container.secrets
+    )
+    configs = tuple(
+        replace(one, config_id=ids.get(one.config_id, one.config_id)) for one in container.configs
+    )
+    container = replace(container, secrets=secrets, configs=configs)
+    return replace(spec, task_template=replace(spec.task_template, container_spec=container))
 
 
 def seal(crypto: Crypto, key: bytes, data: bytes) -> bytes:

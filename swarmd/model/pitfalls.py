@@ -29,6 +29,9 @@ _OF_THE_SERVICE = (
     settings.TOLERATE,
     settings.MIN_RUNNING,
     settings.PUBLISH_ON,
+    settings.TIME_LIMIT,
+    settings.RESTART_MAX_DELAY,
+    settings.ONE_SHOT,
 )
 #: Targets beyond these are more likely percentages that lack their sign.
 _MANY_CORES = 20
@@ -52,6 +55,10 @@ def _labels(spec: ServiceSpec) -> Iterator[str]:
             yield f"label {label} has no effect on a container: use --label or deploy.labels"
     if settings.rebalance_moves(spec.labels) and not spec.mode.replicated:
         yield f"label {settings.REBALANCE} affects only replicated services: remove it"
+    if settings.time_limit(spec.labels) and not spec.mode.kind.is_job:
+        yield f"label {settings.TIME_LIMIT} affects only jobs: use --mode replicated-job"
+    if spec.labels.get(settings.ONE_SHOT) == "yes" and not spec.runs_to_completion:
+        yield f"label {settings.ONE_SHOT} needs the restart condition on-failure or none: set one"
 
 
 def _autoscaling(spec: ServiceSpec) -> Iterator[str]:

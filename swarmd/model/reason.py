@@ -41,11 +41,15 @@ class Cause(StrEnum):
     PULL_ENDED = "pull-ended"
     PULL_FAILED = "pull-failed"
     UPDATE_DONE = "update-done"
+    DEPENDENCY_FAILED = "dependency-failed"
+    NO_ROOM_BESIDE = "no-room-beside"
+    VERSION_PROVEN = "version-proven"
     NEW_REVISION = "new-revision"
     # Jobs
     RUN_DUE = "run-due"
     WORK_LEFT = "work-left"
     WORK_OBSOLETE = "work-obsolete"
+    TIME_LIMIT = "time-limit"
     # Allocation and placement
     ALLOCATION = "allocation"
     NO_ADDRESS = "no-address"

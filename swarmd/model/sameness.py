@@ -10,6 +10,7 @@ from typing import TypeVar
 
 import msgspec
 
+from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.spec import (
     ContainerSpec,
     EndpointSpec,
@@ -20,6 +21,25 @@ from swarmd.model.spec import (
 )
 
 T = TypeVar("T")
+
+
+def is_equivalent(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether both specs make the same tasks: they may differ in replicas, labels and policies."""
+    if (old.task_template, old.endpoint_spec) == (new.task_template, new.endpoint_spec):
+        return True
+    old, new = in_one_order(old), in_one_order(new)
+    return (old.task_template, old.endpoint_spec) == (new.task_template, new.endpoint_spec)
+
+
+def is_same_work(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether the task templates are equal, ignoring revisions of secrets and configs."""
+    if old.task_template == new.task_template:
+        return True
+    return _without_revisions(old).task_template == _without_revisions(new).task_template
+
+
+def _without_revisions(spec: ServiceSpec) -> ServiceSpec:
+    return in_one_order(with_ids(spec, dict.fromkeys(payload_ids(spec), "")))
 
 
 def in_one_order(spec: ServiceSpec) -> ServiceSpec:

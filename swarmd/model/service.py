@@ -1,12 +1,13 @@
 """Services: a spec, and what the cluster makes of it."""
 
+from collections.abc import Mapping
 from enum import StrEnum
 
 import msgspec
 
 from swarmd.lib.discreet import discreet
 from swarmd.model.base import Record
-from swarmd.model.ids import NetworkID, ServiceID, TaskID, Version
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.meta import Meta
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
@@ -34,6 +35,20 @@ class UpdateState(StrEnum):
         """Whether an update or rollback is replacing or monitoring tasks."""
         return self in (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 
+    @property
+    def is_rollback(self) -> bool:
+        """Whether this is a state of a rollback."""
+        return self.startswith("rollback")
+
+
+class Failure(Record, frozen=True, kw_only=True):
+    """Why an update failed."""
+
+    #: such as "2 of 3 new tasks exited with 1"
+    cause: str
+    #: a task whose log may tell more
+    task_id: TaskID | None = None
+
 
 class UpdateStatus(Record, frozen=True, kw_only=True):
     """How far an update is."""
@@ -50,6 +65,11 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
     is_pulling: bool = False
     #: the node on which the pre-pull failed, and why; from the same level on
     pull_error: str = ""
+    #: the update waits for a dependency, and goes on once that is ready, even if it is paused;
+    #: from `model.features.GOOD_VERSIONS_LEVEL` on
+    is_held: bool = False
+    #: of a paused update, or of the update that this rollback takes back; from the same level on
+    failure: Failure | None = None
 
     def after_pull(self, error: str = "") -> "UpdateStatus":
         """The status once the wait for the pre-pull is over."""
@@ -121,9 +141,18 @@ class Service(Record, frozen=True, kw_only=True):
     scaling: Scaling | None = None
     #: `swarmd rebalance` was run and has not finished; from the same level on
     is_rebalancing: bool = False
+    #: host → credentials, for the other registries of the previous and the last good version;
+    #: from `model.features.GOOD_VERSIONS_LEVEL` on
+    other_logins: Mapping[str, str] = {}
 
     def __repr__(self) -> str:
-        return discreet(self, "registry_auth", "previous_registry_auth")
+        return discreet(self, "registry_auth", "previous_registry_auth", "other_logins")
+
+    @property
+    def was_rolled_back(self) -> bool:
+        """Whether the leader took back its last update.  A user's rollback keeps a previous spec."""
+        status = self.update_status
+        return bool(status and status.state.is_rollback and self.previous_spec_version is None)
 
     @property
     def task_version(self) -> Version:
@@ -144,3 +173,13 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     spec: ServiceSpec
     #: the image's digest when a node first pulled it; from `features.DIGESTS_LEVEL` on
     digest: str = ""
+    #: of an image without a digest: node → id of the image that it ran; from
+    #: `features.GOOD_VERSIONS_LEVEL` on
+    local_images: Mapping[NodeID, str] = {}
+    #: when this version was last seen to work; 0 = never; None = unknown, before the same level
+    proven_at: Timestamp | None = None
+
+    @property
+    def is_untried(self) -> bool:
+        """Whether it is known that this version has not worked yet."""
+        return self.proven_at == 0

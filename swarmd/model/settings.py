@@ -32,6 +32,12 @@ SCHEDULE = "swarmd.schedule"
 TIME_ZONE = "swarmd.time-zone"
 CONCURRENCY = "swarmd.concurrency"
 CATCH_UP = "swarmd.catch-up"
+#: For jobs: a slot fails for good if its attempts have not completed after this long.
+TIME_LIMIT = "swarmd.time-limit"
+#: The restart delay doubles with each failure in a row, up to this.
+RESTART_MAX_DELAY = "swarmd.restart-max-delay"
+#: `yes` or `no`: whether the tasks of a service that is no job do their work and exit.
+ONE_SHOT = "swarmd.one-shot"
 #: Autoscaling; see `autoscale`.
 AUTOSCALE = "swarmd.autoscale"
 TIMETABLE = "swarmd.timetable"
@@ -124,10 +130,7 @@ def home_service(label: str) -> str:
 
 def move_after(labels: Mapping[str, str]) -> int | None:
     """Nanoseconds that a sticky slot waits for a node that is down; None: for ever."""
-    try:
-        return _duration(labels, MOVE_AFTER)
-    except InvalidArgumentError:
-        return None  # written before the label had a meaning
+    return _valid_duration(labels, MOVE_AFTER)
 
 
 def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
@@ -167,18 +170,22 @@ def priority(labels: Mapping[str, str]) -> int:
 
 def progress_deadline(labels: Mapping[str, str]) -> int | None:
     """An update's progress deadline in nanoseconds; None: it may wait for ever, as in Docker."""
-    try:
-        return _duration(labels, PROGRESS_DEADLINE)
-    except InvalidArgumentError:
-        return None  # written before the label had a meaning
+    return _valid_duration(labels, PROGRESS_DEADLINE)
+
+
+def time_limit(labels: Mapping[str, str]) -> int:
+    """Nanoseconds that a slot of a job may take; 0 if the label is absent or invalid."""
+    return _valid_duration(labels, TIME_LIMIT) or 0
+
+
+def restart_max_delay(labels: Mapping[str, str]) -> int:
+    """Nanoseconds up to which the restart delay grows; 0 if the label is absent or invalid."""
+    return _valid_duration(labels, RESTART_MAX_DELAY) or 0
 
 
 def pre_pull_timeout(labels: Mapping[str, str]) -> int:
     """Nanoseconds that an update may wait for its image; 0 if the label is absent or invalid."""
-    try:
-        return _duration(labels, PRE_PULL) or 0
-    except InvalidArgumentError:
-        return 0
+    return _valid_duration(labels, PRE_PULL) or 0
 
 
 def shares_image(labels: Mapping[str, str]) -> bool:
@@ -221,6 +228,9 @@ def check_settings(labels: Mapping[str, str]) -> None:
     _check_choice(labels, STICKY)
     _check_choice(labels, ORDERED)
     _duration(labels, PRE_PULL)
+    _duration(labels, TIME_LIMIT)
+    _duration(labels, RESTART_MAX_DELAY)
+    _check_choice(labels, ONE_SHOT)
     _check_choice(labels, SHARE_IMAGE)
     _check_choice(labels, IPV6_VIP)
     if labels.get(PRUNE_IMAGES) and not prune_threshold(labels):
@@ -322,6 +332,13 @@ def _manager_grace(labels: Mapping[str, str]) -> int:
             f"{duration_text(LEAST_MANAGER_GRACE)} at least"
         )
     return grace or DEFAULT_MANAGER_GRACE
+
+
+def _valid_duration(labels: Mapping[str, str], name: str) -> int | None:
+    try:
+        return _duration(labels, name)
+    except InvalidArgumentError:
+        return None  # written before the label had a meaning
 
 
 def _duration(labels: Mapping[str, str], name: str) -> int | None:

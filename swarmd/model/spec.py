@@ -16,6 +16,7 @@ from swarmd.model.mode import Replicated as Replicated  # noqa: PLC0414  re-expo
 from swarmd.model.mode import ReplicatedJob as ReplicatedJob  # noqa: PLC0414  re-exported
 from swarmd.model.mode import ServiceMode as ServiceMode  # noqa: PLC0414  re-exported
 from swarmd.model.network import NetworkSpec
+from swarmd.model.settings import ONE_SHOT
 
 SECOND = 1_000_000_000
 
@@ -426,6 +427,20 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
     def is_encrypted(self) -> bool:
         """Whether any of the service's networks is encrypted."""
         return any(network.is_encrypted for network in self.task_template.networks)
+
+    @property
+    def restarts_after_success(self) -> bool:
+        """Whether a task that exits with 0 is replaced."""
+        policy = self.task_template.restart_policy
+        is_always = policy is None or policy.condition is RestartCondition.ANY
+        return is_always and not self.mode.kind.is_job
+
+    @property
+    def runs_to_completion(self) -> bool:
+        """Whether the tasks do their work and exit: those of a job, or of a one-shot service."""
+        if self.mode.kind.is_job:
+            return True
+        return self.labels.get(ONE_SHOT) == "yes" and not self.restarts_after_success
 
     @property
     def uses_vip(self) -> bool:

@@ -5,6 +5,8 @@ stores only the objects that it changed.  The stack at revision N is the newest 
 object up to N.  All of these records need `features.STACKS_LEVEL`.
 """
 
+from enum import StrEnum
+
 from swarmd.model.base import Record
 from swarmd.model.network import NetworkSpec
 from swarmd.model.payload import Config, Secret
@@ -17,6 +19,36 @@ class StackFile(Record, frozen=True, kw_only=True):
 
     name: str
     text: str
+
+
+class AtomicState(StrEnum):
+    """How far an atomic deployment is."""
+
+    #: its client has not reported yet that it has sent all changes
+    SENDING = "sending"
+    WATCHED = "watched"
+    #: the leader is about to take it back
+    FAILED = "failed"
+    SUCCEEDED = "succeeded"
+    UNDONE = "undone"
+    #: it failed, and could not be taken back
+    STUCK = "stuck"
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the leader has yet to decide what becomes of the deployment."""
+        return self in (AtomicState.SENDING, AtomicState.WATCHED, AtomicState.FAILED)
+
+
+class Atomic(Record, frozen=True, kw_only=True):
+    """The promise that the leader takes a deployment back if it fails."""
+
+    state: AtomicState
+    #: the revision to return to; 0 if the stack is new
+    to: int
+    #: when it fails unless it has succeeded; 0 for never
+    deadline: Timestamp = 0
+    failed_at: Timestamp = 0
 
 
 class StackRevision(Record, frozen=True, kw_only=True):
@@ -36,6 +68,9 @@ class StackRevision(Record, frozen=True, kw_only=True):
     outcome: str = ""
     #: ids of networks that a rollback removes as soon as their last task has stopped
     retired_networks: tuple[str, ...] = ()
+    #: from `features.DEPLOYMENTS_LEVEL` on
+    message: str = ""
+    atomic: Atomic | None = None
 
     @property
     def id(self) -> str:

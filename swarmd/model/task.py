@@ -4,6 +4,7 @@ A task's observed state only rises; its desired state only rises; its node, once
 (swarmkit design/task_model.md).  Whoever may make a transition is named in `docs/words.md`.
 """
 
+import re
 from enum import StrEnum
 
 import msgspec
@@ -54,10 +55,15 @@ _RANK = dict(
 _RUNNING = _RANK[TaskState.RUNNING]
 
 TERMINAL_STATES = frozenset(state for state in TaskState if _RANK[state] > _RUNNING)
+FAILED_STATES = frozenset((TaskState.FAILED, TaskState.REJECTED))
 #: Observed states of a task that the scheduler has not assigned yet.
 UNPLACED_STATES = frozenset((TaskState.NEW, TaskState.PENDING))
 #: Desired states of a task that is to run, now or later.
 _WANTED = frozenset(state for state in TaskState if _RANK[state] <= _RANK[TaskState.COMPLETE])
+
+
+_EXITED = re.compile(r"task: non-zero exit \((\d+)\)(?:: (.*))?", re.DOTALL)
+OVERDUE = "the job did not complete within its time limit"
 
 
 def goal(job_iteration: int | None) -> TaskState:
@@ -98,6 +104,9 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
     #: of an ended task: nanoseconds that it was RUNNING, as its node measured; 0 = unknown,
     #: as before `features.RUN_TIMES_LEVEL`
     ran_for: int = 0
+    #: of a FAILED task: its engine or host stopped it, which is no fault of the task; from
+    #: `features.INTERRUPTIONS_LEVEL` on
+    is_interrupted: bool = False
 
     @property
     def full_error(self) -> str:
@@ -178,6 +187,11 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     partners: tuple[Partner, ...] = ()
     #: the service that preempted the slot's previous task; from `features.PLACEMENT_LEVEL` on
     preempted_by: str = ""
+    #: when the first of the failed attempts right before this one began; 0 if it follows no
+    #: failure.  From `features.ATTEMPTS_LEVEL` on
+    tried_since: Timestamp = 0
+    #: the leader stopped it at its job's time limit; from the same level on
+    is_overdue: bool = False
 
     @property
     def held(self) -> tuple[Attachment, ...]:
@@ -225,6 +239,11 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
         return self.status.state is TaskState.COMPLETE and self.job_iteration is not None
 
     @property
+    def has_failed(self) -> bool:
+        """Whether the task failed or was rejected, and not because its host or engine stopped."""
+        return self.status.state in FAILED_STATES and not self.status.is_interrupted
+
+    @property
     def is_wanted(self) -> bool:
         """Whether the task is meant to run, now or later."""
         return self.desired_state in _WANTED and not self.has_completed
@@ -267,6 +286,12 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
         seen = self.observed_at - self.running_at
         return not self.running_at or min(seen, self.status.ran_for or seen) < nanoseconds
 
+    def stopped_as(self, status: TaskStatus) -> TaskStatus:
+        """The status to store for a reported one: a task that is stopped for being overdue fails."""
+        if self.is_overdue and status.state is TaskState.SHUTDOWN:
+            return msgspec.structs.replace(status, state=TaskState.FAILED, err=OVERDUE)
+        return status
+
     def asked_to(self, desired: TaskState) -> "Task":
         """A copy with a new desired state, which must not be lower."""
         assert desired.rank >= self.desired_state.rank, (self.id, self.desired_state, desired)
@@ -292,3 +317,16 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
 def task_name(task: Task, service_name: str) -> str:
     """The task's and container's name: `web.1.<task id>`; if global, `web.<node id>.<task id>`."""
     return f"{service_name}.{task.place_name}.{task.id}"
+
+
+def ending(task: Task) -> str:
+    """How a task ended, to follow its name: "exited with 1"."""
+    error = task.status.full_error
+    if task.is_overdue:
+        return "exceeded the time limit"
+    if exited := _EXITED.fullmatch(error):
+        return f"exited with {exited[1]}" + (f" ({exited[2]})" if exited[2] else "")
+    if task.state is TaskState.COMPLETE:
+        return "exited with 0"
+    verb = "could not start" if task.state is TaskState.REJECTED else "failed"
+    return f"{verb} ({error})" if error else verb

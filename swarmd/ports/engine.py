@@ -46,7 +46,9 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     has_volumes: bool = False
     started_at: Timestamp = 0
     finished_at: Timestamp = 0
+    #: as the container was created with it, and the id of that image
     image: str = ""
+    image_id: str = ""
     #: the container's or its image's; empty = SIGTERM
     stop_signal: str = ""
     #: network name -> address
@@ -85,6 +87,10 @@ class EngineInfo(msgspec.Struct, frozen=True, kw_only=True):
     containerd_dir: str = ""
     #: it filters with nftables, not iptables (possible from 29 on)
     has_nftables: bool = False
+    #: containers keep running while it is down
+    has_live_restore: bool = False
+    #: changes with each start of the engine; empty = unknown
+    start_id: str = ""
     #: its `node-generic-resources`: (kind, count or name of a unit)
     generic_resources: tuple[tuple[str, int | str], ...] = ()
 
@@ -198,6 +204,10 @@ class Engine(Protocol):
 
     async def inspect_image(self, reference: str) -> EngineImage | None:
         """Inspect an image by name or id; None if it does not exist."""
+        ...
+
+    async def keep_image(self, reference: str) -> str:
+        """Give an image a second name, if it would be lost when its tag moves; that name or ""."""
         ...
 
     async def remove_image(self, image_id: str) -> bool:

@@ -14,6 +14,7 @@ import msgspec
 from swarmd.api.leader import REQUEST_ID_HEADER
 from swarmd.api.message import Handler, Request, Response
 from swarmd.daemon.daemon import Daemon
+from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import SwarmError, UnavailableError
 from swarmd.model.ids import RequestID, id_from
@@ -28,8 +29,9 @@ RETRIES = 3
 PAUSE_S = 3.0
 #: Share of the answered requests that are repeated anyway.
 REPEATED = 0.15
-#: Sent without a request id: they are part of a request that also covers the engine's networks.
-NAMELESS = ("cluster_network_remove",)
+#: Sent without a request id: one is part of a request that also covers the engine's networks, and
+#: one may have nothing to write.
+NAMELESS = ("cluster_network_remove", "stack_report")
 
 
 class Found(msgspec.Struct, rename="pascal"):
@@ -90,6 +92,8 @@ class Client:
         body: bytes = b"",
         first: Machine | None = None,
         /,
+        *,
+        deployment: str = "",
         **query: str,
     ) -> Seconds:
         """Send a write, to `first` first, and return the time at which it was acknowledged.
@@ -100,6 +104,9 @@ class Client:
         self._count += 1
         given = "" if handler in NAMELESS else f"{self._count}"
         request = _request(method, reference, body, query, given)
+        if deployment:
+            headers = {**request.headers, DEPLOYMENT_HEADER: deployment}
+            request = msgspec.structs.replace(request, headers=headers)
         answer = await self._insist(handler, request, first)
         answered = self._world.loop.now
         self.answered += 1

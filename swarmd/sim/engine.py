@@ -16,7 +16,7 @@ from swarmd.ports import (
     Volume,
 )
 from swarmd.ports.engine import EngineImage
-from swarmd.sim.engine_state import EngineState
+from swarmd.sim.engine_state import BROKEN, EngineState, fate_of
 from swarmd.wire.bridge import BRIDGE_OPTION
 
 
@@ -114,6 +114,7 @@ class SimEngine:
             api_version="1.51",
             min_api_version="1.24",
             swarm_state=state.swarm_state,
+            has_live_restore=state.has_live_restore,
         )
 
     async def list_containers(self, label: str) -> Sequence[str]:
@@ -214,6 +215,11 @@ class SimEngine:
         """As `Engine.inspect_image`."""
         return EngineImage(id=reference) if reference in (await self._call()).images else None
 
+    async def keep_image(self, reference: str) -> str:
+        """As `Engine.keep_image`.  No simulated tag moves."""
+        del reference
+        return ""
+
     async def remove_image(self, image_id: str) -> bool:
         """As `Engine.remove_image`."""
         (await self._call()).images.discard(image_id)
@@ -264,9 +270,9 @@ class SimEngine:
         """As `Engine.logs`: one line."""
         del details
         state = await self._call()
-        if self._find(container_id) is None:
+        if (container := self._find(container_id)) is None:
             raise EngineError(404, f"No such container: {container_id}")
-        text = f"{follow} {tail} {since}"
+        text = f"{follow} {tail} {since}" if fate_of(container) != BROKEN else "it is broken\n"
         yield LogChunk(stream=1 if streams[0] else 2, at=state.clock.wall(), data=text.encode())
 
     async def list_networks(self, label: str) -> Sequence[EngineNetwork]:

@@ -29,6 +29,15 @@ _WORK_S = (0.2, 8.0)
 _FAILS = 6
 #: The image of containers that fail at once.
 BROKEN = "broken"
+#: The image of containers that do their work and exit with 0.
+SCRIPT = "script"
+#: The image of containers that never pass their health check, and fail after a while.
+SICK = "sick"
+
+
+def fate_of(container: Container) -> str:
+    """Its image without tag and digest, which decides how it behaves."""
+    return container.image.partition("@")[0].partition(":")[0]
 
 
 class Registry:
@@ -58,6 +67,8 @@ class EngineState:
         self.name, self.clock, self.chance = name, clock, chance
         self.kernel, self.memory = kernel, memory
         self.is_up = True
+        #: its containers run on while it is stopped
+        self.has_live_restore = chance.random() < 0.3
         #: calls get no answer while it is set
         self.is_hanging = False
         #: "active" if the engine has a swarm of its own
@@ -76,7 +87,7 @@ class EngineState:
         self.failures = 0
         #: starts of a container, by task id: more than one is a restart
         self.starts: dict[str, int] = {}
-        #: called at every create, start and removal, also at failed starts: ("start", container)
+        #: called at every create, start, end and removal, also at failed starts: ("start", container)
         self.on_act: Callable[[str, Container], None] = lambda _what, _container: None
         self._queues: list[asyncio.Queue[EngineEvent | None]] = []
         self._count = 0
@@ -107,7 +118,7 @@ class EngineState:
         for queue in self._queues:
             queue.put_nowait(event)
 
-    def exited(self, container_id: str, code: int) -> None:
+    def exited(self, container_id: str, code: int, act: str = "exit") -> None:
         """The container's process ended."""
         container = self.containers.get(container_id)
         if container is not None and container.status == "running":
@@ -120,6 +131,7 @@ class EngineState:
                 finished_at=self.clock.wall(),
             )
             self.put(ended, "die")
+            self.on_act(act, ended)
 
     def lose(self, container_id: str) -> None:
         """Remove a container and send its destroy event."""
@@ -153,15 +165,24 @@ class EngineState:
             raise EngineError(500, "Bind for 0.0.0.0 failed: port is already allocated")
         self._processes += 1
         self.kernel.tables[self._processes] = ""
+        image = fate_of(container)
         running = msgspec.structs.replace(
-            container, status="running", pid=self._processes, started_at=self.clock.wall()
+            container,
+            status="running",
+            pid=self._processes,
+            started_at=self.clock.wall(),
+            health="starting" if image == SICK else "",
         )
         self.put(running, "start")
-        image = container.image.partition("@")[0]  # with a digest or without
         if image == WORK:
             code = int(self.chance.randrange(_FAILS) == 0)
             delay = self.chance.uniform(*_WORK_S)
             asyncio.get_running_loop().call_later(delay, self.exited, container.id, code)
+        elif image in (SCRIPT, SICK):
+            delay = self.chance.uniform(*_WORK_S) / 2
+            asyncio.get_running_loop().call_later(
+                delay, self.exited, container.id, int(image == SICK)
+            )
         elif image == BROKEN:
             asyncio.get_running_loop().call_later(0.05, self.exited, container.id, 1)
         return running
@@ -175,13 +196,17 @@ class EngineState:
             )
 
     def stop(self, *, containers_die: bool) -> None:
-        """Stop the engine and end its event streams."""
+        """Stop the engine and end its event streams.  Many programs exit with 0 when told to stop."""
         self.is_up = False
+        for container_id in list(self.containers) if containers_die else ():
+            self.exited(container_id, self.chance.choice((0, 137)), "cut off")
         for queue in self._queues:
             queue.put_nowait(None)
-        if containers_die:
-            for container_id in list(self.containers):
-                self.exited(container_id, 137)
+
+    @property
+    def is_watched(self) -> bool:
+        """Whether a daemon follows the events."""
+        return bool(self._queues)
 
     def start(self) -> None:
         """Start the engine and recreate missing bridges."""

@@ -131,7 +131,7 @@ class Faults:
 
     async def _engine_away(self, machine: Machine) -> None:
         """Stopped, with its containers or (live-restore) without."""
-        machine.engine.stop(containers_die=self._chance.random() < 0.5)
+        machine.engine.stop(containers_die=not machine.engine.has_live_restore)
         await self._spell()
         if machine.host.has_power:
             machine.engine.start()

@@ -5,6 +5,7 @@ So the log carries a spec or a config only once, and both records share it in me
 
 from msgspec.structs import replace
 
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackObject
 from swarmd.store.view import View
 
@@ -14,11 +15,10 @@ def with_content(view: View, version: StackObject) -> StackObject:
     if version.service or version.network or version.secret or version.config:
         return version
     if service := view.service(version.object_id):
-        targets = [config.target for config in view.spec(service).task_template.networks]
         return replace(
             version,
             service=view.stored_spec(service.id, service.spec_version),
-            network_names=tuple(n.spec.name if (n := view.network(t)) else t for t in targets),
+            network_names=network_names(view, view.spec(service)),
             registry_auth=service.registry_auth,
             registry=service.registry,
         )
@@ -27,3 +27,9 @@ def with_content(view: View, version: StackObject) -> StackObject:
     if secret := view.secret(version.object_id):
         return replace(version, secret=replace(secret, sealed=b"", key=b""))
     return replace(version, config=view.config(version.object_id))
+
+
+def network_names(view: View, spec: ServiceSpec) -> tuple[str, ...]:
+    """The names of a spec's networks, in its order."""
+    targets = [config.target for config in spec.task_template.networks]
+    return tuple(n.spec.name if (n := view.network(t)) else t for t in targets)

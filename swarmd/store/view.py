@@ -7,7 +7,7 @@ Large outer mappings are not copied whole (`lib/layered.py`).
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping, MutableMapping
-from typing import TypeVar, cast
+from typing import NamedTuple, TypeVar, cast
 
 from swarmd.model.autoscale import scaled
 from swarmd.model.cluster import Cluster
@@ -50,6 +50,15 @@ def name_of(payload: Payload) -> tuple[str, str]:
     return kind, payload.spec.name.lower()
 
 
+class Contact(NamedTuple):
+    """How far the leader can rely on the stored statuses of tasks."""
+
+    #: cluster time at which it began to lead; before that, the whole swarm may have been off
+    since: Timestamp = 0
+    #: whether a node may have lost its tasks without having reported that yet
+    is_silent: Callable[[NodeID], bool] = lambda _: False
+
+
 class View:
     """An immutable view of the cluster at one index of the log."""
 
@@ -61,6 +70,8 @@ class View:
         #: the events of tasks, and those of all other objects
         self.task_history = NO_TASK_HISTORY
         self.object_history = NO_OBJECT_HISTORY
+        #: what only the leader knows, in its control rounds; it is never stored
+        self.contact = Contact()
         self._nodes: dict[NodeID, Node] = {}
         self._services: MutableMapping[ServiceID, Service] = {}
         self._networks: MutableMapping[NetworkID, Network] = {}
@@ -200,6 +211,10 @@ class View:
         """Every version of every spec."""
         for versions in self._specs.values():
             yield from versions.values()
+
+    def current(self, service: Service) -> StoredSpec:
+        """The service's current version."""
+        return self._specs[service.id][service.spec_version]
 
     def spec(self, service: Service) -> ServiceSpec:
         """The service's current spec."""

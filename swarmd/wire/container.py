@@ -34,6 +34,7 @@ from swarmd.model.spec import (
     ContainerSpec,
     Driver,
     GenericResource,
+    Healthcheck,
     Limits,
     Mount,
     Platform,
@@ -69,6 +70,8 @@ from swarmd.wire.volumes import wished_driver
 CLUSTER_LABEL = "swarmd.cluster"
 
 
+#: For work that ends: its image's health check is made for a server, and would kill it.
+_UNCHECKED = Healthcheck(test=("NONE",))
 #: What Linux takes (HOST_NAME_MAX).
 MOST_HOSTNAME_BYTES = 64
 
@@ -156,7 +159,7 @@ def container_request(
         user=container.user,
         tty=container.tty,
         open_stdin=container.open_stdin,
-        healthcheck=container.healthcheck,
+        healthcheck=container.healthcheck or (_UNCHECKED if spec.runs_to_completion else None),
         stop_signal=container.stop_signal,
         stop_timeout=_stop_timeout(container),
         exposed_ports={key: {} for key in host_config.port_bindings},

@@ -126,6 +126,10 @@ def _write_etc(boot: Boot) -> None:
 def _be_init(boot: Boot) -> None:
     """PID 1: adopt and reap orphans until killed."""
     mount("proc", "/proc", "proc")
+    # All hosts share the kernel.  Each boot gets an id of its own, as under systemd-nspawn.
+    boot_id = Path(boot.folder, "boot_id")
+    boot_id.write_text(Path("/proc/sys/kernel/random/uuid").read_text())
+    mount(str(boot_id), "/proc/sys/kernel/random/boot_id", flags=MS_BIND)
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     if boot.engine.program:

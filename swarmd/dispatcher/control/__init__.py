@@ -18,7 +18,12 @@ preempt          stops tasks of lower priority to make room
 homes            binds the slots of sticky services to nodes
 restart          replaces tasks that ended
 update           rolling updates
-rollback         returns to the previous spec
+outdated         finds the slots that an update has yet to replace
+monitor          judges the tasks of an update
+prove            records that a version has worked
+versions         the last good version, and what a new one inherits
+rollback         returns to an earlier version
+logins           the newest credentials for each registry
 revisions        updates services when their secrets and configs change
 allocate         assigns VNIs, subnets, addresses and ports
 addresses        finds free ones

@@ -1,10 +1,10 @@
 """The leader's decisions: a sequence of passes over the services affected by a change.
 
     of a service:  orphan → enforce_options → renew → enforce → drain → restart
-                   → replicated | global → update → release_homes
+                   → replicated | global → update → prove → release_homes
                    → end_unplaced → release → rebalance → reap
-    of a job:      orphan → enforce_options → schedule → retire → enforce → restart
-                   → replicated | global job → end_unplaced → release → reap
+    of a job:      orphan → enforce_options → schedule → retire → expire → enforce → restart
+                   → replicated | global job → prove → end_unplaced → release → reap
     across:        allocate (networks, then services and tasks) → place → preempt → bind_homes
                    → allocate (nodes) → unused revisions
 
@@ -30,8 +30,9 @@ from swarmd.dispatcher.control.drain import drain
 from swarmd.dispatcher.control.enforce import enforce, enforce_options, orphan
 from swarmd.dispatcher.control.global_services import global_service
 from swarmd.dispatcher.control.homes import bind_homes, release_homes
-from swarmd.dispatcher.control.jobs import global_job, replicated_job, retire, schedule
+from swarmd.dispatcher.control.jobs import expire, global_job, replicated_job, retire, schedule
 from swarmd.dispatcher.control.preempt import preempt
+from swarmd.dispatcher.control.prove import prove
 from swarmd.dispatcher.control.reap import reap, reap_gone
 from swarmd.dispatcher.control.rebalance import rebalance
 from swarmd.dispatcher.control.replicated import replicated
@@ -47,7 +48,7 @@ from swarmd.model.spec import ModeKind
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
-from swarmd.store.view import View
+from swarmd.store.view import Contact, View
 
 Pass = Callable[[View, Service, Timestamp], Step]
 
@@ -76,12 +77,14 @@ class Docket(msgspec.Struct, frozen=True, kw_only=True):
     usage: Usage | None = {}
     #: whether schedules start the runs that are due
     starts_runs: bool = True
+    contact: Contact = Contact()
 
 
 def control(view: View, docket: Docket, now: Timestamp) -> Plan:
     """One round over the services of the docket, in their order."""
     dirty = docket.services
     draft = Draft(view, now)
+    draft.after.contact = docket.contact
     if view.cluster is None:
         return Plan(changes=(), wakes={}, waiting=frozenset(), unfinished=frozenset())
     if docket.has_nodes:
@@ -130,27 +133,17 @@ def _reconcile(draft: Draft, docket: Docket, service_id: ServiceID, now: Timesta
 
 
 def _row(view: View, service: Service) -> tuple[Pass, ...]:
+    tidy = (end_unplaced, release)
     match kind := view.spec(service).mode.kind:
         case ModeKind.REPLICATED:
-            return (
-                renew,
-                enforce,
-                drain,
-                restart,
-                replicated,
-                update,
-                release_homes,
-                end_unplaced,
-                release,
-                rebalance,
-                reap,
-            )
+            fill = (renew, enforce, drain, restart, replicated)
+            return (*fill, update, prove, release_homes, *tidy, rebalance, reap)
         case ModeKind.GLOBAL:
-            return (renew, enforce, restart, global_service, update, end_unplaced, release, reap)
+            return (renew, enforce, restart, global_service, update, prove, *tidy, reap)
         case ModeKind.REPLICATED_JOB:
-            return (schedule, retire, enforce, restart, replicated_job, end_unplaced, release, reap)
+            return (schedule, retire, expire, enforce, restart, replicated_job, prove, *tidy, reap)
         case ModeKind.GLOBAL_JOB:
-            return (schedule, retire, enforce, restart, global_job, end_unplaced, release, reap)
+            return (schedule, retire, expire, enforce, restart, global_job, prove, *tidy, reap)
         case _:
             assert_never(kind)
 

@@ -10,8 +10,9 @@ from collections.abc import Callable
 
 from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.restart import is_given_up
-from swarmd.dispatcher.control.slots import Slot, new_task, removal, slots_of
+from swarmd.dispatcher.control.slots import Slot, in_version, new_task, removal, slots_of
 from swarmd.dispatcher.control.step import Portion, Step
+from swarmd.dispatcher.control.versions import slot_version
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.node import Availability, Node
 from swarmd.model.reason import Cause, Reason
@@ -29,14 +30,14 @@ _ELIGIBLE = Reason(Cause.NODE_ELIGIBLE)
 def global_service(view: View, service: Service, now: Timestamp) -> Step:
     """Add tasks to nodes that fit, shut down those on nodes that do not."""
 
-    def is_filled(slot: Slot) -> bool:
-        return bool(slot.wanted) or is_given_up(view, service, slot, now)
+    def is_filled(slot: Slot | None) -> bool:
+        return slot is not None and (bool(slot.wanted) or is_given_up(view, service, slot, now))
 
     return on_each_node(view, service, now, is_filled)
 
 
 def on_each_node(
-    view: View, service: Service, now: Timestamp, is_filled: Callable[[Slot], bool]
+    view: View, service: Service, now: Timestamp, is_filled: Callable[[Slot | None], bool]
 ) -> Step:
     """A task for each node that fits and whose slot is not filled, none for the others."""
     spec = view.spec(service)
@@ -48,8 +49,9 @@ def on_each_node(
         reason = _ELIGIBLE
         if not fits(spec, node):
             changes, reason = _shut_down(slot), node_reason(view, node.id, Cause.CONSTRAINT_UNMET)
-        elif _is_open(spec, node) and not (slot and is_filled(slot)):
-            changes = [PutTask(record=new_task(view, service, now, node_id=node.id))]
+        elif _is_open(spec, node) and not is_filled(slot):
+            task = new_task(view, service, now, node_id=node.id)
+            changes = [PutTask(record=in_version(view, task, slot_version(view, service, None)))]
         if changes and not portion.takes(changes, reason):
             return portion.step()
     for slot in slots.values():  # of nodes that were deleted

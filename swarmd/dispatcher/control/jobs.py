@@ -1,9 +1,10 @@
 """Jobs: tasks that run to completion, each slot's work once per run.
 
-A run is what Docker calls an iteration.  Only a change of what the tasks are made from begins
-another: neither new labels, nor another number of completions, nor new data of a secret or config,
-which the next run gets.  A slot's work is done when one of its tasks of this run has completed; the
-tasks themselves are the memory of it, so a new leader counts as the old one did.
+A run is what Docker calls an iteration.  Only a client's change of what the tasks are made from
+begins another, as when a deployment brings a new script.  New labels and another number of
+completions do not.  Nor does new data of a secret or config by itself: the next run gets it.
+A slot's work is done when one of its tasks of this run has completed; the tasks themselves are the
+memory of it, so a new leader counts as the old one did.
 
 A scheduled job starts at run 0, which does no work: nothing runs before the first due time.  The
 start time of the current run shows which due times have passed.
@@ -21,8 +22,8 @@ import msgspec
 
 from swarmd.dispatcher.control.global_services import on_each_node
 from swarmd.dispatcher.control.reasons import because
-from swarmd.dispatcher.control.restart import is_last, may_run
-from swarmd.dispatcher.control.revisions import digest_of, next_version, outdated, renewed, with_ids
+from swarmd.dispatcher.control.restart import has_given_up, may_run
+from swarmd.dispatcher.control.revisions import outdated, renewed
 from swarmd.dispatcher.control.slots import (
     Slot,
     SlotKey,
@@ -33,13 +34,15 @@ from swarmd.dispatcher.control.slots import (
     slots_of,
 )
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step
-from swarmd.model.features import RESCHEDULED_LEVEL
+from swarmd.dispatcher.control.versions import next_version, untried, with_image_of
+from swarmd.model.features import ATTEMPTS_LEVEL, RESCHEDULED_LEVEL
 from swarmd.model.ids import Version
-from swarmd.model.payload import payload_ids
+from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.sameness import in_one_order
+from swarmd.model.sameness import is_same_work
 from swarmd.model.schedule import catches_up, is_scheduled, overlaps_runs, schedule_of, skips_runs
-from swarmd.model.service import JobStatus, Service, StoredSpec
+from swarmd.model.service import JobStatus, Service
+from swarmd.model.settings import time_limit
 from swarmd.model.spec import SECOND, ReplicatedJob, ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
@@ -48,7 +51,6 @@ from swarmd.store.view import View
 
 #: A run that was missed (no leader, or the previous run was active) may start this much later.
 LATE = 300 * SECOND
-_FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 
 def schedule(view: View, service: Service, now: Timestamp) -> Step:
@@ -82,12 +84,9 @@ def started_run(
         template = with_ids(spec, {old: new.id for old, new in newer.items()}).task_template
         assert template.container_spec is not None, service.id
         template = replace(template, container_spec=replace(template.container_spec, args=args))
-        stored = StoredSpec(
-            service_id=service.id,
-            version=Version(next_version(view, service) + len(specs)),
-            spec=replace(spec, task_template=template),
-            digest=digest_of(view, service),
-        )
+        version = Version(next_version(view, service) + len(specs))
+        stored = untried(view, service.id, version, replace(spec, task_template=template))
+        stored = with_image_of(view.current(service), stored)
         specs.append(PutSpec(record=stored))
         job = replace(job, spec_version=stored.version)
     return [*specs, PutService(record=replace(put.record, job=job))]
@@ -117,6 +116,30 @@ def retire(view: View, service: Service, _now: Timestamp) -> Step:
     return portion.step()
 
 
+def expire(view: View, service: Service, now: Timestamp) -> Step:
+    """Stop the tasks of slots that have not completed within `swarmd.time-limit`.
+
+    A slot's time counts from the start of its first attempt, and anew after its host's troubles.
+    """
+    limit = time_limit(view.spec(service).labels)
+    if not limit or level_of(view.cluster) < ATTEMPTS_LEVEL:
+        return NOTHING
+    portion, later, is_waiting = Portion(), [], False
+    for task in view.tasks_of(service.id).values():
+        began = task.tried_since or task.running_at
+        if not (began and task.is_active):
+            continue
+        if now < began + limit:
+            later.append(began + limit)
+        elif task.takes_room and view.contact.is_silent(task.node_id):
+            is_waiting = True
+        else:
+            overdue = msgspec.structs.replace(task.asked_to(TaskState.SHUTDOWN), is_overdue=True)
+            if not portion.takes([PutTask(record=overdue)], Reason(Cause.TIME_LIMIT)):
+                break
+    return msgspec.structs.replace(portion.step(min(later, default=None)), is_waiting=is_waiting)
+
+
 def replicated_job(view: View, service: Service, now: Timestamp) -> Step:
     """Create tasks for the job's remaining slots, up to its concurrency limit."""
     if is_before_its_first_run(view, service):
@@ -135,7 +158,7 @@ def replicated_job(view: View, service: Service, now: Timestamp) -> Step:
             removal(slot) if has_ended else _stop(slot), Reason(Cause.WORK_OBSOLETE)
         ):
             return portion.step()
-    settled = {s.number for s in slots if _has_given_up(view, service, s, now)} | done | busy
+    settled = {s.number for s in slots if _has_given_up(view, service, s)} | done | busy
     left = (number for number in range(1, total + 1) if number not in settled)
     for number in itertools.islice(left, max(0, at_once - len(busy))):
         task = new_task(view, service, now, slot=number)
@@ -150,15 +173,32 @@ def _stop(slot: Slot) -> Iterator[Change]:
 
 
 def global_job(view: View, service: Service, now: Timestamp) -> Step:
-    """Create a task on each eligible node that has not completed the run, new nodes included."""
+    """Create a task on each eligible node that has not completed the run, while the run is open."""
     if is_before_its_first_run(view, service):
         return NOTHING
     settled = completed(view, service) | _busy(view, service)
+    is_open = _is_open(view, service, now)
 
-    def is_filled(slot: Slot) -> bool:
-        return key_of(slot.newest) in settled or _has_given_up(view, service, slot, now)
+    def is_filled(slot: Slot | None) -> bool:
+        if slot is None or not is_open:
+            return not is_open
+        return key_of(slot.newest) in settled or _has_given_up(view, service, slot)
 
     return on_each_node(view, service, now, is_filled)
+
+
+def _is_open(view: View, service: Service, now: Timestamp) -> bool:
+    """Whether a node may still begin a global job's run.
+
+    A scheduled run keeps its hour: it closes when its tasks have ended, and at the latest after
+    `LATE`.  With catch-up, or without a schedule, a run stays open.
+    """
+    job, labels = service.job, view.spec(service).labels
+    assert job is not None, service.id
+    if catches_up(labels) or not is_scheduled(labels):
+        return True
+    tasks = [t for t in view.tasks_of(service.id).values() if t.job_iteration == job.iteration]
+    return now < job.started_at + LATE and (not tasks or any(task.is_wanted for task in tasks))
 
 
 def _busy(view: View, service: Service) -> frozenset[SlotKey]:
@@ -169,22 +209,15 @@ def _busy(view: View, service: Service) -> frozenset[SlotKey]:
     return frozenset(key_of(task) for task in tasks if task.is_wanted or may_run(view, task))
 
 
-def _has_given_up(view: View, service: Service, slot: Slot, now: Timestamp) -> bool:
+def _has_given_up(view: View, service: Service, slot: Slot) -> bool:
     """Its last task failed in this run, and the restart policy lets none follow."""
     assert service.job is not None, service.id
     newest = slot.newest
-    has_failed = newest.state in _FAILED and newest.job_iteration == service.job.iteration
-    return has_failed and not newest.is_wanted and is_last(view, service, newest, now)
+    is_of_this_run = newest.job_iteration == service.job.iteration
+    return is_of_this_run and not newest.is_wanted and has_given_up(view, service, newest)
 
 
 # ---- runs
-
-
-def is_same_work(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Whether the task templates are equal, ignoring revisions of secrets and configs."""
-    if old.task_template == new.task_template:
-        return True
-    return _without_revisions(old).task_template == _without_revisions(new).task_template
 
 
 def updated_job(
@@ -212,11 +245,9 @@ def _is_run_asked(old: ServiceSpec, new: ServiceSpec, *, is_rollback: bool) -> b
     """
     if is_scheduled(new.labels):
         return not is_rollback and old.task_template.force_update != new.task_template.force_update
-    return not is_same_work(old, new)
-
-
-def _without_revisions(spec: ServiceSpec) -> ServiceSpec:
-    return in_one_order(with_ids(spec, dict.fromkeys(payload_ids(spec), "")))
+    return not is_same_work(old, new) or (
+        not is_rollback and {*payload_ids(old)} != {*payload_ids(new)}
+    )
 
 
 def first_run(spec: ServiceSpec, now: Timestamp) -> JobStatus | None:

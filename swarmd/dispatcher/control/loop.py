@@ -10,14 +10,14 @@ from swarmd.dispatcher.autoscaler.demand import Usage
 from swarmd.dispatcher.control.agenda import Agenda
 from swarmd.dispatcher.control.control import Plan, control
 from swarmd.errors import SwarmError
-from swarmd.model.ids import RequestID
+from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
-from swarmd.store.view import View
+from swarmd.store.view import Contact, View
 
 log = logging.getLogger(__name__)
 
@@ -31,8 +31,10 @@ PRINCIPAL = "control"
 class ControlLoop:
     """Runs while this manager leads; each term gets a new one."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, is_silent: Callable[[NodeID], bool] = lambda _: False) -> None:
         self._store = store
+        self._contact = Contact(store.now(), is_silent)
+        self._has_heard = False
         self._agenda = Agenda()
         self._changed = asyncio.Event()
         self._needs_usage = asyncio.Event()
@@ -45,11 +47,22 @@ class ControlLoop:
         try:
             self._agenda.everything(self._store.glance())
             while True:
-                while self._agenda.is_due(self._store.now()):
+                while self._is_due():
                     await self._round()
                 await self._wait()
         finally:
             unwatch()
+
+    def heard(self) -> None:
+        """A silent node has reported: look again at the services that wait."""
+        self._has_heard = True
+        self._changed.set()
+
+    def _is_due(self) -> bool:
+        if self._has_heard:  # not at once: a round that is under way may add to those that wait
+            self._has_heard = False
+            self._agenda.release_waiting()
+        return self._agenda.is_due(self._store.now())
 
     async def measure(self, collect: Callable[[View], Awaitable[Usage]]) -> None:
         """Collect usage when a round needs it.  Runs beside `run`, so no round waits for a node."""
@@ -82,7 +95,7 @@ class ControlLoop:
     async def _round(self) -> None:
         taken = self._agenda.take(self._store.glance(), self._store.now())
         usage = self._usage if self._store.now() < self._usage_until else None
-        taken = msgspec.structs.replace(taken, usage=usage)
+        taken = msgspec.structs.replace(taken, usage=usage, contact=self._contact)
         plans: list[Plan] = []
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:

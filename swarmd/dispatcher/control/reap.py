@@ -13,7 +13,8 @@ from collections.abc import Container, Iterable, Iterator
 from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, is_completion, key_of, roster
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step, restart_policy
-from swarmd.model.ids import ServiceID
+from swarmd.dispatcher.control.versions import last_good
+from swarmd.model.ids import ServiceID, Version
 from swarmd.model.payload import payload_ids
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, StoredSpec
@@ -32,7 +33,7 @@ def reap(view: View, service: Service, _now: Timestamp) -> Step:
         return gone
     # The newest stays, in force or not: its number must not be given to another spec.
     newest = max(view.specs_of(service.id))
-    kept = (service.spec_version, service.previous_spec_version, service.task_version, newest)
+    kept = (*_needed(view, service), newest)
     specs = _without(_unused_specs(view, service.id, gone, kept))
     return Step(changes=(*gone.changes, *because(Reason(Cause.UNUSED), specs)))
 
@@ -61,9 +62,15 @@ def outlived(view: View, service: Service) -> list[Change]:
 
     One that names secrets or configs is left to `reap`: older revisions may go with it.
     """
-    kept = (service.spec_version, service.previous_spec_version, service.task_version)
-    unused = _unused_specs(view, service.id, kept=kept)
+    unused = _unused_specs(view, service.id, kept=_needed(view, service))
     return _without(stored for stored in unused if not payload_ids(stored.spec))
+
+
+def _needed(view: View, service: Service) -> tuple[Version | None, ...]:
+    """The versions that the service runs, or may return to."""
+    good = last_good(view, service)
+    versions = (service.spec_version, service.previous_spec_version, service.task_version)
+    return (*versions, good.version if good else None)
 
 
 def _may_go(task: Task) -> bool:

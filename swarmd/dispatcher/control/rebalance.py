@@ -37,7 +37,7 @@ from swarmd.model.settings import (
     rebalance_moves,
 )
 from swarmd.model.spec import SECOND, ModeKind, Placement, RestartCondition, ServiceSpec
-from swarmd.model.task import Choice, Task, TaskState
+from swarmd.model.task import Choice, Task
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutService, PutTask, level_of
 from swarmd.store.view import View
@@ -156,7 +156,7 @@ def _image_volumes(tasks: Iterable[Task]) -> str:
 
 def _failed_early(task: Task) -> bool:
     """Also true of a move's new task that got no address or no room on its node."""
-    has_error = task.state in (TaskState.FAILED, TaskState.REJECTED) or bool(task.status.err)
+    has_error = task.has_failed or (bool(task.status.err) and not task.status.is_interrupted)
     return has_error and bool(task.node_id) and task.ended_within(PAUSE)
 
 

@@ -11,8 +11,17 @@ from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 
 from swarmd.dispatcher.control.restart import is_given_up, may_run
-from swarmd.dispatcher.control.slots import Roster, Slot, alone, new_task, removal, roster
+from swarmd.dispatcher.control.slots import (
+    Roster,
+    Slot,
+    alone,
+    in_version,
+    new_task,
+    removal,
+    roster,
+)
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Portion, Step
+from swarmd.dispatcher.control.versions import slot_version
 from swarmd.dispatcher.scheduler.topology import domain, groupings
 from swarmd.model.ids import NO_NODE
 from swarmd.model.reason import Cause, Reason
@@ -39,8 +48,9 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
     if missing > 0:
         taken = (*(t.slot for t in listed.quiet_tasks()), *(slot.number for slot in filled))
         new = list(itertools.islice(_free_numbers(taken), missing))
+        version = slot_version(view, service, None)
         for number in new:
-            task = new_task(view, service, now, slot=number)
+            task = in_version(view, new_task(view, service, now, slot=number), version)
             if not portion.takes([PutTask(record=task)], Reason(Cause.MISSING_REPLICA)):
                 break
         reused = frozenset(new)

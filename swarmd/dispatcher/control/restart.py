@@ -1,9 +1,11 @@
 """Restart: replaces a task that ended or whose node is lost.
 
 The restart policy (condition, delay, attempts, window) applies to tasks that *end*.  A task lost
-with its node is replaced at once and does not count as an attempt.  The new task records when it
-may run (after the delay and the old task's end), and `release` reads that.  Each task inherits its
-slot's attempts, so a new leader loses nothing.
+with its node, or stopped by its engine or host, is replaced at once and does not count as an
+attempt.  The new task records when it may run (after the delay and the old task's end), and
+`release` reads that.  Each task inherits its slot's attempts, so a new leader loses nothing.
+
+A restart keeps the slot's version while the service's current one is untried (`versions`).
 
 Source: swarmkit orchestrator/restart/restart.go; there, history is in the leader's memory.
 """
@@ -12,13 +14,16 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.slots import (
     PLACED,
     Cleanliness,
     Slot,
     alone,
+    completed,
     in_order,
+    in_version,
     new_task,
     roster,
 )
@@ -33,18 +38,25 @@ from swarmd.dispatcher.control.step import (
     restart_policy,
     stop_grace,
 )
+from swarmd.dispatcher.control.versions import slot_version
+from swarmd.model.features import ATTEMPTS_LEVEL
 from swarmd.model.ids import NO_NODE, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeState
 from swarmd.model.reason import Cause, Reason
+from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Service
-from swarmd.model.spec import ModeKind, RestartCondition, RestartPolicy, ServiceSpec
-from swarmd.model.task import UNPLACED_STATES, Task, TaskState, TaskStatus, goal
+from swarmd.model.settings import restart_max_delay
+from swarmd.model.spec import SECOND, ModeKind, RestartCondition, RestartPolicy, ServiceSpec
+from swarmd.model.task import FAILED_STATES, UNPLACED_STATES, Task, TaskState, TaskStatus, goal
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PatchTask, PutTask
+from swarmd.store.entry import Change, PatchTask, PutTask, level_of
 from swarmd.store.view import View
 
 #: Restart times kept in a task where the policy sets no limit: enough to see that it is a restart.
 KEPT_WITHOUT_LIMIT = 1
+#: Longest delay after an interruption.  In it the node reports its other tasks, which the new one
+#: may depend on.
+_AFTER_INTERRUPTION = SECOND
 
 
 def restart(view: View, service: Service, now: Timestamp) -> Step:
@@ -83,7 +95,7 @@ def restart(view: View, service: Service, now: Timestamp) -> Step:
 def _reason(view: View, service: Service, task: Task, now: Timestamp) -> Reason:
     if not task.is_terminal or task.state is TaskState.ORPHANED:
         return node_reason(view, task.node_id, Cause.NODE_DOWN)
-    if _permits(restart_policy(view.spec(service)), task, now):
+    if _permits(_policy(view, service, _version_after(view, service, task)), task, now):
         return Reason(Cause.TASK_ENDED, task.id)
     return Reason(Cause.RESTART_FORBIDDEN)
 
@@ -91,9 +103,17 @@ def _reason(view: View, service: Service, task: Task, now: Timestamp) -> Reason:
 def _replacement(
     view: View, service: Service, slot: Slot, ended: list[Task], now: Timestamp
 ) -> Iterator[Change]:
-    yield from (PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN) for task in ended)
-    if ended[0] is slot.wanted[0]:
-        yield from replacement(view, service, slot.wanted[0], now)
+    """During a start-first update a slot has two versions, and each is restarted by itself.
+
+    If both have ended, the next round replaces the second.
+    """
+    clean = Cleanliness(view, service)
+    is_new = clean.is_clean(ended[0])
+    like = [task for task in slot.wanted if clean.is_clean(task) is is_new]
+    yield from (PatchTask(id=t.id, desired_state=TaskState.SHUTDOWN) for t in ended if t in like)
+    is_last_of_old = not is_new and slot_version(view, service, ended[0]) == service.task_version
+    if ended[0] is like[0] and not (is_last_of_old and len(like) < len(slot.wanted)):
+        yield from replacement(view, service, ended[0], now)
 
 
 def is_lost(view: View, task: Task) -> bool:
@@ -151,12 +171,39 @@ def is_given_up(view: View, service: Service, slot: Slot, now: Timestamp) -> boo
     return not slot.wanted and is_last(view, service, slot.newest, now)
 
 
+def given_up_task(view: View, service: Service) -> Task | None:
+    """A failed task of the current version or run that nothing will follow; None if there is none."""
+    clean, done = Cleanliness(view, service), completed(view, service)
+    for key, slot in roster(view, service).slots.items():
+        task = slot.newest
+        if slot.wanted or key in done or (not task.slot and is_lost(view, task)):
+            continue
+        if clean.is_clean(task) and has_given_up(view, service, task):
+            return task
+    return None
+
+
+def has_given_up(view: View, service: Service, task: Task) -> bool:
+    """Whether the task failed and its restart policy lets none follow."""
+    has_failed = task.state in FAILED_STATES or task.is_overdue
+    return has_failed and is_last(view, service, task, task.observed_at)
+
+
 def is_last(view: View, service: Service, task: Task, now: Timestamp) -> bool:
     """Whether the restart policy forbids replacing this ended or lost task."""
-    policy = restart_policy(view.spec(service))
-    if task.spec_version != service.spec_version:
-        policy = restart_policy(view.spec_of(task))
-    return not _permits(policy, task, task.observed_at or now)
+    if _is_retried(view, service, task):
+        return False
+    return not _permits(restart_policy(view.spec_of(task)), task, task.observed_at or now)
+
+
+def _is_retried(view: View, service: Service, task: Task) -> bool:
+    """Whether a client deployed the same work again, after this task had failed at it."""
+    current = view.current(service)
+    if task.spec_version >= service.task_version or task.state not in FAILED_STATES:
+        return False
+    if service.job is None:
+        return current.is_untried and Cleanliness(view, service).is_clean(task)
+    return current.proven_at is not None and not is_scheduled(current.spec.labels)
 
 
 def replacement(
@@ -166,15 +213,15 @@ def replacement(
 
     It waits until `old` has stopped, unless it `is_first`.
     """
-    policy = restart_policy(view.spec(service))
+    version = _version_after(view, service, old)
+    policy = _policy(view, service, version)
     if not _permits(policy, old, now):
         return []
     if service.job and old.job_iteration != service.job.iteration:
         return []  # only the newest run gets new tasks
     if not old.slot and is_lost(view, old):
         return []  # a global service's slot ends with its node
-    is_failure = old.is_terminal and old.state is not TaskState.ORPHANED
-    delay = restart_delay(policy) if is_failure else 0
+    delay = _delay(view, service, policy, old)
     waits = not is_first and may_run(view, old)
     task = new_task(
         view,
@@ -184,17 +231,51 @@ def replacement(
         node_id=NO_NODE if old.slot else old.node_id,
         is_held=bool(delay) or waits,
     )
-    # The first task of a version restarts none of it: an update watches it as one of its own.
-    restarts = old.restarts if old.spec_version == service.task_version else ()
-    if is_failure and old.spec_version == service.task_version:
-        restarts = (*restarts, now)[-(policy.max_attempts or KEPT_WITHOUT_LIMIT) :]
     task = msgspec.structs.replace(
-        task,
+        in_version(view, task, version),
         not_before=now + delay,
         replaces=awaited(view, old) if waits else None,
-        restarts=restarts,
     )
-    return [PutTask(record=task)]
+    # The first task of a version restarts none of it: an update watches it as one of its own.
+    is_restart = old.spec_version == version
+    return [PutTask(record=_with_attempts(view, policy, old, task) if is_restart else task)]
+
+
+def _version_after(view: View, service: Service, old: Task) -> Version:
+    is_clean = Cleanliness(view, service).is_clean(old)
+    return service.task_version if is_clean else slot_version(view, service, old)
+
+
+def _policy(view: View, service: Service, version: Version) -> RestartPolicy:
+    return restart_policy(view.specs_of(service.id)[version].spec)
+
+
+def _is_attempt(task: Task) -> bool:
+    """Whether the task ended by itself, and not with its node or engine."""
+    is_lost_too = task.state is TaskState.ORPHANED or task.status.is_interrupted
+    return task.is_terminal and not is_lost_too
+
+
+def _delay(view: View, service: Service, policy: RestartPolicy, old: Task) -> int:
+    """The policy's delay.  Under `swarmd.restart-max-delay` it doubles with each early end."""
+    delay, most = restart_delay(policy), restart_max_delay(view.spec(service).labels)
+    if not _is_attempt(old):
+        return min(delay, _AFTER_INTERRUPTION) if old.status.is_interrupted else 0
+    if most > delay and old.restarts and old.ended_within(most):
+        return min(most, max(delay, SECOND, 2 * (old.not_before - old.created_at)))
+    return delay
+
+
+def _with_attempts(view: View, policy: RestartPolicy, old: Task, task: Task) -> Task:
+    """The new task with the record of its slot's attempts."""
+    if not _is_attempt(old):
+        return msgspec.structs.replace(task, restarts=old.restarts)
+    restarts = (*old.restarts, task.created_at)[-(policy.max_attempts or KEPT_WITHOUT_LIMIT) :]
+    # A server that ran for a while has worked; work that ends has not, however long it ran.
+    is_in_a_row = view.spec_of(old).runs_to_completion or old.ended_within(UPDATE_MONITOR)
+    since = old.tried_since or old.running_at or old.observed_at
+    is_stored = is_in_a_row and level_of(view.cluster) >= ATTEMPTS_LEVEL
+    return msgspec.structs.replace(task, restarts=restarts, tried_since=since if is_stored else 0)
 
 
 def awaited(view: View, old: Task) -> TaskID:
@@ -210,12 +291,16 @@ def awaited(view: View, old: Task) -> TaskID:
 
 def _permits(policy: RestartPolicy, task: Task, now: Timestamp) -> bool:
     """Whether the policy lets another task follow `task`, which ended or was lost at `now`."""
+    if task.is_overdue:
+        return False
+    if task.status.is_interrupted and task.job_iteration is not None:
+        return True  # a job's work is done once, and this was not an attempt at it
     if policy.condition is RestartCondition.NONE:
         return False
     is_success = task.state is TaskState.COMPLETE
     if is_success and (policy.condition is RestartCondition.ON_FAILURE or task.has_completed):
         return False
-    if not policy.max_attempts or not task.is_terminal:
+    if not policy.max_attempts or not _is_attempt(task):
         return True
     since = now - policy.window if policy.window else 0
     return sum(since <= at < now for at in task.restarts) < policy.max_attempts
@@ -271,6 +356,7 @@ def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
         status = TaskStatus(
             state=TaskState.SHUTDOWN, timestamp=now, message="shutdown", err=task.status.err
         )
+        status = task.stopped_as(status)
         if not portion.takes([PatchTask(id=task.id, status=status)], Reason(Cause.NEVER_ASSIGNED)):
             break
     return portion.step()

@@ -19,15 +19,16 @@ import msgspec
 
 from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.step import Step
-from swarmd.model.ids import PROPOSED, Version
-from swarmd.model.payload import Payload, payload_ids, payload_references
+from swarmd.dispatcher.control.versions import successor
+from swarmd.model.ids import PROPOSED
+from swarmd.model.payload import Payload, payload_ids, payload_references, with_ids
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.service import Service, StoredSpec, UpdateState
+from swarmd.model.service import Service, UpdateState
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec
 from swarmd.store.find import find_newest
-from swarmd.store.rows import ROW_OF, spec_key
+from swarmd.store.rows import spec_key
 from swarmd.store.view import View
 
 #: Time for clients to update the services themselves, counted from the newest revision.
@@ -58,19 +59,15 @@ def renewed(view: View, service: Service, newer: Mapping[str, Payload]) -> tuple
     """The changes that move a service to the `newer` revisions; none if that is empty."""
     if not newer:
         return ()
-    spec = view.spec(service)
     ids = {old: new.id for old, new in newer.items()}
-    version = next_version(view, service)
-    stored = StoredSpec(
-        service_id=service.id,
-        version=version,
-        spec=with_ids(spec, ids),
-        digest=digest_of(view, service),
-    )
+    stored = successor(view, service, with_ids(view.spec(service), ids))
     changed = msgspec.structs.replace(
-        service, spec_version=version, update_status=None, client_version=service.seen_version
+        service,
+        spec_version=stored.version,
+        update_status=None,
+        client_version=service.seen_version,
     )
-    if not _is_unproven(service):
+    if not _is_updating(service):
         changed = msgspec.structs.replace(
             changed,
             previous_spec_version=service.spec_version,
@@ -80,25 +77,14 @@ def renewed(view: View, service: Service, newer: Mapping[str, Payload]) -> tuple
     return PutSpec(record=stored), PutService(record=changed)
 
 
-def _is_unproven(service: Service) -> bool:
-    """Whether an update to the present spec has not come to its end: the one before stays the way back."""
+def _is_updating(service: Service) -> bool:
+    """Whether an update to the present spec has not come to its end: the one before stays the previous."""
     status = service.update_status
     return (
         service.previous_spec_version is not None
         and status is not None
         and status.state in (UpdateState.UPDATING, UpdateState.PAUSED)
     )
-
-
-def digest_of(view: View, service: Service) -> str:
-    """The image digest of the service's current spec; empty until a node has reported it."""
-    stored = view.stored_spec(service.id, service.spec_version)
-    return stored.digest if stored else ""
-
-
-def next_version(view: View, service: Service) -> Version:
-    """The version that a service's next spec gets."""
-    return Version(max(view.specs_of(service.id)) + 1)
 
 
 def ahead_since(view: View, newest: Payload, now: Timestamp) -> Timestamp:
@@ -178,28 +164,3 @@ def outdated(view: View, spec: ServiceSpec) -> dict[str, Payload]:
         if payload is not None and (newest := view.newest(payload)).id != identity:
             found[identity] = newest
     return found
-
-
-def missing(view: View, spec: ServiceSpec) -> list[str]:
-    """The names of secrets and configs of a spec that are gone."""
-    return [
-        f"{one.kind} {one.name}"
-        for one in payload_references(spec.task_template.container_spec)
-        if ROW_OF[Kind(one.kind)].find(view, one.id) is None
-    ]
-
-
-def with_ids(spec: ServiceSpec, ids: Mapping[str, str]) -> ServiceSpec:
-    """The spec with its secret and config ids replaced according to `ids`."""
-    container = spec.task_template.container_spec
-    if container is None or not ids:
-        return spec
-    replace = msgspec.structs.replace
-    secrets = tuple(
-        replace(one, secret_id=ids.get(one.secret_id, one.secret_id)) for one in container.secrets
-    )
-    configs = tuple(
-        replace(one, config_id=ids.get(one.config_id, one.config_id)) for one in container.configs
-    )
-    container = replace(container, secrets=secrets, configs=configs)
-    return replace(spec, task_template=replace(spec.task_template, container_spec=container))

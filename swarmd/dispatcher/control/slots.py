@@ -217,14 +217,22 @@ def new_task(
         node_id=node_id,
         desired_state=TaskState.READY if is_held else goal(iteration),
         created_at=now,
-        log_driver=_default_log_driver(view, service),
+        log_driver=_default_log_driver(view, view.spec(service)),
         job_iteration=iteration,
     )
 
 
-def _default_log_driver(view: View, service: Service) -> Driver | None:
-    """The cluster's, for a service that names none (swarmkit orchestrator/task.go)."""
-    if view.cluster is None or view.spec(service).task_template.log_driver is not None:
+def in_version(view: View, task: Task, version: Version) -> Task:
+    """A fresh task, made from another version of its service."""
+    if version == task.spec_version:
+        return task
+    task = msgspec.structs.replace(task, spec_version=version)
+    return msgspec.structs.replace(task, log_driver=_default_log_driver(view, view.spec_of(task)))
+
+
+def _default_log_driver(view: View, spec: ServiceSpec) -> Driver | None:
+    """The cluster's, for a spec that names none (swarmkit orchestrator/task.go)."""
+    if view.cluster is None or spec.task_template.log_driver is not None:
         return None
     return view.cluster.spec.task_defaults.log_driver
 

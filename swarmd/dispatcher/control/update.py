@@ -1,27 +1,31 @@
 """Rolling update and rollback: slot by slot, tasks that are not as the spec says are replaced.
 
-An update's whole state is in the store: which tasks it made (those created since it began, other
-than restarts), when each first ran, and which failed.  So another leader can continue it.  A slot
-counts towards `parallelism` from its new task's creation until `delay` after that task started
-running (or ended).
+An update's whole state is in the store: which tasks it made, when each first ran, and which failed
+(`monitor`).  So another leader can continue it.  A slot counts towards `parallelism` from its new
+task's creation until `delay` after that task started running (or ended).
+
+An update is *held* while a dependency is not ready.  It stops no task then, and fails if the
+dependency does.  An untried version that had no task to replace gets its update with its first task.
 
 Source: swarmkit orchestrator/update/updater.go.
 """
 
 import heapq
 import math
-from collections.abc import Container, Sequence
+from collections.abc import Iterable, Sequence
+from itertools import chain
 
 import msgspec
 
-from swarmd.defaults import UPDATE_MONITOR
-from swarmd.dispatcher.control.global_services import takes_updates
-from swarmd.dispatcher.control.restart import awaited, is_given_up, is_last, may_run
+from swarmd.dispatcher.control.monitor import Monitor, has_run
+from swarmd.dispatcher.control.outdated import Work, work_of
+from swarmd.dispatcher.control.prove import evidence
+from swarmd.dispatcher.control.reasons import because
+from swarmd.dispatcher.control.restart import awaited, may_run
 from swarmd.dispatcher.control.rollback import obstacle, rolled_back
 from swarmd.dispatcher.control.slots import (
     Cleanliness,
     Slot,
-    SlotKey,
     alone,
     in_order,
     key_of,
@@ -30,121 +34,73 @@ from swarmd.dispatcher.control.slots import (
     running_count,
 )
 from swarmd.dispatcher.control.step import (
+    NOTHING,
     Portion,
     Step,
     Wake,
     earliest,
     update_config,
 )
-from swarmd.dispatcher.scheduler.readiness import may_finish, unmet
+from swarmd.dispatcher.control.versions import last_good, way_back
+from swarmd.dispatcher.scheduler.place import needs_room_of
+from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.lib.golang import duration_text
-from swarmd.model.features import IMAGES_LEVEL
+from swarmd.model.features import GOOD_VERSIONS_LEVEL, IMAGES_LEVEL
 from swarmd.model.ids import NO_NODE, TaskID
+from swarmd.model.port_addresses import opened
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.service import UPDATE_IN_PROGRESS, Service, UpdateState, UpdateStatus
+from swarmd.model.sameness import is_equivalent
+from swarmd.model.service import UPDATE_IN_PROGRESS, Failure, Service, UpdateState, UpdateStatus
 from swarmd.model.settings import is_ordered, min_running, pre_pull_timeout, progress_deadline
-from swarmd.model.spec import SECOND, FailureAction, UpdateConfig, UpdateOrder
-from swarmd.model.task import Task, TaskState
+from swarmd.model.spec import FailureAction, UpdateOrder
+from swarmd.model.task import UNPLACED_STATES, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutService, PutTask, level_of
 from swarmd.store.view import View
-
-_FAILED = frozenset((TaskState.FAILED, TaskState.REJECTED, TaskState.COMPLETE))
 
 
 def update(view: View, service: Service, now: Timestamp) -> Step:
     """Begin, carry on, pause or complete the update of a service."""
     status = service.update_status
     if status is not None and status.state.is_paused:
-        return Step()
+        if not status.is_held or _has_failed_dependency(view, service, status):
+            return NOTHING
+        status = msgspec.structs.replace(status, state=UpdateState.UPDATING, failure=None)
     clean = Cleanliness(view, service)
-    work = _work(view, service, clean, now)
-    if not work.dirty_count and (status is None or not status.state.is_under_way):
-        return Step()
+    work = work_of(view, service, clean, now)
     if status is None or not status.state.is_under_way:
-        timeout = pre_pull_timeout(view.spec(service).labels)
+        if not (work.dirty_count or _needs_watching(view, service, now)):
+            return NOTHING
+        timeout = pre_pull_timeout(view.spec(service).labels) if work.dirty_count else 0
         pulls = timeout > 0 and level_of(view.cluster) >= IMAGES_LEVEL
         status = UpdateStatus(
             state=UpdateState.UPDATING,
             started_at=now,
             message="update waits for nodes to pull the image" if pulls else UPDATE_IN_PROGRESS,
             is_pulling=pulls,
-            slots=work.dirty_count,
+            slots=work.dirty_count or work.count,
         )
     elif not status.slots:  # a rollback, at the first look at it
         status = msgspec.structs.replace(status, slots=work.dirty_count)
     return _Update(view, service, status, clean).step(work, now)
 
 
-class _Work(msgspec.Struct, frozen=True, kw_only=True):
-    """What an update has to do with: slots that run, or whose policy gave them up."""
-
-    count: int
-    #: the outdated slots, in order; a quiet slot is represented by its task
-    quiet: Sequence[Task]
-    slots: Sequence[Slot]
-
-    @property
-    def dirty_count(self) -> int:
-        """How many are left to be replaced."""
-        return len(self.quiet) + len(self.slots)
+def _has_failed_dependency(view: View, service: Service, status: UpdateStatus) -> bool:
+    return any(one.failure for one in waits(view, view.current(service), status.started_at))
 
 
-def _work(view: View, service: Service, clean: Cleanliness, now: Timestamp) -> _Work:
-    listed = roster(view, service)
-    slots = [s for s in listed.slots.values() if s.wanted or is_given_up(view, service, s, now)]
-    version = service.spec_version
-    closed = _closed_nodes(view, service)
-    quiet = [
-        task
-        for task in listed.quiet_tasks()
-        if task.spec_version != version and task.node_id not in closed and not clean.is_clean(task)
-    ]
-    if quiet:  # the history is long
-        tried = _tried(view, service, now)
-        quiet = [task for task in quiet if key_of(task) not in tried]
-    return _Work(
-        count=listed.quiet_count + len(slots),
-        quiet=sorted(quiet, key=lambda task: (task.slot, task.node_id)),
-        slots=[
-            slot
-            for slot in slots
-            if _is_dirty(slot, clean)
-            # What was begun there is finished.
-            and (slot.key not in closed or any(map(clean.is_clean, slot.wanted)))
-        ],
-    )
-
-
-def _tried(view: View, service: Service, now: Timestamp) -> Container[SlotKey]:
-    """Slots whose new task failed in this update and is followed by none.
-
-    What a start-first update leaves running there serves until the next one.
-    """
-    status = service.update_status
-    if status is None:
-        return ()
-    newest: dict[SlotKey, Task] = {}
-    for task in roster(view, service).history:
-        if task.spec_version == service.spec_version and task.created_at >= status.started_at:
-            last = newest.setdefault(key_of(task), task)
-            newest[key_of(task)] = min(last, task, key=lambda one: -one.created_at)
-    return {
-        key
-        for key, task in newest.items()
-        if task.status.state in _FAILED and is_last(view, service, task, now)
-    }
-
-
-def _closed_nodes(view: View, service: Service) -> frozenset[str]:
-    """Nodes on which a global service's task stays as it is, or is to be followed by none.
-
-    An update waits for none of them: once one is open again, another update brings it in line.
-    """
-    spec = view.spec(service)
-    if not spec.mode.kind.is_per_node:
-        return frozenset()
-    return frozenset(node.id for node in view.nodes().values() if not takes_updates(spec, node))
+def _needs_watching(view: View, service: Service, now: Timestamp) -> bool:
+    """Whether tasks of an untried version start without an update, and there is a way back."""
+    current, status = view.current(service), service.update_status
+    if not current.is_untried or (status and (status.failed_tasks or status.state.is_rollback)):
+        return False
+    back = way_back(view, service)
+    if back is None or is_equivalent(back.spec, current.spec):
+        return False
+    began = status.completed_at if status else 0
+    tasks = view.tasks_of(service.id).values()
+    is_starting = any(task.is_active and task.created_at > began for task in tasks)
+    return is_starting and evidence(view, service, now) is not None
 
 
 class _Update:
@@ -161,7 +117,10 @@ class _Update:
             UpdateState.ROLLBACK_COMPLETED if self._is_rollback else UpdateState.COMPLETED
         )
         self._config = update_config(view.spec(service), is_rollback=self._is_rollback)
-        self._monitor = _monitor(self._config)
+        self._monitor = Monitor(view, service, status, self._config)
+        self._waits = waits(view, view.current(service), status.started_at)
+        #: this look has stopped a task to make room
+        self._makes_room = False
         spec = view.scaled_spec(service)
         #: so many slots run on; None: the service does not say
         self._least = (
@@ -174,51 +133,49 @@ class _Update:
             self._least is not None and 0 < spec.replicas <= self._least
         )
 
-    def step(self, work: _Work, now: Timestamp) -> Step:
+    def step(self, work: Work, now: Timestamp) -> Step:
         """What to do at `now`."""
-        made = self._made()
-        status = self._with_failures(made)
-        if self._has_failed(status):
-            task = status.failed_tasks[-1]
-            why = f"due to failure or early termination of task {task}"
-            return self._fail(status, Reason(Cause.UPDATE_FAILED, task), why, now)
-        if status.pull_error and self._config.failure_action is not FailureAction.CONTINUE:
-            why = f"because the image could not be pulled on {status.pull_error}"
-            return self._fail(status, Reason(Cause.PULL_FAILED), why, now)
+        status = self._status
+        if failures := self._monitor.failures():
+            status = msgspec.structs.replace(status, failed_tasks=(*status.failed_tasks, *failures))
+        if failed := self._failure(status, work, now):
+            return failed
         if status.is_pulling:
             until = status.started_at + pre_pull_timeout(self._view.spec(self._service).labels)
             if now < until:
                 return Step(changes=self._put(status, self._reason), wake_at=until)
             status = status.after_pull()
-        stalls_at = self._stalls_at(work, made)
-        if stalls_at is not None and stalls_at <= now:
-            return self._fail(status, Reason(Cause.UPDATE_STALLED), self._stalled(made), now)
-        step = self._replace(work, made, now)
-        wake = earliest(step.wake_at, stalls_at)
-        if not work.dirty_count:
-            done_at = self._done_at(made)
-            if done_at is not None and done_at <= now:
-                status = msgspec.structs.replace(
-                    status,
-                    state=self._completed,
-                    completed_at=now,
-                    message=f"{self._word} completed",
-                )
-            else:
-                wake = earliest(wake, done_at)
+        stalls_at, is_in_doubt = self._stalls_at(work), self._monitor.is_in_doubt
+        if stalls_at is not None and stalls_at <= now and not is_in_doubt:
+            return self._fail(status, Reason(Cause.UPDATE_STALLED), self._stalled(), now)
+        step = self._replace(work, now)
+        done_at = None if work.dirty_count or is_in_doubt else self._monitor.done_at()
+        if done_at is not None and done_at <= now:
+            message = f"{self._word} completed"
+            status = msgspec.structs.replace(
+                status, state=self._completed, completed_at=now, message=message, is_held=False
+            )
+        else:
+            status = self._with_hold(status, work)
         reason = self._reason if status.state.is_under_way else Reason(Cause.UPDATE_DONE)
-        changes = (*self._put(status, reason), *step.changes)
-        return Step(changes=changes, wake_at=wake, is_unfinished=step.is_unfinished)
+        return Step(
+            changes=(*self._put(status, reason), *step.changes),
+            wake_at=earliest(step.wake_at, *(at for at in (stalls_at, done_at) if at and at > now)),
+            is_unfinished=step.is_unfinished,
+            is_waiting=is_in_doubt or bool(self._waits),
+        )
 
-    def _made(self) -> list[Task]:
-        """Tasks that this update created; those that restarts created count for nothing."""
-        return [
-            task
-            for task in self._view.tasks_of(self._service.id).values()
-            if task.created_at >= self._status.started_at
-            and task.spec_version == self._service.spec_version
-            and not task.restarts
-        ]
+    def _is_held(self, work: Work) -> bool:
+        """Whether a dependency keeps the next task from starting."""
+        has_more = work.dirty_count or not all(map(has_run, self._monitor.tasks))
+        return bool(self._waits and has_more) and not self._is_rollback
+
+    def _with_hold(self, status: UpdateStatus, work: Work) -> UpdateStatus:
+        if level_of(self._view.cluster) < GOOD_VERSIONS_LEVEL or self._is_rollback:
+            return status
+        is_held = self._is_held(work)
+        message = f"update is {waiting_for(self._waits)}" if is_held else UPDATE_IN_PROGRESS
+        return msgspec.structs.replace(status, is_held=is_held, message=message)
 
     def _put(self, status: UpdateStatus, reason: Reason) -> tuple[Change, ...]:
         if status == self._service.update_status:
@@ -228,86 +185,194 @@ class _Update:
 
     # ---- failures
 
-    def _with_failures(self, made: Sequence[Task]) -> UpdateStatus:
-        known = self._status.failed_tasks
-        ended = [t for t in made if t.status.state in _FAILED and t.id not in known]
-        if ended and may_finish(self._view, self._service):
-            ended = [task for task in ended if task.state is not TaskState.COMPLETE]
-        new = [t.id for t in _not_lost(ended, made) if t.ended_within(self._monitor)]
-        if not new:
-            return self._status
-        failed: tuple[TaskID, ...] = (*known, *sorted(new))
-        return msgspec.structs.replace(self._status, failed_tasks=failed)
+    def _failure(self, status: UpdateStatus, work: Work, now: Timestamp) -> Step | None:
+        """The end of an update whose tasks, pull or dependencies have failed; else None."""
+        if self._has_failed(status):
+            task = status.failed_tasks[-1]
+            why = f"due to failure or early termination of task {task}"
+            return self._fail(status, Reason(Cause.UPDATE_FAILED, task), why, now)
+        if status.pull_error and self._config.failure_action is not FailureAction.CONTINUE:
+            why = f"because the image could not be pulled on {status.pull_error}"
+            return self._fail(status, Reason(Cause.PULL_FAILED), why, now)
+        failed = next((one for one in self._waits if one.failure), None)
+        if failed and self._is_held(work) and level_of(self._view.cluster) >= GOOD_VERSIONS_LEVEL:
+            reason = Reason(Cause.DEPENDENCY_FAILED, failed.name)
+            return self._fail(status, reason, f"because {failed.name} {failed.failure}", now)
+        return None
 
     def _has_failed(self, status: UpdateStatus) -> bool:
         if self._config.failure_action is FailureAction.CONTINUE or not status.failed_tasks:
             return False
         return len(status.failed_tasks) / max(1, status.slots) > self._config.max_failure_ratio
 
-    def _stalls_at(self, work: _Work, made: Sequence[Task]) -> Wake:
-        """When the update counts as failed unless a task starts to run before."""
-        deadline = progress_deadline(self._view.spec(self._service).labels)
+    def _stalls_at(self, work: Work) -> Wake:
+        """When the update counts as failed unless a task starts to run before.
+
+        The time begins anew with a new leader, and when a host has stopped a task.
+        """
+        deadline, made = (
+            progress_deadline(self._view.spec(self._service).labels),
+            self._monitor.tasks,
+        )
         if deadline is None:
             return None
-        waiting = [task.created_at for task in made if not _has_run(task)]
-        if not waiting and all(self._finish(slot) is None for slot in work.slots):
+        waiting = [task.created_at for task in made if not has_run(task)]
+        is_begun = any(self._clean.is_clean(task) for slot in work.slots for task in slot.wanted)
+        if not (waiting or is_begun or self._is_held(work)):
             return None  # what is begun next has all of the time before it
         ran = [task.running_at + self._config.delay for task in made if task.running_at]
-        return max([self._status.started_at, min(waiting, default=0), *ran]) + deadline
+        cut_off = [task.observed_at for task in made if task.status.is_interrupted]
+        began = (self._status.started_at, self._view.contact.since, min(waiting, default=0))
+        return max([*began, *ran, *cut_off]) + deadline
 
-    def _stalled(self, made: Sequence[Task]) -> str:
+    def _stalled(self) -> str:
         """Why, with what the first task that waits says."""
         deadline = progress_deadline(self._view.spec(self._service).labels) or 0
         why = f"because no task started to run for {duration_text(deadline)}"
-        waiting = min((task for task in made if not _has_run(task)), default=None, key=_age)
+        waiting = min((t for t in self._monitor.tasks if not has_run(t)), default=None, key=_age)
         if waiting is None:
-            return why
+            return f"{why}: {waiting_for(self._waits)}" if self._waits else why
         return f"{why}: task {waiting.id}: {waiting.status.err or waiting.status.message}"
 
     def _fail(self, status: UpdateStatus, reason: Reason, why: str, now: Timestamp) -> Step:
-        """Pause, or go back to the previous spec."""
+        """Pause, or go back to the last good version."""
+        view, service = self._view, self._service
+        failure = self._recorded(status, reason, why)
         if self._config.failure_action is FailureAction.ROLLBACK and not self._is_rollback:
-            blocker = obstacle(self._view, self._service)
-            if not blocker:
+            to = way_back(view, service)
+            blocker = obstacle(view, service, to) or self._worse_than_now(now)
+            if to is not None and not blocker:
                 message = f"update rolled back {why}"
-                back = rolled_back(self._view, self._service, now, message, is_manual=False)
-                return Step(changes=(PutService(record=back, reason=reason),))
+                back = rolled_back(view, service, to, now, message=message, is_manual=False)
+                assert back.update_status is not None, "only a job has none"
+                if failure and (reopened := opened(view.spec(service), to.spec)):
+                    cause = f"{failure.cause} (after the rollback, {reopened[0]})"
+                    failure = msgspec.structs.replace(failure, cause=cause)
+                told = msgspec.structs.replace(back.update_status, failure=failure)
+                back = msgspec.structs.replace(back, update_status=told)
+                return Step(
+                    changes=(PutService(record=back, reason=reason), *self._unplaced(reason))
+                )
             why += f"; cannot roll back: {blocker}"
         state = UpdateState.ROLLBACK_PAUSED if self._is_rollback else UpdateState.PAUSED
+        is_held = reason.cause is Cause.DEPENDENCY_FAILED
         # Docker calls it so of a rollback, too.
-        paused = msgspec.structs.replace(status, state=state, message=f"update paused {why}")
-        return Step(changes=self._put(paused, reason))
+        paused = msgspec.structs.replace(
+            status, state=state, message=f"update paused {why}", is_held=is_held, failure=failure
+        )
+        # Pending tasks give their slots back to the last good version.
+        dropped = self._unplaced(reason) if is_held and last_good(view, service) else ()
+        return Step(changes=(*self._put(paused, reason), *dropped))
+
+    def _recorded(self, status: UpdateStatus, reason: Reason, why: str) -> Failure | None:
+        """The failure to store.  If a rollback fails, that is told after the update's cause."""
+        if level_of(self._view.cluster) < GOOD_VERSIONS_LEVEL:
+            return None
+        failure = Failure(cause=why.removeprefix("because "))
+        if reason.cause is Cause.UPDATE_FAILED:
+            failure = self._monitor.failure(status.failed_tasks)
+        if first := status.failure:
+            cause = f"{first.cause}; in the rollback, {failure.cause}"
+            return Failure(cause=cause, task_id=first.task_id or failure.task_id)
+        return failure
+
+    def _worse_than_now(self, now: Timestamp) -> str:
+        """Why the previous spec is no way back, for a service that has no good version."""
+        to = way_back(self._view, self._service)
+        if to and to.is_untried and evidence(self._view, self._service, now) is None:
+            return "the previous spec has never worked, and some tasks of this one do"
+        return ""
+
+    def _unplaced(self, reason: Reason) -> tuple[Change, ...]:
+        """Stop the new tasks that a failed dependency keeps pending."""
+        if reason.cause is not Cause.DEPENDENCY_FAILED:
+            return ()
+        tasks = self._monitor.tasks
+        return because(
+            reason, _stop(t for t in tasks if t.is_wanted and t.state in UNPLACED_STATES)
+        )
 
     # ---- progress
 
-    def _replace(self, work: _Work, made: Sequence[Task], now: Timestamp) -> Step:
-        busy, wake = self._busy(made, now)
+    def _replace(self, work: Work, now: Timestamp) -> Step:
+        busy, wake = self._busy(self._monitor.tasks, now)
         portion = Portion()
         old: list[Slot] = []
         for slot in work.slots:
-            finish = self._finish(slot)
-            if finish is None:
+            changes, reason = self._next(slot, now)
+            if changes is None:
                 old.append(slot)
-            elif finish and not portion.takes(finish, self._reason):
+            elif changes and not portion.takes(changes, reason):
                 return portion.step(wake)
+            elif any(isinstance(change, PutTask) for change in changes):
+                busy[slot.key] = None
         room = (self._config.parallelism or work.count) - len(busy)
         spare = self._spare()
-        for slot in heapq.merge(old, map(alone, work.quiet), key=in_order):
-            if room <= 0:
+        # Slots that an unfinished update has reached go first: the others are known to work.
+        reached = [slot for slot in old if any(map(self._is_untried, slot.wanted))]
+        others = [slot for slot in old if not any(map(self._is_untried, slot.wanted))]
+        # A slot that fits on no node must not keep every later release from those.
+        surplus = len({task.slot_key for task in self._monitor.tasks if self._is_surplus(task)})
+        for slot in chain(reached, heapq.merge(others, map(alone, work.quiet), key=in_order)):
+            if room + (surplus if any(map(self._is_untried, slot.wanted)) else 0) <= 0:
                 break
             stops_one = slot.is_running and not self._starts_first
-            if slot.key in busy or (stops_one and spare <= 0):
+            # Its replacement could not start.
+            is_needed = self._waits and slot.wanted and not self._starts_first
+            if slot.key in busy or is_needed or (stops_one and spare <= 0):
                 continue
-            if not portion.takes(self._begin(slot, now), self._reason):
+            if not portion.takes(self._begin(slot, now, is_first=self._starts_first), self._reason):
                 break
             room -= 1
             spare -= stops_one
         return portion.step(wake)
 
+    def _next(self, slot: Slot, now: Timestamp) -> tuple[list[Change] | None, Reason]:
+        """What happens in a slot whatever the parallelism; None if it waits for its turn."""
+        new = next((task for task in slot.wanted if self._clean.is_clean(task)), None)
+        obsolete = [task for task in slot.wanted if self._is_obsolete(task)]
+        if new is None and obsolete and len(obsolete) == len(slot.wanted):
+            return self._begin(slot, now, is_first=False), self._reason
+        if obsolete:
+            return _stop(obsolete), self._reason
+        if new is None:
+            return None, self._reason
+        others = [task for task in slot.wanted if task is not new]
+        if new.is_running or not self._starts_first:
+            return _stop(others), self._reason
+        return _stop(others) if self._lacks_room(new, others, now) else [], Reason(
+            Cause.NO_ROOM_BESIDE
+        )
+
+    def _is_obsolete(self, task: Task) -> bool:
+        """Whether it belongs to a replaced version that never worked, and serves nobody."""
+        return self._is_untried(task) and not task.is_running and not self._clean.is_clean(task)
+
+    def _is_surplus(self, task: Task) -> bool:
+        """Whether no node takes this new task, and it has displaced none that ran."""
+        if not (task.is_wanted and task.state is TaskState.PENDING and task.status.err):
+            return False
+        slot = roster(self._view, self._service).slots[key_of(task)]
+        return task.replaces is None and len(slot.wanted) == 1
+
+    def _is_untried(self, task: Task) -> bool:
+        return self._view.specs_of(task.service_id)[task.spec_version].is_untried
+
+    def _lacks_room(self, new: Task, others: Sequence[Task], now: Timestamp) -> bool:
+        """Whether a start-first task waits for room that only its predecessor can free."""
+        view = self._view
+        is_refused = new.state is TaskState.PENDING and new.status.err and not self._waits
+        if not is_refused or self._spare() <= 0 or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
+            return False
+        if self._makes_room or any(may_run(view, t) for t in roster(view, self._service).history):
+            return False  # the end of that one may make room
+        self._makes_room = any(
+            old.takes_room and needs_room_of(view, self._service, new, old, now) for old in others
+        )
+        return self._makes_room
+
     def _spare(self) -> float:
         """How many running slots may be stopped before others run again."""
-        if unmet(self._view, self._service, self._status.started_at):
-            return 0  # their replacements could not start
         if self._least is None:
             return math.inf
         return running_count(roster(self._view, self._service)) - self._least
@@ -318,84 +383,32 @@ class _Update:
         wake: Wake = None
         delay = self._config.delay
         for task in made:
-            if not _has_run(task):
+            if not has_run(task):
                 busy[task.slot_key] = None
             elif (free_at := (task.running_at or task.observed_at) + delay) > now:
                 busy[task.slot_key] = None
                 wake = earliest(wake, free_at)
         return busy, wake
 
-    def _finish(self, slot: Slot) -> list[Change] | None:
-        """A slot that has its clean task already: the others go, as soon as the order allows."""
-        clean = next((task for task in slot.wanted if self._clean.is_clean(task)), None)
-        if clean is None:
-            return None
-        if self._starts_first and not clean.is_running:
-            return []
-        return [
-            PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
-            for task in slot.wanted
-            if task is not clean
-        ]
-
-    def _begin(self, slot: Slot, now: Timestamp) -> list[Change]:
+    def _begin(self, slot: Slot, now: Timestamp, *, is_first: bool) -> list[Change]:
         old = slot.wanted[0] if slot.wanted else slot.newest
-        start_first = self._starts_first and bool(slot.wanted)
-        waits = not start_first and may_run(self._view, old)
+        start_first = is_first and bool(slot.wanted)
+        is_held = not start_first and may_run(self._view, old)
         task = new_task(
             self._view,
             self._service,
             now,
             slot=slot.number,
             node_id=NO_NODE if slot.number else old.node_id,
-            is_held=waits,
+            is_held=is_held,
         )
-        task = msgspec.structs.replace(task, replaces=awaited(self._view, old) if waits else None)
-        changes: list[Change] = [PutTask(record=task)]
-        if not start_first:
-            changes.extend(
-                PatchTask(id=t.id, desired_state=TaskState.SHUTDOWN) for t in slot.wanted
-            )
-        return changes
-
-    def _done_at(self, made: Sequence[Task]) -> Wake:
-        """When the last slot's monitor ends; None while one has not run yet."""
-        if not all(_has_run(task) for task in made):
-            return None
-        last = max((task.running_at or task.observed_at for task in made), default=0)
-        return last + self._monitor
+        task = msgspec.structs.replace(task, replaces=awaited(self._view, old) if is_held else None)
+        return [PutTask(record=task), *_stop(() if start_first else slot.wanted)]
 
 
-def _monitor(config: UpdateConfig) -> int:
-    """Nanoseconds in which a task that ends has failed; the delay after it is among them."""
-    monitor = UPDATE_MONITOR if config.monitor is None else config.monitor
-    return monitor if config.delay < monitor else config.delay + SECOND
-
-
-def _is_dirty(slot: Slot, clean: Cleanliness) -> bool:
-    if len(slot.wanted) > 1:
-        # Two as the spec says are one that moves (`drain`).
-        return not all(map(clean.is_clean, slot.wanted))
-    return not clean.is_clean(slot.wanted[0] if slot.wanted else slot.newest)
-
-
-def _not_lost(ended: Sequence[Task], made: Sequence[Task]) -> list[Task]:
-    """Those that no other had replaced before they ended, because their node was away."""
-    created: dict[str, list[Timestamp]] = {task.slot_key: [] for task in ended}
-    for task in made if ended else ():
-        if task.slot_key in created:
-            created[task.slot_key].append(task.created_at)
-    return [
-        task
-        for task in ended
-        if not any(task.created_at < at < task.observed_at for at in created[task.slot_key])
-    ]
+def _stop(tasks: Iterable[Task]) -> list[Change]:
+    return [PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN) for task in tasks]
 
 
 def _age(task: Task) -> tuple[Timestamp, TaskID]:
     return task.created_at, task.id
-
-
-def _has_run(task: Task) -> bool:
-    """Or never will: its node died, and another task took its place."""
-    return bool(task.running_at) or task.is_terminal or not task.is_wanted

@@ -19,6 +19,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import msgspec
 
 from swarmd.dispatcher.autoscaler.demand import Usage
+from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.scheduler.filters import (
     Candidate,
     Filter,
@@ -32,21 +33,22 @@ from swarmd.dispatcher.scheduler.filters import (
 from swarmd.dispatcher.scheduler.load import Loads
 from swarmd.dispatcher.scheduler.partners import Pairing
 from swarmd.dispatcher.scheduler.ranking import Ranking
-from swarmd.dispatcher.scheduler.readiness import unmet
+from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
 from swarmd.dispatcher.scheduler.stateful import held_back, homes
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import dependencies
 from swarmd.model.features import CHOICES_LEVEL, PLACEMENT_LEVEL
-from swarmd.model.ids import NodeID
+from swarmd.model.ids import NodeID, TaskID, Version
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import LEAST_LOAD, PREFER, STRATEGY
 from swarmd.model.spec import SECOND, ServiceSpec
-from swarmd.model.task import Choice, Task, TaskState
+from swarmd.model.task import Choice, Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutTask, level_of
+from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
 #: A node on which a service failed so often in so long comes last.  swarmkit counts to five in the
@@ -61,7 +63,6 @@ _SWEPT_NODES = 2000
 _Rank = tuple[int, int, float, int, int]
 _Row = tuple[_Rank, int, Candidate]
 
-_FAULTS = frozenset((TaskState.FAILED, TaskState.REJECTED))
 _PLACED = "scheduler assigned task to node"
 _CONFIRMED = "scheduler confirmed task can run on preassigned node"
 
@@ -91,20 +92,38 @@ def place(
     pending = TaskState.PENDING
     tasks = view.tasks_of(service.id).values()
     waiting = [task for task in tasks if task.status.state is pending and task.is_wanted]
-    if waiting and dependencies(view.spec(service)):
-        if why := unmet(view, service, min(task.created_at for task in waiting)):
-            yield from _news(view, _unplaced(waiting, why, now, Cause.DEPENDENCY_UNMET), most)
-            return
-        # A dependency may fail during the restart delay, so it is checked when that ends.
-        delayed = [task for task in waiting if task.not_before > now]
-        yield from _news(view, _unplaced(delayed, "", now, Cause.WAIT_OVER), most)
-        waiting = [task for task in waiting if task.not_before <= now]
+    if waiting and any(dependencies(one.spec) for one in view.specs_of(service.id).values()):
+        errors = _dependency_errors(view, service, waiting, now)
+        news = _news(view, errors.values(), most)
+        yield from news
+        most -= len(news)
+        waiting = [task for task in waiting if task.id not in errors]
     held = held_back(view, service, waiting)
-    waits = (_unplaced([t], held[t.id], now, Cause.SLOT_WAITS)[0] for t in waiting if t.id in held)
-    news = _news(view, waits, most)
+    whys = (_unplaced([t], held[t.id], now, Cause.SLOT_WAITS)[0] for t in waiting if t.id in held)
+    news = _news(view, whys, most)
     yield from news
     free = [task for task in waiting if task.id not in held]
     yield from _place(view, service, free, _Moment(now, usage), most - len(news))
+
+
+def _dependency_errors(
+    view: View, service: Service, waiting: Sequence[Task], now: Timestamp
+) -> dict[TaskID, Change]:
+    """The tasks that their version's dependencies keep waiting, each with its new status."""
+    clean, since = Cleanliness(view, service), min(task.created_at for task in waiting)
+    whys: dict[Version, str] = {}
+    errors = {}
+    for task in waiting:
+        version = service.spec_version if clean.is_clean(task) else task.spec_version
+        stored = view.specs_of(service.id)[version]
+        if version not in whys:
+            whys[version] = waiting_for(waits(view, stored, since))
+        if whys[version]:
+            errors[task.id] = _unplaced([task], whys[version], now, Cause.DEPENDENCY_UNMET)[0]
+        elif task.not_before > now and dependencies(stored.spec):
+            # A dependency may fail during the restart delay, so it is checked when that ends.
+            errors[task.id] = _unplaced([task], "", now, Cause.WAIT_OVER)[0]
+    return errors
 
 
 def _place(
@@ -305,6 +324,20 @@ class _Group:
         return f"no suitable node ({reasons})" if reasons else "no suitable node"
 
 
+def needs_room_of(view: View, service: Service, task: Task, old: Task, now: Timestamp) -> bool:
+    """Whether a pending task finds no node now, and the end of `old` would let one be placed."""
+
+    def placed(state: View) -> list[TaskID]:
+        changes = place(state, service, now, most=len(state.tasks_of(service.id)), usage={})
+        return [change.record.id for change in changes if isinstance(change, PutTask)]
+
+    if task.id in (before := placed(view)):
+        return False
+    after = Tables.of(view)
+    after.put_task(old.observed(TaskStatus(state=TaskState.SHUTDOWN), now))
+    return len(placed(after)) > len(before)
+
+
 def _pair(view: View, pairing: Pairing, task: Task, now: Timestamp) -> Change:
     paired = pairing.paired(task)
     if isinstance(paired, str):
@@ -371,7 +404,7 @@ def _faults(view: View, service: Service, like: Task, now: Timestamp) -> Counter
     return Counter(
         task.node_id
         for task in view.tasks_of(service.id).values()
-        if task.status.state in _FAULTS
+        if task.has_failed
         and task.spec_version == like.spec_version
         and task.node_id
         and now - task.observed_at < FAULTS_WINDOW

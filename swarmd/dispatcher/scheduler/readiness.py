@@ -1,14 +1,24 @@
 """Decides whether the dependencies of a service are met, so that its tasks may be placed.
 
 Dependencies only delay starts.  A running task is never stopped because a dependency went away.
+
+An untried version waits for the release that came with it: for the current version of each
+dependency, and not for one that was rolled back.  A version that has worked takes any version of a
+server, and does not wait for a migration again.  So it heals while another release fails.
 """
 
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import Cleanliness, key_of
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import Condition, awaited_names, dependencies
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
-from swarmd.model.service import Service
+from swarmd.model.schedule import is_scheduled
+from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import SCHEDULE
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState
@@ -22,35 +32,99 @@ _GOALS = {
 }
 
 
+class Wait(NamedTuple):
+    """A condition that is not met."""
+
+    name: str
+    #: None if there is no service of that name
+    service: Service | None
+    condition: Condition
+    #: why it will not be met unless somebody acts, such as "failed"; empty while it may
+    failure: str = ""
+
+    def __str__(self) -> str:
+        goal = _GOALS[self.condition] if self.service else "be created"
+        return f"{self.name} to {goal}" + (f", but it {self.failure}" if self.failure else "")
+
+
 def unmet(view: View, service: Service, since: Timestamp) -> str:
     """What a task that has waited `since` then still waits for; empty if it may start."""
-    waits = []
-    for name, condition in dependencies(view.spec(service)).items():
+    return waiting_for(waits(view, view.current(service), since))
+
+
+def waiting_for(found: Sequence[Wait]) -> str:
+    """The conditions as the error of a pending task."""
+    return f"waiting for {', '.join(map(str, found))}" if found else ""
+
+
+def waits(view: View, stored: StoredSpec, since: Timestamp) -> list[Wait]:
+    """The unmet conditions of a task of this version, which has waited `since` then."""
+    found = []
+    for name, condition in dependencies(stored.spec).items():
         other = view.service_named(name)
         if other is None:
-            waits.append(f"{name} to be created")
-        elif not _is_met(view, other, condition, since):
-            waits.append(f"{name} to {_GOALS[condition]}")
-    return f"waiting for {', '.join(waits)}" if waits else ""
+            found.append(Wait(name, None, condition))
+        elif (failure := _failure(view, stored, other, condition, since)) is not None:
+            found.append(Wait(name, other, condition, failure))
+    return found
+
+
+def _failure(
+    view: View, stored: StoredSpec, other: Service, condition: Condition, since: Timestamp
+) -> str | None:
+    """None if the condition is met; else `Wait.failure`."""
+    spec, is_completion = stored.spec, condition is Condition.COMPLETED
+    if is_completion and stored.proven_at and not spec.runs_to_completion:
+        return None
+    if _wants_no_task(view, view.scaled_spec(other)):
+        return None
+    stacks = {one.labels.get(NAMESPACE_LABEL) for one in (spec, view.spec(other))}
+    is_of_release = stored.is_untried and len(stacks) == 1 and not is_scheduled(spec.labels)
+    if is_of_release and other.was_rolled_back:
+        return "was rolled back"
+    is_paused = other.update_status is not None and other.update_status.state.is_paused
+    if is_of_release and is_paused and not is_completion:
+        return "failed"
+    if (
+        has_completed(view, other)
+        if is_completion
+        else _is_met(view, other, condition, since, is_current=is_of_release)
+    ):
+        return None
+    return (
+        "failed" if (is_paused and is_completion) or _has_given_up(view, other, condition) else ""
+    )
+
+
+def _has_given_up(view: View, other: Service, condition: Condition) -> bool:
+    if is_scheduled(view.spec(other).labels) or given_up_task(view, other) is None:
+        return False
+    tasks = view.tasks_of(other.id).values()
+    return condition is Condition.COMPLETED or not any(task.is_wanted for task in tasks)
 
 
 def is_up(view: View, task: Task) -> bool:
     """Whether the task is wanted and its process runs, though it may not be healthy yet."""
-    if not (task.is_active and task.has_process):
-        return False
+    return task.is_active and task.has_process and is_confirmed(view, task)
+
+
+def is_confirmed(view: View, task: Task) -> bool:
+    """Whether the task's node would have reported its end.  After a power cut it has not."""
     node = view.node(task.node_id)
-    return node is not None and node.status.state is not NodeState.DOWN
+    if node is None or node.status.state is NodeState.DOWN:
+        return False
+    return node.status.engine_reachable and not view.contact.is_silent(node.id)
 
 
-def _is_met(view: View, other: Service, condition: Condition, since: Timestamp) -> bool:
-    spec, tasks = view.scaled_spec(other), view.tasks_of(other.id).values()
-    if _wants_no_task(view, spec):
-        return True
-    if condition is Condition.COMPLETED:
-        return _has_completed(view, other)
+def _is_met(
+    view: View, other: Service, condition: Condition, since: Timestamp, *, is_current: bool
+) -> bool:
+    clean, tasks = Cleanliness(view, other), list(view.tasks_of(other.id).values())
+    if is_current:
+        tasks = list(filter(clean.is_clean, tasks))
     if condition is Condition.HEALTHY:
         return any(task.is_running and is_up(view, task) for task in tasks)
-    runs_later = spec.labels.get(SCHEDULE) or (other.job and other.job.awaits_run)
+    runs_later = view.spec(other).labels.get(SCHEDULE) or (other.job and other.job.awaits_run)
     if runs_later or any(is_up(view, task) for task in tasks):
         return True
     # A short command has started too, even if nobody saw it run.
@@ -65,7 +139,7 @@ def _wants_no_task(view: View, spec: ServiceSpec) -> bool:
     return not any(matches(spec.constraints, node) for node in view.nodes().values())
 
 
-def _has_completed(view: View, service: Service) -> bool:
+def has_completed(view: View, service: Service) -> bool:
     """Whether a task of the current spec or run exited with 0 in each slot."""
     clean = Cleanliness(view, service)
     tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]

@@ -21,6 +21,9 @@ from swarmd.store.view import View
 #: The kinds of objects that can belong to a stack.
 KINDS = (Kind.NETWORK, Kind.SECRET, Kind.CONFIG, Kind.SERVICE)
 
+#: The actions of a revision that only removes objects, and of one that the leader took back.
+REMOVE, AUTOMATIC_ROLLBACK = "remove", "automatic rollback"
+
 #: The kind and name of an object.
 Key: TypeAlias = tuple[str, str]
 Content: TypeAlias = Mapping[Key, StackObject]
@@ -74,6 +77,15 @@ def revisions(view: View, stack: str) -> list[StackRevision]:
     return list(view.stacks().get(stack, {}).values())
 
 
+def open_deployment(view: View, stack: str) -> StackRevision | None:
+    """The atomic deployment that the leader watches: the last one, unless a service was removed since."""
+    last = next((one for one in reversed(revisions(view, stack)) if one.deployment), None)
+    if last is None or not (last.atomic and last.atomic.state.is_open):
+        return None
+    later = (one for one in view.stack_objects(stack).values() if one.number > last.number)
+    return None if any(one.kind == Kind.SERVICE and not one.object_id for one in later) else last
+
+
 def find_revision(view: View, stack: str, number: int) -> StackRevision:
     """A revision by its number.  Raises NotFoundError, which names the kept ones."""
     kept = revisions(view, stack)
@@ -95,6 +107,11 @@ def changed_in(view: View, revision: StackRevision) -> list[StackObject]:
     """The objects that a revision created, changed or removed."""
     versions = view.stack_objects(revision.stack).values()
     return [one for one in versions if one.number == revision.number]
+
+
+def written_since(view: View, stack: str, number: int) -> set[str]:
+    """The ids of the objects that later revisions created or changed."""
+    return {one.object_id for one in view.stack_objects(stack).values() if one.number > number}
 
 
 def forked(view: View, changes: Iterable[Change], now: Timestamp) -> Tables:

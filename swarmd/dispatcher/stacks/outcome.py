@@ -4,6 +4,7 @@ from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.stacks.content import changed_in, content_at
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.stack import StackRevision
+from swarmd.model.task import TaskState
 from swarmd.store.view import View
 
 #: Services named in one outcome.
@@ -36,9 +37,9 @@ def _problem(view: View, service: Service) -> str:
         return "update paused" if status.state is UpdateState.PAUSED else "rollback paused"
     clean = Cleanliness(view, service)
     tasks = view.tasks_of(service.id).values()
-    if service.job is not None:
-        last = {task.place_name: task for task in tasks if clean.is_clean(task)}
-        done = sum(task.has_completed for task in last.values())
+    if view.spec(service).runs_to_completion:
+        last = {task.slot_key: task for task in tasks if clean.is_clean(task)}
+        done = sum(task.state is TaskState.COMPLETE for task in last.values())
         return "" if done == len(last) else f"{done}/{len(last)} completed"
     wanted = [task for task in tasks if task.is_wanted]
     running = sum(task.is_running and clean.is_clean(task) for task in wanted)

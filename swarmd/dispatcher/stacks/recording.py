@@ -13,23 +13,26 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarmd.dispatcher.control.revisions import with_ids
 from swarmd.dispatcher.stacks.content import (
+    AUTOMATIC_ROLLBACK,
     KINDS,
+    REMOVE,
     Key,
     by_id,
     content_at,
     forked,
     live,
     members,
+    open_deployment,
     revisions,
 )
 from swarmd.dispatcher.stacks.outcome import outcome
+from swarmd.errors import ConflictError
 from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.payload import payload_ids
+from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.spec import SECOND, ServiceMode, ServiceSpec
-from swarmd.model.stack import StackFile, StackObject, StackRevision
+from swarmd.model.stack import Atomic, AtomicState, StackFile, StackObject, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.store.entry import (
     Change,
@@ -53,7 +56,6 @@ WINDOW = 10 * SECOND
 KEPT = 20
 #: Principals named in one revision.
 _PRINCIPALS = 5
-_REMOVE = "remove"
 
 
 class Author(NamedTuple):
@@ -64,6 +66,11 @@ class Author(NamedTuple):
     action: str = ""
     files: tuple[StackFile, ...] = ()
     retired_networks: tuple[str, ...] = ()
+    message: str = ""
+    #: of an atomic deployment: SENDING, or WATCHED if this write is all of it
+    atomic: AtomicState | None = None
+    #: nanoseconds after which an atomic deployment has failed; 0 for no limit
+    timeout: int = 0
 
 
 def recorded(
@@ -79,11 +86,22 @@ def recorded(
         new = live(after, key)
         if new != live(view, key):
             stacks.setdefault(stack, {})[key] = new.id if new and new.stack == stack else ""
+        if author.atomic and _goes_on(view, stack, author):
+            stacks.setdefault(stack, {})  # the leader sees that its client is still there
     for stack, ids in stacks.items():
         first, revision = _revision(view, stack, now, author, is_removal=not any(ids.values()))
         # The store copies each object as it is at that point of the entry.
         changes = [*first, *changes, PutStackRevision(record=revision), *_versions(revision, ids)]
     return changes
+
+
+def _goes_on(view: View, stack: str, author: Author) -> bool:
+    """Whether an atomic deployment has the newest revision.  Raises ConflictError if it has failed."""
+    kept = revisions(view, stack)
+    for one in kept:
+        if one.deployment == author.deployment and one.atomic and one.atomic.failed_at:
+            raise ConflictError(f"this deployment has {one.outcome}. Deploy the stack again")
+    return bool(kept) and kept[-1].deployment == author.deployment
 
 
 def touched_stacks(view: View, changes: Sequence[Change]) -> list[tuple[str, Key]]:
@@ -113,13 +131,13 @@ def _revision(
     view: View, stack: str, now: Timestamp, author: Author, *, is_removal: bool
 ) -> tuple[list[Change], StackRevision]:
     """The changes that precede a write, and the revision that the write belongs to."""
-    action = _REMOVE if is_removal else "deploy" if author.deployment else "change"
+    action = REMOVE if is_removal else "deploy" if author.deployment else "change"
     for last in revisions(view, stack)[-1:]:
         is_open = bool(last.deployment) or now - last.changed_at < WINDOW
         if is_open and last.principals and last.deployment == author.deployment:
             principals = tuple(dict.fromkeys((*last.principals, author.principal)))[:_PRINCIPALS]
             # With --prune, a deployment starts with removals.
-            action = action if last.action == _REMOVE else last.action
+            action = action if last.action == REMOVE else last.action
             return [], replace(last, changed_at=now, principals=principals, action=action)
     return _start_revision(view, stack, now, author._replace(action=author.action or action))
 
@@ -132,6 +150,14 @@ def _start_revision(
     if changes:
         view = forked(view, changes, now)
     kept = revisions(view, stack)
+    atomic = None
+    if author.atomic:
+        # One that replaces an unfinished atomic deployment takes that back too.
+        before = open_deployment(view, stack)
+        to = before.atomic.to if before and before.atomic else kept[-1].number if kept else 0
+        atomic = Atomic(
+            state=author.atomic, to=to, deadline=author.timeout and now + author.timeout
+        )
     if kept:
         changes += [_closed(view, kept[-1]), *_pruned(view, kept)]
     return changes, StackRevision(
@@ -144,6 +170,8 @@ def _start_revision(
         action=author.action,
         files=author.files,
         retired_networks=author.retired_networks,
+        message=author.message,
+        atomic=atomic,
     )
 
 
@@ -184,7 +212,7 @@ def catch_up(view: View, stack: str) -> list[Change]:
             changed_at = max(changed_at, service.meta.updated_at)
     if not undone:
         return changes
-    revision = _by_leader(stack, last.number + 1, changed_at, "automatic rollback")
+    revision = _by_leader(stack, last.number + 1, changed_at, AUTOMATIC_ROLLBACK)
     return [
         *changes,
         _closed(view, last),

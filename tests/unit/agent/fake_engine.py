@@ -141,6 +141,8 @@ class FakeEngine:
         self.machine = machine
         machine.on_event = self._send
         self._latency_s = latency_s
+        self.has_live_restore = False
+        self.start_id = "first"
         self.is_away = False
         #: names of methods whose calls never return
         self.hanging: set[str] = set()
@@ -200,6 +202,8 @@ class FakeEngine:
             nano_cpus=2_000_000_000,
             memory_bytes=1 << 30,
             engine_version="28.5",
+            has_live_restore=self.has_live_restore,
+            start_id=self.start_id,
             api_version=self.api_version,
             min_api_version="1.24",
             plugins=(("Volume", "local"), ("Network", "bridge")),

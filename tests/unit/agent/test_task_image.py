@@ -7,6 +7,7 @@ from swarmd.agent.actions import (
     AwaitNetworks,
     Create,
     Created,
+    Done,
     Inspected,
     Lost,
     NetworksReady,
@@ -18,7 +19,7 @@ from swarmd.agent.local import Image
 from swarmd.model.task import TaskState
 from swarmd.wire.task_networks import TaskNetworks
 from tests.unit.agent.life import PULL, Life, created_life, local, ready_life
-from tests.unit.agent.scene import IMAGE, spec
+from tests.unit.agent.scene import IMAGE, container, spec
 
 NEEDED = msgspec.structs.replace(PULL, is_needed=True)
 NO_IMAGE = Refused(status=404, message="No such image: busybox:latest")
@@ -114,6 +115,13 @@ def test_a_digest_that_the_registry_has_no_more_gives_way_to_the_name() -> None:
     create = life.meets(Pulled(error="manifest unknown"))
     assert isinstance(create, Create)
     assert create.image == IMAGE
+    life.meets(Created(container_id="c1"))
+    life.meets(Done())
+    life.meets(Inspected(container=container()))
+    assert life.messages[-1] == (
+        "running: started "
+        "(runs this node's image of the tag, because sha256:aaaaaaaaaaaa is not available)"
+    )
 
 
 def test_an_image_that_was_brought_by_hand_runs_where_no_registry_answers() -> None:

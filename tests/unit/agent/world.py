@@ -96,6 +96,7 @@ class Manager:
         self.beats: list[Heartbeat] = []
         self.goodbyes = 0
         self.descriptions: list[NodeDescription] = []
+        self.requests: list[SessionRequest] = []
         self.batches: list[LogBatch] = []
         self.is_read = True
         self.lines_refusal = None
@@ -186,6 +187,7 @@ class Client:
     async def open(self, request: SessionRequest) -> AsyncIterator[SessionMessage]:
         self._check()
         self._manager.descriptions.append(request.description)
+        self._manager.requests.append(request)
         message = self._manager.begin()
         self._session_id = message.session_id
         yield message

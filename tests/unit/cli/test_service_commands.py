@@ -34,6 +34,12 @@ def test_services_are_listed_with_what_runs_of_them(cli: Cli) -> None:
     assert cli.canned.queries("GET /services") == [{"status": "true"}]
 
 
+def test_the_table_of_services_shows_a_paused_update_and_a_format_stays_dockers(cli: Cli) -> None:
+    cli.answers({"GET /services": [service(UpdateStatus={"State": "paused"})]})
+    assert "2/2 (update paused)" in cli("service", "ls").out
+    assert cli("service", "ls", "--format", "{{.Replicas}}").out == "2/2\n"
+
+
 def test_tasks_are_listed_newest_first_and_older_ones_indented(cli: Cli) -> None:
     failed = task(1, "failed", "shutdown", CreatedAt="2026-11-24T09:10:00Z")
     failed["Status"]["Err"] = "task: non-zero exit (1), and much more"

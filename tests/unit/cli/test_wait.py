@@ -12,6 +12,7 @@ from typing import NamedTuple
 import pytest
 
 from swarmd.cli.progress import Line
+from swarmd.cli.stack_wait import Board
 from swarmd.cli.wait import Display
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
@@ -54,6 +55,16 @@ def test_lines_are_drawn_over_each_other() -> None:
         assert shown.text() == (
             "\x1b[2A\r\x1b[2Koverall progress: 1 out of 1 tasks\n\r\x1b[2K1/1: running\n"
         )
+
+
+def test_a_deployment_is_drawn_in_place_and_ends_with_whole_lines() -> None:
+    with terminal() as shown:
+        shown.is_wide(16)
+        board = Board(is_quiet=False)
+        board.show({"a": "db   1/1 running", "b": "web  waiting for db"})
+        assert shown.text() == "\r\x1b[Jdb   1/1 runnin\nweb  waiting fo\n"
+        board.finish({"a": "db   1/1 running", "b": "web  3/3 running"}, "")
+        assert shown.text() == "\x1b[2A\r\x1b[Jdb   1/1 running\nweb  3/3 running\n"
 
 
 @pytest.mark.parametrize(("columns", "width"), [(40, 39), (5, 20), (0, 79)])

@@ -115,6 +115,8 @@ def test_dependencies_of_both_forms_are_merged_and_deployed_first() -> None:
         == "shop_db:started,shop_init:completed"
     )
     assert at(found, "shop_init", "TaskTemplate", "RestartPolicy") == {"Condition": "on-failure"}
+    one_shots = [name for name in found if "swarmd.one-shot" in at(found, name, "Labels")]
+    assert one_shots == ["shop_init"]
 
 
 def test_a_cycle_is_refused_unless_docker_deploys_it() -> None:

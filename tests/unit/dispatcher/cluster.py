@@ -9,8 +9,9 @@ import msgspec
 
 from swarmd.api import decide_service
 from swarmd.dispatcher.control.agenda import Agenda
-from swarmd.dispatcher.control.control import Plan, control
+from swarmd.dispatcher.control.control import Docket, Plan, control
 from swarmd.dispatcher.control.revisions import ahead_since
+from swarmd.dispatcher.control.versions import successor, untried
 from swarmd.dispatcher.forecast import next_state
 from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.cluster import ClusterSpec, JoinSecrets
@@ -28,7 +29,7 @@ from swarmd.model.node import (
     Role,
 )
 from swarmd.model.payload import Config, PayloadSpec
-from swarmd.model.service import Service, StoredSpec
+from swarmd.model.service import Service
 from swarmd.model.spec import (
     SECOND,
     ContainerSpec,
@@ -60,6 +61,7 @@ from swarmd.store.entry import (
     reason_of,
 )
 from swarmd.store.tables import Tables
+from swarmd.store.view import Contact
 
 GIB = 1 << 30
 
@@ -101,6 +103,9 @@ class Cluster:
         #: told of each entry
         self.watchers: list[Callable[[Sequence[Touched]], object]] = []
         self.now = 1_000 * SECOND
+        #: nodes that have not reported to this leader, and when it began to lead
+        self.silent: set[str] = set()
+        self.leads_since = 0
         self.commit(
             PutCluster(
                 record=ClusterRecord(
@@ -181,17 +186,17 @@ class Cluster:
         """Create or update the service of that name, and let the leader think."""
         known = self.tables.id_by_name("service", wanted.name)
         old = self.tables.service(known) if known else None
-        version = Version(old.spec_version + 1 if old else 1)
         identity = old.id if old else ServiceID(f"svc-{wanted.name}")
-        service = Service(id=identity, name=wanted.name, spec_version=version)
+        stored = untried(self.tables, identity, Version(1), wanted)
+        service = Service(id=identity, name=wanted.name, spec_version=stored.version)
         if old is not None:
+            stored = successor(self.tables, old, wanted)
             service = msgspec.structs.replace(
                 old,
-                spec_version=version,
+                spec_version=stored.version,
                 previous_spec_version=old.spec_version,
                 update_status=None,
             )
-        stored = StoredSpec(service_id=identity, version=version, spec=wanted)
         self.commit(PutSpec(record=stored), PutService(record=service))
         self.think()
         found = self.tables.service(identity)
@@ -248,12 +253,17 @@ class Cluster:
             if not self.agenda.is_due(self.now):
                 self.check()
                 return
-            taken = self.agenda.take(self.tables, self.now)
+            taken = self.docket(self.agenda.take(self.tables, self.now))
             plan = control(self.tables.view(), taken, self.now)
             if plan.changes:
                 self.commit(*plan.changes)
             self.planned(plan)
         raise AssertionError("control never comes to rest")
+
+    def docket(self, taken: Docket) -> Docket:
+        """With what only the leader knows."""
+        contact = Contact(self.leads_since, self.silent.__contains__)
+        return msgspec.structs.replace(taken, contact=contact)
 
     def planned(self, plan: Plan) -> None:
         """A round is over."""

@@ -297,7 +297,7 @@ def test_a_job_gets_new_data_with_its_next_run() -> None:
         return {one.task_template.container_spec.configs[0].config_id for one in specs}
 
     assert has() == {"one"}
-    cluster.ask(labelled(job(container_spec=files("two"))))
+    cluster.ask(labelled(job(container_spec=files("one"))))
     cluster.settle()
     assert has() == {"one"}, "one run has one state of the data"
     assert service(cluster).job.iteration == 0

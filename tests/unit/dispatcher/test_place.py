@@ -7,7 +7,6 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model.constraints import parse
 from swarmd.model.node import Availability
 from swarmd.model.spec import (
-    ContainerSpec,
     EndpointSpec,
     Placement,
     PlacementPreference,
@@ -89,12 +88,11 @@ def test_a_global_task_that_waits_for_room_drives_nobody_out() -> None:
 
 
 def test_tasks_of_two_versions_of_a_spec_are_not_given_the_same_room() -> None:
-    """An update while tasks wait, and then room for one of them: seed 34 of the simulator."""
+    """Scaling while a task waits, and then room for one of them: seed 34 of the simulator."""
     cluster = Cluster(nodes=1)
     cluster.deploy(spec(1, name="big", resources=reserved(cpus=3)))
-    cluster.deploy(spec(2, resources=reserved(cpus=3)))
-    other = ContainerSpec(image="busybox", env=("A=1",))
-    cluster.deploy(spec(2, resources=reserved(cpus=3), container_spec=other))
+    for replicas in (1, 2):
+        cluster.deploy(spec(replicas, resources=reserved(cpus=3)))
     versions = {task.spec_version for task in cluster.tasks() if task.state is TaskState.PENDING}
     assert len(versions) == 2
     cluster.remove("big")

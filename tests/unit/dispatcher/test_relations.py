@@ -24,7 +24,7 @@ class Checked(Cluster):
 
     def check(self) -> None:
         super().check()
-        everything = Docket(services=tuple(self.tables.services()), has_nodes=True)
+        everything = self.docket(Docket(services=tuple(self.tables.services()), has_nodes=True))
         assert not control(self.tables.view(), everything, self.now).changes
 
     def report(self, name: str, state: TaskState, **parts: object) -> None:

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from swarmd.api import decide_service
-from swarmd.dispatcher.control.rollback import registry_for
+from swarmd.dispatcher.control.logins import registry_for
 from swarmd.errors import PreconditionError, SequenceError
 from swarmd.model.service import Service, UpdateState, UpdateStatus
 from swarmd.model.spec import (
@@ -128,7 +128,7 @@ def test_a_user_goes_back_and_forth() -> None:
     assert images(cluster) == ["v2"] * 3
 
 
-def test_credentials_go_back_with_the_spec_they_came_with() -> None:
+def test_a_rollback_keeps_the_newest_login_for_the_same_registry() -> None:
     cluster = deployed()
     for image, auth in (("v2", "old"), ("v3", "new")):
         decide = decide_service.update(
@@ -137,7 +137,7 @@ def test_credentials_go_back_with_the_spec_they_came_with() -> None:
         cluster.commit(*decide(cluster.tables.view(), cluster.now))
         cluster.pass_time(30)
     roll_back(cluster)
-    assert service(cluster).registry_auth == "old"
+    assert service(cluster).registry_auth == "new"
     roll_back(cluster)
     assert service(cluster).registry_auth == "new"
 

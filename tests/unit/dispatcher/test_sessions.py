@@ -122,3 +122,14 @@ def test_a_node_that_said_goodbye_has_its_own_grace() -> None:
     core.leave(A, "session of a", 0.0)
     assert tick(core, 0.25, DISCONNECTED_S - TICK_S) == []
     assert [one.cause for one in core.expire(DISCONNECTED_S)] == [Cause.GONE]
+
+
+def test_a_node_counts_as_heard_from_its_recorded_registration_until_its_goodbye() -> None:
+    core = sessions(A)
+    assert (core.is_silent(A), core.is_silent(B)) == (True, True)
+    core.recorded(A, "an older session")
+    assert core.is_silent(A)
+    core.recorded(A, "session of a")
+    assert not core.is_silent(A)
+    core.leave(A, "session of a", 0.0)
+    assert core.is_silent(A)

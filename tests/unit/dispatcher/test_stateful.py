@@ -104,6 +104,7 @@ def test_an_ordered_update_waits_while_a_replica_is_missing(
     more: dict[str, str], running: int
 ) -> None:
     cluster, homes = started(sticky(more={ORDERED: "yes"}))
+    cluster.pass_time(10)
     cluster.down(homes[3])
     cluster.settle()
     cluster.deploy(sticky(more={ORDERED: "yes", **more}, force_update=1))

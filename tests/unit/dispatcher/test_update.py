@@ -211,18 +211,17 @@ def test_a_task_that_dies_in_the_delay_after_it_has_failed_however_short_the_mon
     assert status_of(cluster) is UpdateState.PAUSED
 
 
-def test_a_slot_whose_old_task_ends_is_updated_then_and_is_watched_like_the_others() -> None:
-    """The update had not come to it yet, and would never have seen that its new task does not work."""
+def test_a_slot_whose_old_task_ends_waits_for_its_turn_and_is_watched_like_the_others() -> None:
     cluster = deployed(replicas=2)
     cluster.deploy(version("v2", 2, update_config=config(monitor=5 * SECOND, delay=10 * SECOND)))
     cluster.settle()
     (old,) = [task for task in cluster.running() if image_of(cluster, task) == "v1"]
     cluster.set_status(old, TaskState.FAILED)
     cluster.pass_time(6)
-    (new,) = [task for task in cluster.running() if task.slot == old.slot]
-    assert image_of(cluster, new) == "v2"
-    cluster.pass_time(3)
-    cluster.set_status(new, TaskState.FAILED)
+    assert images(cluster) == ["v2", "v1"]
+    cluster.pass_time(6)
+    assert images(cluster) == ["v2", "v2"]
+    cluster.set_status(cluster.running()[1], TaskState.FAILED)
     cluster.think()
     assert status_of(cluster) is UpdateState.PAUSED
 

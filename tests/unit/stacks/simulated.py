@@ -4,13 +4,15 @@ import asyncio
 import contextlib
 import io
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from swarmd.api import message, respond, routes
+from swarmd.cli import stack_wait
 from swarmd.cli.client import ApiError, Client, Response
 from swarmd.cli.main import run
 from swarmd.cli.planned import JsonResponse
@@ -34,6 +36,8 @@ class Shop:
         self.missing: set[str] = set()
         #: whether to send only what the docker CLI sends
         self.is_docker = False
+        #: called while a command waits
+        self.meanwhile: Callable[[], object] = lambda: None
         self.wait(2)
 
     def __call__(self, line: str) -> Ran:
@@ -75,6 +79,11 @@ class Shop:
 
     def wait(self, seconds: float) -> None:
         self.swarm.loop.run_until_complete(asyncio.sleep(seconds))
+
+    def sleep(self, seconds: float) -> None:
+        """In place of the command's pause between two looks."""
+        self.wait(max(seconds, 0.4))
+        self.meanwhile()
 
     @property
     def view(self) -> View:
@@ -122,6 +131,8 @@ class Shop:
         except SwarmError as error:
             response = respond.refusal(error)
         assert isinstance(response.body, bytes)
+        if match.name == "task_logs" and response.status < 400:
+            return SimpleNamespace(chunks=lambda: iter([response.body]))
         found = json.loads(response.body or b"null")
         if response.status >= 400:
             raise ApiError(response.status, found["message"])
@@ -146,7 +157,13 @@ class Shop:
             case "network_remove":
                 return await nouns.networks.remove(request.params["id"], request)
             case _:
-                return await nouns.handlers()[name](request)
+                return await _whole(await nouns.handlers()[name](request))
+
+
+async def _whole(response: message.Response) -> message.Response:
+    if isinstance(response.body, bytes):
+        return response
+    return message.Response(body=b"".join([chunk async for chunk in response.body]))
 
 
 @contextlib.contextmanager
@@ -155,6 +172,8 @@ def simulated(seed: int, folder: Path) -> Iterator[Shop]:
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(Client, "call", shop.call)
+            clock = SimpleNamespace(sleep=shop.sleep, perf_counter=lambda: shop.swarm.loop.now)
+            patch.setattr(stack_wait, "time", clock)
             patch.setenv("DOCKER_CONFIG", str(folder))
             yield shop
         assert (shop.swarm.world.violations, shop.swarm.loop.unhandled) == ([], [])

@@ -1,0 +1,46 @@
+"""The registry credentials of a service: for each registry, the newest that a client sent."""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.control.versions import last_good, previous
+from swarmd.model.features import GOOD_VERSIONS_LEVEL
+from swarmd.model.names import registry_of
+from swarmd.model.service import Service
+from swarmd.store.entry import level_of
+from swarmd.store.view import View
+
+
+def registry_for(view: View, service: Service) -> str:
+    """The host that may see `Service.registry_auth`."""
+    return service.registry or registry_of(view.spec(service).image)
+
+
+def login_for(view: View, service: Service, registry: str) -> str:
+    """The service's newest credentials for a registry; empty if it has none."""
+    if service.registry_auth and registry_for(view, service) == registry:
+        return service.registry_auth
+    before = previous(view, service)
+    if before and (service.previous_registry or registry_of(before.spec.image)) == registry:
+        return service.previous_registry_auth or service.other_logins.get(registry, "")
+    return service.other_logins.get(registry, "")
+
+
+def with_other_logins(view: View, changed: Service, registry: str) -> Service:
+    """The changed service, with the credentials that a way back needs besides those for `registry`."""
+    service = view.services()[changed.id]
+    logins = dict(_logins(view, service))
+    if changed.registry_auth:
+        logins.pop(registry, None)
+    is_stored = level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
+    return replace(changed, other_logins=logins) if is_stored else changed
+
+
+def _logins(view: View, service: Service) -> Iterable[tuple[str, str]]:
+    if not (service.registry_auth or service.other_logins):
+        return
+    for stored in filter(None, (view.current(service), last_good(view, service))):
+        registry = registry_of(stored.spec.image)
+        if auth := login_for(view, service, registry):
+            yield registry, auth

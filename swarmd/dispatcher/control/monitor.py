@@ -1,0 +1,140 @@
+"""Judges the tasks of an update: which of them have failed, and when they have shown that they work.
+
+An update watches the tasks that it made: those created since it began, other than restarts.  If
+their version is untried, it also watches those that an interrupted update left half-way.  A
+server's task has worked once it has run for the monitor period.  Work that ends has once it exits
+with 0, however long that takes.
+"""
+
+from collections.abc import Sequence
+
+from swarmd.defaults import UPDATE_MONITOR
+from swarmd.dispatcher.control.restart import is_last
+from swarmd.dispatcher.control.slots import Cleanliness
+from swarmd.dispatcher.control.step import Wake, restart_policy
+from swarmd.dispatcher.scheduler.readiness import is_confirmed, may_finish
+from swarmd.model.ids import TaskID
+from swarmd.model.service import Failure, Service, UpdateStatus
+from swarmd.model.spec import SECOND, UpdateConfig
+from swarmd.model.task import Task, TaskState, ending
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+
+
+class Monitor:
+    """One look at the tasks of one update; lives for one call."""
+
+    def __init__(
+        self, view: View, service: Service, status: UpdateStatus, config: UpdateConfig
+    ) -> None:
+        self._view, self._service, self._status = view, service, status
+        self._is_one_shot = view.spec(service).runs_to_completion
+        period = UPDATE_MONITOR if config.monitor is None else config.monitor
+        #: nanoseconds in which a task that ends has failed; the delay after it is among them
+        self._period = period if config.delay < period else config.delay + SECOND
+        #: the watched tasks
+        self.tasks = self._made() + self._taken_over()
+
+    def _made(self) -> list[Task]:
+        return [
+            task
+            for task in self._view.tasks_of(self._service.id).values()
+            if task.created_at >= self._status.started_at
+            and task.spec_version == self._service.spec_version
+            and (self._is_one_shot or not task.restarts)
+        ]
+
+    def _taken_over(self) -> list[Task]:
+        view, began = self._view, self._status.started_at
+        if self._status.state.is_rollback or not view.current(self._service).is_untried:
+            return []
+        clean = Cleanliness(view, self._service)
+        return [
+            task
+            for task in view.tasks_of(self._service.id).values()
+            if task.created_at < began
+            and (task.observed_at >= began if task.is_terminal else task.is_wanted)
+            and (self._is_one_shot or not task.running_at or task.running_at + self._period > began)
+            and clean.is_clean(task)
+        ]
+
+    def failures(self) -> list[TaskID]:
+        """The watched tasks that have failed since the last look."""
+        view, service, known = self._view, self._service, self._status.failed_tasks
+        ended = [t for t in self.tasks if t.is_terminal and t.id not in known]
+        failed = [task for task in ended if task.has_failed]
+        exited = [task for task in ended if task.state is TaskState.COMPLETE]
+        if exited and not is_exit_success(view, service):
+            failed += exited
+        return sorted(task.id for task in _not_lost(failed, self.tasks) if self._counts(task))
+
+    def failure(self, failed: Sequence[TaskID]) -> Failure:
+        """What the failed tasks have in common, by the last of them."""
+        last = self._view.task(failed[-1])
+        slots = len({task.slot_key for task in self.tasks})
+        count = len({task.slot_key for task in self.tasks if task.id in failed})
+        which = f"{count} of {slots} new tasks" if slots > 1 else "its new task"
+        return Failure(cause=f"{which} {ending(last) if last else 'failed'}", task_id=failed[-1])
+
+    def _counts(self, task: Task) -> bool:
+        if not self._is_one_shot:
+            return task.ended_within(self._period)
+        is_limited = restart_policy(self._view.spec(self._service)).max_attempts
+        return not is_limited or is_last(self._view, self._service, task, task.observed_at)
+
+    def done_at(self) -> Wake:
+        """When the last task has shown that it works; None while one has not run yet."""
+        if self._is_one_shot:
+            # With the failure action `continue`, a task that is retried holds nothing up.
+            failed = {t.slot_key for t in self.tasks if t.id in self._status.failed_tasks}
+            return None if any(t.is_active and t.slot_key not in failed for t in self.tasks) else 0
+        if not all(map(has_run, self.tasks)):
+            return None
+        return max((t.running_at or t.observed_at for t in self.tasks), default=0) + self._period
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether a watched task is on a node that may have lost it without saying so yet."""
+        placed = (task for task in self.tasks if task.is_active and task.takes_room)
+        return not all(is_confirmed(self._view, task) for task in placed)
+
+
+def is_exit_success(view: View, service: Service) -> bool:
+    """Whether a task that exits with 0 has done its work, and is no server that ended early."""
+    spec = view.spec(service)
+    if spec.runs_to_completion:
+        return True
+    if not spec.restarts_after_success and not _was_server(view, service):
+        return True
+    return may_finish(view, service)
+
+
+def _was_server(view: View, service: Service) -> bool:
+    """Whether the tasks of earlier versions ran until they were stopped."""
+    clean, specs = Cleanliness(view, service), view.specs_of(service.id)
+    states = {
+        task.state
+        for task in view.tasks_of(service.id).values()
+        if task.running_at and not clean.is_clean(task) and not specs[task.spec_version].is_untried
+    }
+    return TaskState.COMPLETE not in states and bool(
+        states & {TaskState.RUNNING, TaskState.SHUTDOWN}
+    )
+
+
+def has_run(task: Task) -> bool:
+    """Or never will: its node died, and another task took its place."""
+    return bool(task.running_at) or task.is_terminal or not task.is_wanted
+
+
+def _not_lost(ended: Sequence[Task], made: Sequence[Task]) -> list[Task]:
+    """Those that no other had replaced before they ended, because their node was away."""
+    created: dict[str, list[Timestamp]] = {task.slot_key: [] for task in ended}
+    for task in made if ended else ():
+        if task.slot_key in created:
+            created[task.slot_key].append(task.created_at)
+    return [
+        task
+        for task in ended
+        if not any(task.created_at < at < task.observed_at for at in created[task.slot_key])
+    ]

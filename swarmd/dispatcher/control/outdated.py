@@ -1,0 +1,105 @@
+"""Finds the slots that an update has yet to bring in line with the spec."""
+
+from collections.abc import Container, Sequence
+
+import msgspec
+
+from swarmd.dispatcher.control.global_services import takes_updates
+from swarmd.dispatcher.control.restart import is_given_up, is_last
+from swarmd.dispatcher.control.slots import (
+    Cleanliness,
+    Slot,
+    SlotKey,
+    alone,
+    in_order,
+    key_of,
+    roster,
+)
+from swarmd.model.service import Service
+from swarmd.model.task import FAILED_STATES, Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+
+
+class Work(msgspec.Struct, frozen=True, kw_only=True):
+    """What an update has to do with: slots that run, or whose policy gave them up."""
+
+    count: int
+    #: the outdated slots, in order; a quiet slot is represented by its task
+    quiet: Sequence[Task]
+    slots: Sequence[Slot]
+
+    @property
+    def dirty_count(self) -> int:
+        """How many are left to be replaced."""
+        return len(self.quiet) + len(self.slots)
+
+
+def work_of(view: View, service: Service, clean: Cleanliness, now: Timestamp) -> Work:
+    """The work that is left for an update of the service."""
+    listed = roster(view, service)
+    slots = [s for s in listed.slots.values() if s.wanted or is_given_up(view, service, s, now)]
+    version = service.spec_version
+    closed = _closed_nodes(view, service)
+    quiet = [
+        task
+        for task in listed.quiet_tasks()
+        if task.spec_version != version and task.node_id not in closed and not clean.is_clean(task)
+    ]
+    if quiet:  # the history is long
+        tried = _tried(view, service, now)
+        quiet = [task for task in quiet if key_of(task) not in tried]
+    untried = {version for version, one in view.specs_of(service.id).items() if one.is_untried}
+    reached = [alone(task) for task in quiet if task.spec_version in untried]
+    return Work(
+        count=listed.quiet_count + len(slots),
+        quiet=sorted(
+            (task for task in quiet if task.spec_version not in untried),
+            key=lambda task: (task.slot, task.node_id),
+        ),
+        slots=[
+            slot
+            for slot in sorted((*slots, *reached), key=in_order)
+            if _is_dirty(slot, clean)
+            # What was begun there is finished.
+            and (slot.key not in closed or any(map(clean.is_clean, slot.wanted)))
+        ],
+    )
+
+
+def _tried(view: View, service: Service, now: Timestamp) -> Container[SlotKey]:
+    """Slots whose new task failed in this update and is followed by none.
+
+    What a start-first update leaves running there serves until the next one.
+    """
+    status = service.update_status
+    if status is None:
+        return ()
+    newest: dict[SlotKey, Task] = {}
+    for task in roster(view, service).history:
+        if task.spec_version == service.spec_version and task.created_at >= status.started_at:
+            last = newest.setdefault(key_of(task), task)
+            newest[key_of(task)] = min(last, task, key=lambda one: -one.created_at)
+    return {
+        key
+        for key, task in newest.items()
+        if task.state in (*FAILED_STATES, TaskState.COMPLETE) and is_last(view, service, task, now)
+    }
+
+
+def _closed_nodes(view: View, service: Service) -> frozenset[str]:
+    """Nodes on which a global service's task stays as it is, or is to be followed by none.
+
+    An update waits for none of them: once one is open again, another update brings it in line.
+    """
+    spec = view.spec(service)
+    if not spec.mode.kind.is_per_node:
+        return frozenset()
+    return frozenset(node.id for node in view.nodes().values() if not takes_updates(spec, node))
+
+
+def _is_dirty(slot: Slot, clean: Cleanliness) -> bool:
+    if len(slot.wanted) > 1:
+        # Two as the spec says are one that moves (`drain`).
+        return not all(map(clean.is_clean, slot.wanted))
+    return not clean.is_clean(slot.wanted[0] if slot.wanted else slot.newest)

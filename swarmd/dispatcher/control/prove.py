@@ -1,0 +1,97 @@
+"""Prove: records that a version of a service has worked, which makes it the last good one.
+
+The current version is proven when no update to it is unfinished, and one of its tasks has run for
+a few seconds or has done its work.  A first version may be replaced sooner than that.  It counts if
+it ran and never failed, because nothing better is known.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from swarmd.defaults import UPDATE_MONITOR
+from swarmd.dispatcher.control.monitor import is_exit_success
+from swarmd.dispatcher.control.slots import Cleanliness
+from swarmd.dispatcher.control.step import NOTHING, Step, earliest, update_config
+from swarmd.dispatcher.control.versions import last_good
+from swarmd.dispatcher.scheduler.readiness import has_completed, is_confirmed
+from swarmd.model.features import GOOD_VERSIONS_LEVEL
+from swarmd.model.ids import Version
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.sameness import is_equivalent
+from swarmd.model.schedule import is_scheduled
+from swarmd.model.service import Service, StoredSpec
+from swarmd.model.task import Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import PutSpec, level_of
+from swarmd.store.view import View
+
+
+def prove(view: View, service: Service, now: Timestamp) -> Step:
+    """Record the current version once it has worked; without any good one, an earlier that did."""
+    good, current = last_good(view, service), view.current(service)
+    if good is current or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
+        return NOTHING
+    if good is not None and current.proven_at and is_equivalent(good.spec, current.spec):
+        return _proven(current, now)  # a rollback of labels or replicas: no task has to show it
+    status = service.update_status
+    is_updating = status and (status.state.is_under_way or status.state.is_paused)
+    is_judged = not (is_updating or is_scheduled(current.spec.labels))
+    step = evidence(view, service, now) if is_judged else NOTHING
+    if step is None:
+        return _proven(current, now)
+    if good is not None or service.job is not None or len(view.specs_of(service.id)) == 1:
+        return step
+    earlier = _earlier(view, service, now)
+    return (
+        earlier
+        if earlier.changes
+        else replace(step, wake_at=earliest(step.wake_at, earlier.wake_at))
+    )
+
+
+def evidence(view: View, service: Service, now: Timestamp) -> Step | None:
+    """None if the tasks show that the current version works; else when to look again."""
+    spec, clean = view.spec(service), Cleanliness(view, service)
+    tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]
+    has_exited = any(task.state is TaskState.COMPLETE for task in tasks)
+    if has_exited and is_exit_success(view, service) and has_completed(view, service):
+        return None
+    running = [task for task in tasks if task.is_running and task.is_wanted]
+    if not running or spec.runs_to_completion:
+        return NOTHING
+    monitor = update_config(spec, is_rollback=False).monitor
+    period = min(UPDATE_MONITOR, UPDATE_MONITOR if monitor is None else monitor)
+    lasted = [task for task in running if task.running_at + period <= now]
+    if any(is_confirmed(view, task) for task in lasted):
+        return None
+    later = (at for task in running if (at := task.running_at + period) > now)
+    return Step(wake_at=min(later, default=None), is_waiting=bool(lasted))
+
+
+def _earlier(view: View, service: Service, now: Timestamp) -> Step:
+    """Record the newest outdated version whose tasks worked."""
+    clean, specs = Cleanliness(view, service), view.specs_of(service.id)
+    by_version: dict[Version, list[Task]] = {}
+    for task in view.tasks_of(service.id).values():
+        if not clean.is_clean(task):
+            by_version.setdefault(task.spec_version, []).append(task)
+    worked = [v for v, tasks in by_version.items() if _have_worked(specs[v], tasks, now)]
+    if worked:
+        return _proven(specs[max(worked)], now)
+    lasts = (
+        t.running_at + UPDATE_MONITOR for ts in by_version.values() for t in ts if t.is_running
+    )
+    return Step(wake_at=min((at for at in lasts if at > now), default=None))
+
+
+def _have_worked(stored: StoredSpec, tasks: Sequence[Task], now: Timestamp) -> bool:
+    if stored.spec.runs_to_completion:
+        return any(task.state is TaskState.COMPLETE for task in tasks)
+    ran = [(t.observed_at if t.is_terminal else now) - t.running_at for t in tasks if t.running_at]
+    return bool(ran) and (max(ran) >= UPDATE_MONITOR or not any(t.has_failed for t in tasks))
+
+
+def _proven(stored: StoredSpec, now: Timestamp) -> Step:
+    put = PutSpec(record=replace(stored, proven_at=now), reason=Reason(Cause.VERSION_PROVEN))
+    return Step(changes=(put,))

@@ -1,0 +1,100 @@
+"""Versions of a service: which of them have worked, and what a new one inherits.
+
+Every write of a spec makes a version.  A version is *untried* until the pass `prove` has seen it
+work.  The one that was proven last is the *last good version*: a failed update returns to it, and
+lost tasks come back in it until the update has reached their slots.
+
+A version that makes the same tasks as a proven one is proven from the start.  So scaling a service
+or deploying its file again does not change where a rollback leads.
+"""
+
+from msgspec.structs import replace
+
+from swarmd.model.features import GOOD_VERSIONS_LEVEL
+from swarmd.model.ids import ID_LENGTH, ServiceID, Version
+from swarmd.model.payload import payload_references
+from swarmd.model.sameness import is_equivalent, is_same_work
+from swarmd.model.service import Service, StoredSpec
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.task import Task
+from swarmd.store.entry import Kind, level_of
+from swarmd.store.rows import ROW_OF
+from swarmd.store.view import View
+
+
+def last_good(view: View, service: Service) -> StoredSpec | None:
+    """The version that was last seen to work; None if none was."""
+    proven = (one for one in view.specs_of(service.id).values() if one.proven_at)
+    return max(proven, key=lambda one: (one.proven_at, one.version), default=None)
+
+
+def previous(view: View, service: Service) -> StoredSpec | None:
+    """The version before the last write: Docker's `PreviousSpec`."""
+    version = service.previous_spec_version
+    return None if version is None else view.stored_spec(service.id, version)
+
+
+def way_back(view: View, service: Service) -> StoredSpec | None:
+    """Where a failed update leads: to the last good version, or without one to the previous."""
+    good = last_good(view, service)
+    if good is None or good.version == service.spec_version:
+        return previous(view, service)
+    return good
+
+
+def slot_version(view: View, service: Service, old: Task | None) -> Version:
+    """The version of a task that no update asks for.  `old` is the outdated task that it follows.
+
+    Only the update brings an untried version into a slot, at the pace that its config allows.
+    A new slot gets that version too, unless the update is paused or held.
+    """
+    status = service.update_status
+    if service.job or view.current(service).proven_at or (status and status.state.is_rollback):
+        return service.task_version
+    if old is None and not (status and (status.is_held or status.state.is_paused)):
+        return service.task_version
+    own = view.stored_spec(service.id, old.spec_version) if old else None
+    kept = last_good(view, service) if own is None or own.is_untried else own
+    return kept.version if kept and not missing(view, kept.spec) else service.task_version
+
+
+def missing(view: View, spec: ServiceSpec) -> list[str]:
+    """The secrets, configs and networks of a spec that were removed."""
+    payloads = payload_references(spec.task_template.container_spec)
+    # Ids of networks are stored; the engines' own networks are named.
+    targets = [config.target for config in spec.task_template.networks]
+    return [
+        *(f"{p.kind} {p.name}" for p in payloads if ROW_OF[Kind(p.kind)].find(view, p.id) is None),
+        *(f"network {i}" for i in targets if len(i) == ID_LENGTH and view.network(i) is None),
+    ]
+
+
+def next_version(view: View, service: Service) -> Version:
+    """The version that a service's next spec gets."""
+    return Version(max(view.specs_of(service.id)) + 1)
+
+
+def untried(view: View, service_id: ServiceID, version: Version, spec: ServiceSpec) -> StoredSpec:
+    """A version of which nothing is known yet."""
+    is_recorded = level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
+    return StoredSpec(
+        service_id=service_id, version=version, spec=spec, proven_at=0 if is_recorded else None
+    )
+
+
+def successor(view: View, service: Service, spec: ServiceSpec) -> StoredSpec:
+    """The service's next version.  For the same work it keeps the image, and for the same tasks the proof."""
+    made = untried(view, service.id, next_version(view, service), spec)
+    for source in (view.current(service), last_good(view, service)):
+        if source is not None and is_equivalent(source.spec, spec):
+            return replace(source, version=made.version, spec=spec)
+    return (
+        with_image_of(view.current(service), made)
+        if is_same_work(view.spec(service), spec)
+        else made
+    )
+
+
+def with_image_of(source: StoredSpec, stored: StoredSpec) -> StoredSpec:
+    """`stored` with the image that the tasks of `source` run."""
+    return replace(stored, digest=source.digest, local_images=source.local_images)

@@ -1,0 +1,275 @@
+"""How far each service of a deployment is, and whether it can still succeed.
+
+Some failures are certain: a paused or rolled back update, a slot that its restart policy has given
+up.  Others could be retried for ever, such as a crash loop or a task without a node.  They count as
+failures after `PATIENCE`, or after the service's progress deadline.
+"""
+
+from collections.abc import Sequence
+from enum import StrEnum
+
+import msgspec
+
+from swarmd.dispatcher.control.global_services import takes_updates
+from swarmd.dispatcher.control.jobs import is_before_its_first_run
+from swarmd.dispatcher.control.monitor import is_exit_success
+from swarmd.dispatcher.control.restart import given_up_task, may_run
+from swarmd.dispatcher.control.slots import Cleanliness, key_of
+from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
+from swarmd.model.base import docker_name
+from swarmd.model.dependencies import awaited_names
+from swarmd.model.ids import ServiceID
+from swarmd.model.names import short_image
+from swarmd.model.schedule import is_scheduled
+from swarmd.model.service import Failure, Service
+from swarmd.model.settings import progress_deadline
+from swarmd.model.spec import SECOND
+from swarmd.model.task import UNPLACED_STATES, Task, TaskState, ending
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+
+PATIENCE = 60 * SECOND
+#: Kinds of running images that one line names.
+_IMAGES = 2
+
+
+class State(StrEnum):
+    """Where a service stands."""
+
+    WORKING = "working"
+    DONE = "done"
+    #: it has failed, and its rollback is under way
+    RECOVERING = "recovering"
+    FAILED = "failed"
+
+
+class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
+    """One service of a deployment."""
+
+    id: ServiceID
+    name: str
+    state: State
+    #: what it does now; after a failure, what runs now
+    text: str
+    #: of a failure
+    cause: str = ""
+    #: a task whose log may tell more, and its slot
+    task_id: str = ""
+    slot: str = ""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether its release will not succeed unless somebody acts."""
+        return self.state in (State.RECOVERING, State.FAILED)
+
+
+class Judge:
+    """Judges services at one moment, each once."""
+
+    def __init__(self, view: View, now: Timestamp) -> None:
+        self.view, self.now = view, now
+        self._known: dict[ServiceID, Progress] = {}
+
+    def of(self, service: Service) -> Progress:
+        """The progress of a service's current version or run."""
+        if service.id not in self._known:
+            # What a cycle of dependencies finds, which an older version may have stored.
+            self._known[service.id] = _Release(self, service).told(State.WORKING, "")
+            self._known[service.id] = _Release(self, service).progress()
+        return self._known[service.id]
+
+
+class _Release:
+    """One look at one service; lives for one call."""
+
+    def __init__(self, judge: Judge, service: Service) -> None:
+        self._judge, self._view, self._service = judge, judge.view, service
+        self._spec = self._view.scaled_spec(service)
+        self._patience = progress_deadline(self._spec.labels) or PATIENCE
+        self._all = list(self._view.tasks_of(service.id).values())
+        self._tasks = list(filter(Cleanliness(self._view, service).is_clean, self._all))
+        self._wanted = [task for task in self._tasks if task.is_wanted]
+        exited = [t for t in self._tasks if t.state is TaskState.COMPLETE]
+        self._completed = exited if exited and self._may_exit() else []
+
+    def _may_exit(self) -> bool:
+        return not self._spec.restarts_after_success and is_exit_success(self._view, self._service)
+
+    def told(self, state: State, text: str, failure: Failure | None = None) -> Progress:
+        task = self._view.task(failure.task_id or "") if failure else None
+        node = self._view.node(task.node_id) if task and not task.slot else None
+        return Progress(
+            id=self._service.id,
+            name=self._service.name,
+            state=state,
+            text=text,
+            cause=failure.cause if failure else "",
+            task_id=task.id if task else "",
+            slot=node.hostname if node else str(task.shown_slot) if task else "",
+        )
+
+    def progress(self) -> Progress:
+        service, status = self._service, self._service.update_status
+        if is_scheduled(self._spec.labels) or (
+            service.job and is_before_its_first_run(self._view, service)
+        ):
+            return self.told(
+                State.DONE, "scheduled" if is_scheduled(self._spec.labels) else "not run yet"
+            )
+        if status and (service.was_rolled_back or status.state.is_paused):
+            return self._after_failure(status.failure or Failure(cause=status.message))
+        if done := self._done():
+            return self.told(State.DONE, done)
+        if failure := self._failure():
+            return self.told(State.FAILED, self._running(), failure)
+        return self.told(State.WORKING, self._activity())
+
+    # ---- success
+
+    def _slots(self) -> int:
+        if self._spec.slots is not None:
+            return self._spec.slots
+        if self._service.job is not None and self._tasks:
+            return len({key_of(task) for task in self._tasks if not _is_moot(task)})
+        return sum(takes_updates(self._spec, node) for node in self._view.nodes().values())
+
+    def _ready(self) -> int:
+        """How many slots run the current version, or have done its work."""
+        running = [] if self._spec.runs_to_completion else [t for t in self._wanted if t.is_running]
+        return len({key_of(task) for task in (*running, *self._completed)})
+
+    def _done(self) -> str:
+        """What to say of a service that has arrived; empty if it has not."""
+        status, slots = self._service.update_status, self._slots()
+        is_untried = self._view.current(self._service).is_untried
+        if self._ready() < slots or (status and status.state.is_under_way):
+            return ""
+        if not slots:
+            return "no task to run" + ("; its first task will be watched" if is_untried else "")
+        if self._completed:
+            began = min(
+                task.tried_since or task.running_at or task.observed_at for task in self._completed
+            )
+            took_s = (max(task.observed_at for task in self._completed) - began) / SECOND
+            return f"completed in {max(1, round(took_s))} s"
+        return "" if is_untried else self._running()
+
+    # ---- failure
+
+    def _after_failure(self, failure: Failure) -> Progress:
+        status = self._service.update_status
+        assert status is not None
+        if status.state.is_paused:
+            word = "rollback" if status.state.is_rollback else "update"
+            return self.told(State.FAILED, _joined(f"{word} paused", self._running()), failure)
+        image, counts = short_image(self._spec.image), f"{self._ready()}/{self._slots()}"
+        text = f"back to {image}, {counts} {'completed' if self._spec.runs_to_completion else 'running'}"
+        is_back = self._ready() >= self._slots()
+        if is_back or self._failure():
+            return self.told(
+                State.FAILED, f"{'rolled' if is_back else 'could not roll'} {text}", failure
+            )
+        return self.told(State.RECOVERING, f"rolling {text}", failure)
+
+    def _failure(self) -> Failure | None:
+        if task := given_up_task(self._view, self._service):
+            attempts = len(task.restarts) + 1
+            times = f", {attempts} times" if attempts > 1 and not task.is_overdue else ""
+            return Failure(cause=f"its task {ending(task)}{times}", task_id=task.id)
+        for task in self._wanted:
+            is_looping = task.tried_since and task.created_at - task.tried_since >= self._patience
+            if is_looping and not self._has_recovered(task) and (last := self._last_end(task)):
+                return Failure(cause=f"its task {ending(last)}, again and again", task_id=last.id)
+        return self._blocked()
+
+    def _has_recovered(self, task: Task) -> bool:
+        is_up = task.is_running and task.running_at + self._patience <= self._judge.now
+        return is_up and not self._spec.runs_to_completion
+
+    def _last_end(self, task: Task) -> Task | None:
+        ended = (t for t in self._tasks if key_of(t) == key_of(task) and _has_ended_by_itself(t))
+        return max(ended, key=lambda one: one.created_at, default=None)
+
+    def _blocked(self) -> Failure | None:
+        """A dependency has failed, or nothing has moved for a long time."""
+        view, obstacle = self._view, self._obstacle()
+        if not obstacle:
+            return None
+        others = list(filter(None, map(view.service_named, awaited_names(self._spec))))
+        for one in waits(view, view.current(self._service), self._judge.now):
+            if one.failure or (one.service and self._judge.of(one.service).has_failed):
+                return Failure(cause=f"{one.name} {one.failure or 'failed'}")
+        is_moving = any(_is_in_transit(view, task) for task in self._all)
+        if is_moving or any(self._judge.of(one).state is State.WORKING for one in others):
+            return None
+        tasks = [*self._all, *(t for one in others for t in view.tasks_of(one.id).values())]
+        times = (
+            view.contact.since,
+            self._service.meta.updated_at,
+            *(t.meta.updated_at for t in tasks),
+        )
+        return Failure(cause=obstacle) if max(times) + self._patience <= self._judge.now else None
+
+    def _obstacle(self) -> str:
+        """Why a slot has no task on a node; empty if nothing is in the way."""
+        status = self._service.update_status
+        pending = [task for task in self._wanted if task.state in UNPLACED_STATES]
+        if error := next((task.status.err for task in pending if task.status.err), ""):
+            return error
+        if status and status.is_held:
+            return waiting_for(
+                waits(self._view, self._view.current(self._service), status.started_at)
+            )
+        filled = {key_of(task) for task in (*self._wanted, *self._completed)}
+        is_left = len(filled) < self._slots() and not (status and status.state.is_under_way)
+        return "its restart policy replaces no task" if is_left and not self._service.job else ""
+
+    # ---- words
+
+    def _activity(self) -> str:
+        status, ready, slots = self._service.update_status, self._ready(), self._slots()
+        if status and status.is_pulling:
+            return f"pulling {short_image(self._spec.image)}"
+        if obstacle := self._obstacle():
+            return obstacle if not ready else f"{ready}/{slots} running; {obstacle}"
+        if self._spec.runs_to_completion:
+            text = f"running, {ready}/{slots} completed" if slots > 1 else "running"
+        elif ready >= slots:
+            text = f"verifying, {ready}/{slots} running"
+        else:
+            text = f"{'updating' if status else 'starting'}, {ready}/{slots} running"
+        retried = next((self._last_end(task) for task in self._wanted if task.tried_since), None)
+        return f"{text}; a task {ending(retried)}" if retried else text
+
+    def _running(self) -> str:
+        """Such as "3/3 running shop:4"; empty for work that ends."""
+        if self._spec.runs_to_completion:
+            return ""
+        running = [task for task in self._all if task.is_wanted and task.is_running]
+        images = sorted({short_image(self._view.spec_of(task).image) for task in running})
+        named = f"{len(images)} versions" if len(images) > _IMAGES else " and ".join(images)
+        return f"{len(set(map(key_of, running)))}/{self._slots()} running {named}".rstrip()
+
+
+def _joined(*parts: str) -> str:
+    return ", ".join(filter(None, parts))
+
+
+def _has_ended_by_itself(task: Task) -> bool:
+    return task.has_failed or task.state is TaskState.COMPLETE
+
+
+def _is_moot(task: Task) -> bool:
+    """Whether the swarm stopped a task before it had a result, as on a node that was drained."""
+    return not (task.is_wanted or task.is_overdue or _has_ended_by_itself(task))
+
+
+def _is_in_transit(view: View, task: Task) -> bool:
+    """Whether the task is on its way to run or to end, so that something will change."""
+    is_serving = task.is_running and task.is_wanted and not view.spec_of(task).runs_to_completion
+    return may_run(view, task) and not is_serving
+
+
+def judged(view: View, services: Sequence[Service], now: Timestamp) -> list[Progress]:
+    """The progress of each service."""
+    return list(map(Judge(view, now).of, services))

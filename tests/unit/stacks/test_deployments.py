@@ -1,0 +1,307 @@
+"""Every deployment ends, with success or with its cause, and says so in few lines."""
+
+import json
+import re
+from typing import Any
+
+import pytest
+
+from swarmd.api.decide_atomic import ABANDONED
+from swarmd.cli.stack_revision import DeploymentClient
+from swarmd.dispatcher.control import monitor
+from swarmd.dispatcher.control.logins import login_for
+from swarmd.model.names import registry_of
+from swarmd.model.spec import SECOND
+from tests.unit.cli.conftest import Ran
+from tests.unit.stacks.simulated import Shop
+
+AFTER = {"migrate": {"condition": "service_completed_successfully"}}
+SAFE = {"order": "start-first", "failure_action": "rollback"}
+NOWHERE = {"placement": {"constraints": ["node.labels.x==y"]}}
+OPENED = "was published only on 127.0.0.1, and is now open on all addresses"
+TWICE = {"condition": "on-failure", "max_attempts": 1, "delay": "1s"}
+
+
+def stack(web: str = "busybox:1", migrate: str = "script:1", **more: Any) -> dict[str, Any]:
+    job = {"mode": "replicated-job", "restart_policy": TWICE}
+    return {
+        "db": {},
+        "migrate": {"image": migrate, "deploy": job},
+        "web": {
+            "image": web,
+            "depends_on": AFTER,
+            "configs": ["page"],
+            "deploy": {"replicas": 3, "update_config": SAFE},
+        },
+        **more,
+    }
+
+
+def deploy(shop: Shop, services: dict[str, Any], flags: str = "", page: str = "one") -> Ran:
+    return shop(f"stack deploy --detach=false {flags} {shop.write(services, page=page)}")
+
+
+def last_lines(ran: Ran) -> dict[str, str]:
+    """What each service's line said in the end."""
+    return dict(line.split(maxsplit=1) for line in ran.out.splitlines() if line[:5] == "shop_")
+
+
+def images(shop: Shop) -> list[str]:
+    view = shop.view
+    return sorted(view.spec_of(t).image for t in view.tasks() if t.is_wanted and t.is_running)
+
+
+@pytest.fixture
+def running(shop: Shop) -> Shop:
+    assert deploy(shop, stack()).code == 0
+    return shop
+
+
+def test_each_service_that_changes_has_a_line_and_the_others_share_one(running: Shop) -> None:
+    ran = deploy(running, stack("busybox:2", "script:2"), "-m second")
+    assert (ran.code, ran.err) == (0, "")
+    assert "shop_web      waiting for shop_migrate to complete\n" in ran.out
+    assert last_lines(ran).keys() == {"shop_migrate", "shop_web"}
+    assert re.fullmatch(r"completed in \d s", last_lines(ran)["shop_migrate"])
+    assert last_lines(ran)["shop_web"] == "3/3 running busybox:2"
+    assert ran.out.endswith("\n1 service unchanged.  Revision 2 is deployed.\n")
+    assert running.ok("stack history shop").split()[-3:] == ["busybox:2,", "script:2", "second"]
+    again = deploy(running, stack("busybox:2", "script:2"))
+    assert again == Ran(0, "3 services unchanged.  Nothing had to change.\n", "")
+
+
+def test_a_failure_names_the_cause_the_log_what_runs_and_the_next_command(running: Shop) -> None:
+    ran = deploy(running, stack("broken:2"), "--quiet")
+    assert (ran.code, ran.out) == (1, "")
+    assert re.fullmatch(
+        r"shop_web      failed: (its|\d of \d) new tasks? exited with 1; "
+        r"rolled back to busybox:1, 3/3 running\n"
+        r"    web\.\d \| it is broken\n"
+        r"2 services unchanged.  Revision 2 failed.  More: swarmd service explain shop_web\n",
+        ran.err,
+    )
+
+
+def test_a_failed_migration_ends_the_deployment_when_it_has_given_up(running: Shop) -> None:
+    began = running.swarm.loop.now
+    ran = deploy(running, stack("busybox:2", "broken:2"))
+    assert running.swarm.loop.now - began < 15
+    assert (ran.code, ran.err.splitlines()) == (
+        1,
+        [
+            "shop_migrate  failed: its task exited with 1, 2 times",
+            "    migrate.0 | it is broken",
+            "shop_web      failed: shop_migrate failed; rolled back to busybox:1, 3/3 running",
+            "1 service unchanged.  Revision 2 failed.  More: swarmd service explain shop_migrate",
+        ],
+    )
+
+
+def test_a_timeout_ends_the_wait_and_not_the_deployment(running: Shop) -> None:
+    ran = deploy(running, stack("busybox:2", "busybox"), "--timeout 10s")
+    assert (ran.code, last_lines(ran)["shop_migrate"]) == (1, "running")
+    assert "Revision 2 goes on, but --timeout 10s has passed." in ran.err
+
+
+@pytest.mark.parametrize("flags", ["--atomic", "--atomic --timeout 20s"])
+def test_an_atomic_deployment_that_fails_takes_the_whole_stack_back(
+    running: Shop, flags: str
+) -> None:
+    before = running.state()
+    migrate = "busybox" if "timeout" in flags else "broken:2"
+    changed = stack("busybox:2", migrate, db={"image": "busybox:2"}, new={"networks": ["back"]})
+    ran = deploy(running, changed, flags, page="two")
+    assert ran.code == 1
+    assert "Taking the stack back to revision 1." in ran.err
+    assert ran.err.endswith("Stack shop is back at revision 1.  More: swarmd history shop\n")
+    assert ("timed out" if "timeout" in flags else "migrate.0 | it is broken") in ran.err
+    assert images(running) == ["busybox:1"] * 3 + ["busybox:latest"]
+    running.wait(20)
+    assert running.state() == before
+    assert running.history("Action")[-1] == "automatic rollback to 1"
+    assert "Nothing had to change" in running.ok("stack rollback --no-resolve-image shop")
+
+
+def test_an_atomic_first_deployment_that_fails_leaves_nothing(shop: Shop) -> None:
+    before = shop.state()
+    ran = deploy(shop, stack(migrate="broken"), "--atomic")
+    assert "migrate.0 | it is broken" in ran.err
+    assert "Stack shop was removed." in ran.err
+    shop.wait(20)
+    assert shop.state() == before
+
+
+def test_an_atomic_deployment_that_has_succeeded_is_never_taken_back(running: Shop) -> None:
+    assert deploy(running, stack("busybox:2"), "--atomic").code == 0
+    running.ok("service update -d --no-resolve-image --image broken shop_db")
+    running.wait(15)
+    assert running.specs()["shop_web"].image == "busybox:2"
+    assert running.history("Outcome")[1] == "converged"
+
+
+def test_the_leader_takes_it_back_without_the_command_and_after_an_election(running: Shop) -> None:
+    before = running.state()
+    changed = stack("busybox:2", "broken:2", db={"image": "busybox:2"})
+    running.ok(f"stack deploy --atomic --detach {running.write(changed)}")
+    running.swarm.world.kill(running.swarm.first)
+    running.wait(45)
+    assert running.state() == before
+
+
+def test_a_command_that_is_killed_while_it_sends_leaves_no_half_of_a_release(
+    running: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = running.state()
+    monkeypatch.setattr(DeploymentClient, "_report", lambda *_: None)
+    running.ok(f"stack deploy --atomic --detach {running.write(stack('busybox:2'))}")
+    running.wait(ABANDONED / SECOND + 10)
+    assert running.state() == before
+    assert running.history("Outcome")[1] == "failed: its client did not send all changes"
+
+
+def test_what_the_daemon_refuses_half_way_is_taken_back_too(running: Shop) -> None:
+    before, port = running.state(), {"ports": ["80:80"]}
+    assert deploy(running, stack(a=port, b=port), "--atomic").code == 1
+    running.wait(10)
+    assert running.state() == before
+
+
+def test_an_atomic_rollback_does_not_return_to_a_release_that_never_worked(running: Shop) -> None:
+    assert deploy(running, stack(db={"image": "broken:2"})).code == 1
+    mended = stack("busybox:3", "busybox", db={"image": "busybox:3"})
+    assert deploy(running, mended, "--atomic --timeout 30s").code == 1
+    assert images(running) == ["busybox:1"] * 3 + ["busybox:3"]
+
+
+def test_a_later_deployment_supersedes_an_atomic_one_and_inherits_its_way_back(
+    running: Shop,
+) -> None:
+    before = running.state()
+    first = stack("busybox:2", "busybox", db={"image": "busybox:2"})
+    second = running.write(stack("busybox:3", "broken:3", db={"image": "busybox:2"}))
+    (running.folder / "second.yml").write_text((running.folder / "shop.yml").read_text())
+
+    def interfere() -> None:
+        running.meanwhile = lambda: None
+        running.wait(12)
+        running.ok(f"stack deploy --atomic -d {second.replace('shop.yml', 'second.yml')}")
+
+    running.meanwhile = interfere
+    assert "Revision 2 was superseded" in deploy(running, first, "--atomic").err
+    running.wait(15)
+    assert running.state() == before
+
+
+def test_a_saved_plan_can_be_applied_atomically(running: Shop) -> None:
+    before = running.state()
+    command = running.plan(stack("broken:2", db={"image": "busybox:2"}))
+    assert running(command.replace("deploy", "deploy --atomic")).code == 1
+    assert running.state() == before
+
+
+def test_a_rollback_to_a_spec_that_never_worked_says_so_and_offers_the_last_good(
+    running: Shop,
+) -> None:
+    for tag in (2, 3):
+        running.ok(f"service update -d --no-resolve-image --image broken:{tag} shop_db")
+        running.wait(10)
+    ran = running("service rollback -d shop_db")
+    assert ran.err == (
+        "the previous spec of shop_db has never worked. To return to the last one that did "
+        "(busybox:latest): swarmd service rollback --last-good shop_db\n"
+    )
+    running.ok("service rollback -d --last-good shop_db")
+    assert running.specs()["shop_db"].image == "busybox:latest"
+
+
+def test_an_atomic_rollback_gives_no_login_to_another_registry(shop: Shop) -> None:
+    login = {"private.example": {"auth": "dTpw"}}
+    (shop.folder / "config.json").write_text(json.dumps({"auths": login}))
+    deploy(shop, {"web": {"image": "busybox:1"}})
+    private = {"image": "private.example/app:2", "deploy": NOWHERE}
+    assert deploy(shop, {"web": private}, "--with-registry-auth --timeout 10s").code == 1
+    ran = deploy(shop, {"web": {"image": "broken:3"}}, "--atomic")
+    assert "shop_web gets its last good version instead" in ran.err
+    assert shop.specs()["shop_web"].image == "busybox:1"
+    assert login_for(shop.view, shop.view.service_named("shop_web"), registry_of("busybox")) == ""
+
+
+@pytest.mark.parametrize("web", ["busybox:2", "busybox:3"])
+def test_an_atomic_rollback_keeps_a_release_that_had_no_replica(shop: Shop, web: str) -> None:
+    def off(image: str) -> dict[str, Any]:
+        return {"image": image, "deploy": {"replicas": 0}}
+
+    deploy(shop, {"web": {"image": "busybox:1"}, "db": {}})
+    assert deploy(shop, {"web": off("busybox:2"), "db": {}}).code == 0
+    before = shop.state()
+    assert deploy(shop, {"web": off(web), "db": {"image": "broken:3"}}, "--atomic").code == 1
+    assert shop.state() == before
+
+
+def test_an_atomic_rollback_leaves_a_service_that_its_deployment_did_not_change(shop: Shop) -> None:
+    deploy(shop, {"web": {"image": "busybox:1"}, "db": {}})
+    waiting = {"image": "busybox:2", "deploy": NOWHERE}
+    deploy(shop, {"web": waiting, "db": {}}, "--timeout 10s")
+    deploy(shop, {"web": waiting, "db": {"image": "broken:3"}}, "--atomic --timeout 30s")
+    assert [spec.image for spec in shop.specs().values()] == ["busybox:latest", "busybox:2"]
+
+
+def test_removing_an_old_config_does_not_end_the_watch_and_removing_the_stack_does(
+    shop: Shop,
+) -> None:
+    shop.ok(f"stack deploy --detach=false {shop.write({'web': {'configs': ['old']}}, old='x')}")
+    deploy(shop, {"web": {}})
+    broken = f"stack deploy --atomic -d {shop.write({'web': {'image': 'broken:3'}})}"
+    shop.ok(broken)
+    shop.ok("config rm shop_old")
+    shop.wait(30)
+    assert shop.specs()["shop_web"].image == "busybox:latest"
+    shop.ok(broken)
+    shop.ok("stack rm shop")
+    shop.wait(30)
+    assert not shop.specs()
+
+
+def on_port(port: str, image: str = "busybox:1") -> dict[str, Any]:
+    return {"web": {"image": image, "ports": [port], "deploy": {"update_config": SAFE}}}
+
+
+def test_an_automatic_rollback_does_not_bring_back_what_a_user_rolled_back(shop: Shop) -> None:
+    for port in ("127.0.0.1:80:80", "80:80"):
+        deploy(shop, on_port(port))
+    shop.ok("service rollback shop_web")
+    assert "rolled back" in deploy(shop, on_port("127.0.0.1:80:80", "broken:2")).err
+    assert shop.specs()["shop_web"].labels["swarmd.publish-on"] == "127.0.0.1:80"
+
+
+@pytest.mark.parametrize("flags", ["", "--atomic"])
+def test_an_automatic_rollback_that_opens_a_port_again_says_so(shop: Shop, flags: str) -> None:
+    deploy(shop, on_port("80:80"))
+    assert OPENED in deploy(shop, on_port("127.0.0.1:80:80", "broken:2"), flags).err
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["service rollback shop_web", "service rollback --last-good shop_web", "stack rollback shop 1"],
+)
+def test_a_users_rollback_that_opens_a_port_again_says_so(shop: Shop, command: str) -> None:
+    deploy(shop, {"web": {"ports": ["80:80"]}})
+    deploy(shop, {"web": {"ports": ["127.0.0.1:80:80"], "image": "broken:2"}})
+    ran = shop(command)
+    assert OPENED in ran.err + ran.out
+
+
+def test_what_a_task_says_reaches_the_terminal_as_text(
+    running: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(monitor, "ending", lambda _: "failed (\x1b]0;x\x07\n::error::x)")
+    err = deploy(running, stack("broken:2"), "--atomic").err
+    assert "::error::" in err
+    assert not re.search(r"(?m)\x1b|^::error", err)
+
+
+def test_scaling_up_beside_a_paused_update_succeeds_and_says_that_it_stays(shop: Shop) -> None:
+    for image in ("busybox:1", "broken:2"):
+        deploy(shop, {"web": {"image": image, "deploy": {"replicas": 2}}})
+    ran = shop("service scale shop_web=3")
+    assert (ran.code, ran.err) == (0, "its update stays paused: swarmd service explain shop_web\n")
