@@ -24,6 +24,8 @@ Clients:
     workload       changes services and networks
     fleet          changes scheduled, autoscaled, rebalanced and stateful services
     fleet_checks   their invariants
+    application    deploys releases of one stack that uses all features at once
+    application_checks  the five rules of deployments
     operators      changes nodes
     rivals         clients that compete for one service
     releases       deploys versions, some of them broken

@@ -4,6 +4,7 @@ import re
 
 import msgspec
 
+from swarmd.sim.application import SERVICES
 from swarmd.sim.fleet import FLEET
 from swarmd.sim.rivals import CONTESTED
 from swarmd.sim.workload import NAMES
@@ -18,6 +19,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
     only_managers: bool = False
     #: the workload of `fleet` instead of the usual one
     fleet: bool = False
+    #: the workload of `application` instead of the usual one
+    application: bool = False
     #: names of faults; empty = all of them
     faults: tuple[str, ...] = ()
 
@@ -28,6 +31,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
             words.append("--only-managers")
         if self.fleet:
             words.append("--fleet")
+        if self.application:
+            words.append("--application")
         if self.managers != Mix().managers:
             words.append(f"--managers {self.managers}")
         if self.workers != Mix().workers:
@@ -40,7 +45,7 @@ MIX = Mix()
 
 #: In the words of a violation: an id; a host or a service.
 _ID = re.compile(r"\b([0-9a-z]{25})\b")
-_NAME = re.compile(rf"\b(h\d+|{'|'.join((*NAMES, *CONTESTED, *FLEET))})\b")
+_NAME = re.compile(rf"\b(h\d+|{'|'.join((*NAMES, *CONTESTED, *FLEET, *SERVICES))})\b")
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):

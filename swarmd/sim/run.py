@@ -8,6 +8,8 @@ from random import Random
 from swarmd.ca.tokens import join_token
 from swarmd.model.cluster import ClusterSpec, RaftSettings
 from swarmd.model.node import Role
+from swarmd.sim.application import APPLICATION_S, Application
+from swarmd.sim.application_checks import ApplicationChecks
 from swarmd.sim.checkers import Checkers
 from swarmd.sim.client import Client
 from swarmd.sim.council import Council
@@ -29,8 +31,8 @@ from swarmd.wire.swarm import InitRequest, JoinRequest
 SAFETY_S, LIVENESS_S = 45.0, 120.0
 #: Virtual seconds in which daemons without a swarm are up.
 START_S = 5.0
-#: Part of the requests that are about nodes.
-OPERATIONS, FLEET_OPERATIONS = 0.3, 0.08
+#: Part of the requests that are about nodes: in the usual workload, and in the others.
+OPERATIONS, FEWER_OPERATIONS = 0.3, 0.08
 #: How many faults may overlap.
 FAULTS = 2
 #: Snapshots are taken often enough to matter.
@@ -75,14 +77,19 @@ class _Run:
         self._world, self._mix = world, mix
         self._client = Client(world)
         self._wishes = Wishes()
-        self._workload = (
-            Fleet(world, self._client) if mix.fleet else Workload(world, self._client, self._wishes)
-        )
+        self._workload: Application | Fleet | Workload
+        if mix.application:
+            self._workload = Application(world, self._client)
+        elif mix.fleet:
+            self._workload = Fleet(world, self._client)
+        else:
+            self._workload = Workload(world, self._client, self._wishes)
         self._operator = Operator(world, self._client, self._wishes)
         self._rivals = Rivals(world, self._client)
         self._faults = Faults(world, mix.faults)
         self._checkers = Checkers(world, self._client)
-        self._fleet_checks = FleetChecks(world) if mix.fleet else None
+        checks = ApplicationChecks if mix.application else FleetChecks if mix.fleet else None
+        self._own_checks = checks(world) if checks else None
         world.on_newer.append(self._operator.follow)
         self._chance = Random(f"run {world.seed}")
 
@@ -96,6 +103,8 @@ class _Run:
         async with asyncio.TaskGroup() as group:
             looking = group.create_task(self._look())
             await self._boot()
+            if isinstance(self._workload, Application):
+                await self._workload.begin()
             await self._break()
             await self._heal()
             looking.cancel()
@@ -132,16 +141,19 @@ class _Run:
         self._wishes.nodes[world.machines[0].node_id] = NodeWish(role=Role.MANAGER)
 
     async def _break(self) -> None:
-        is_fleet = self._mix.fleet
-        end = self._world.loop.now + (FLEET_S if is_fleet else SAFETY_S)
+        mix = self._mix
+        is_usual = not (mix.fleet or mix.application)
+        end = self._world.loop.now + (
+            SAFETY_S if is_usual else FLEET_S if mix.fleet else APPLICATION_S
+        )
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(self._fault_until(end)) for _ in range(FAULTS)]
-            if not is_fleet:
+            if is_usual:
                 tasks.append(group.create_task(self._rivals.run(end)))
             while self._world.loop.now < end and not self._world.violations:
                 await asyncio.sleep(self._chance.uniform(0.1, 1.0))
                 is_about_nodes = self._chance.random() < (
-                    FLEET_OPERATIONS if is_fleet else OPERATIONS
+                    OPERATIONS if is_usual else FEWER_OPERATIONS
                 )
                 asked = self._operator if is_about_nodes else self._workload
                 tasks.append(group.create_task(asked.once()))
@@ -163,11 +175,13 @@ class _Run:
             machine.engine.start()
         async with asyncio.TaskGroup() as group:
             mending = group.create_task(self._operator.mend())
-            is_well = await world.until(lambda: not self._unwell(), LIVENESS_S)
+            # An abandoned deployment takes a minute to fail, and its rollback may take another.
+            within_s = LIVENESS_S * (1.5 if self._mix.application else 1)
+            is_well = await world.until(lambda: not self._unwell(), within_s)
             if not is_well and not world.violations:
                 problem = self._unwell()
                 world.violate(
-                    f"not converged {LIVENESS_S:g} s after everything was healed: {problem}"
+                    f"not converged {within_s:g} s after everything was healed: {problem}"
                 )
             mending.cancel()
         await self._rivals.look()
@@ -177,6 +191,6 @@ class _Run:
         view = self._checkers.newest
         if view is None:
             return "no manager has a state"
-        if self._fleet_checks and (problem := self._fleet_checks.unsettled(view)):
+        if self._own_checks and (problem := self._own_checks.unsettled(view)):
             return problem
         return unwell(view, self._wishes, self._world.machines)

@@ -12,9 +12,11 @@ from swarmd.sim.run import run
 
 #: Nobody else is elected meanwhile: what the one manager judges by is what it has read.
 ALONE = Mix(managers=1, workers=4, faults=("stall",))
+APPLICATION = Mix(application=True, workers=0)
 RUNS = {
     **{f"seed {seed}": partial(run, seed) for seed in range(30)},
     **{f"fleet {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in range(3)},
+    **{f"application {seed}": partial(run, seed, mix=APPLICATION) for seed in range(6)},
     **{f"alone {seed}": partial(run, seed, mix=ALONE) for seed in range(3)},
     **{f"managers {seed}": partial(run, seed, mix=Mix(only_managers=True)) for seed in range(60)},
 }

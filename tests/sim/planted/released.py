@@ -1,10 +1,10 @@
 """Bugs in updates that fail and go back."""
 
-import msgspec
+from typing import Any
+
 import pytest
 
-from swarmd.api import decide_service
-from swarmd.dispatcher.control import rollback
+from swarmd.dispatcher.control import rollback, update
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
@@ -34,10 +34,7 @@ def a_rollback_taken_for_an_update(patch: pytest.MonkeyPatch) -> None:
 def a_rollback_to_what_is_there(patch: pytest.MonkeyPatch) -> None:
     """The user is told that it is done, and the tasks are as they were."""
 
-    def stay(
-        view: View, service: Service, now: Timestamp, message: str, *, is_manual: bool
-    ) -> Service:
-        back = rollback.rolled_back(view, service, now, message, is_manual=is_manual)
-        return msgspec.structs.replace(back, spec_version=service.spec_version)
+    def stay(view: View, service: Service, _to: object, now: Timestamp, **how: Any) -> Service:
+        return rollback.rolled_back(view, service, view.current(service), now, **how)
 
-    patch.setattr(decide_service, "rolled_back", stay)
+    patch.setattr(update, "rolled_back", stay)

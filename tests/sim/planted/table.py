@@ -2,11 +2,21 @@
 
 import itertools
 
-from tests.sim.planted import disk, fleet, placing, raft, released, running, store, traffic
+from tests.sim.planted import (
+    deployments,
+    disk,
+    fleet,
+    placing,
+    raft,
+    released,
+    running,
+    store,
+    traffic,
+)
 from tests.sim.planted.bug import BUGS, found
 
 #: Modules that register bugs, in the order of the table.
-FAMILIES = (raft, disk, store, placing, running, released, traffic, fleet)
+FAMILIES = (raft, disk, store, placing, running, released, traffic, fleet, deployments)
 #: Other seeds that are tried: the simulator's schedules change, and the known one may miss then.
 TRIES = 4
 
