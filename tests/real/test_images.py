@@ -1,7 +1,13 @@
 """Images whose names stay and whose contents change, on real engines with a real registry."""
 
+import io
+import json
+import subprocess
+import sys
+import tarfile
 from pathlib import Path
 
+import docker
 import pytest
 
 from swarmd.daemon.image_pruning import PERIOD_S
@@ -10,6 +16,7 @@ from tests.real.swarm import SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
 
+_LOCAL = "127.0.0.1:1/built:latest"
 CREATE = ("service", "create", "--mode", "global", "--no-resolve-image", "--with-registry-auth")
 
 
@@ -22,6 +29,19 @@ def _push(swarm: RealSwarm, image: str, version: str) -> None:
     swarm.docker(1, "push", "-q", image)
 
 
+def _build(swarm: RealSwarm, number: int, version: str) -> None:
+    """With BuildKit, through the engine's API: the command would need the buildx plugin."""
+    text, context = f"FROM busybox\nENV VERSION={version}\n".encode(), io.BytesIO()
+    with tarfile.open(fileobj=context, mode="w") as archive:
+        member = tarfile.TarInfo("Dockerfile")
+        member.size = len(text)
+        archive.addfile(member, io.BytesIO(text))
+    with docker.APIClient(f"unix://{swarm.lab.socket_path(swarm.host(number))}") as client:
+        query = {"version": "2", "t": _LOCAL}
+        answer = client.post(client._url("/build"), context.getvalue(), params=query)
+    assert "moby.image.id" in answer.text, answer.text
+
+
 def _versions(swarm: RealSwarm, service: str) -> list[str]:
     """What each running container of a service was made of."""
     form = "{{range .Config.Env}}{{println .}}{{end}}"
@@ -31,6 +51,76 @@ def _versions(swarm: RealSwarm, service: str) -> list[str]:
         for container in swarm.containers(service, [number])
     ]
     return [line for text in shown for line in text.splitlines() if line.startswith("VERSION")]
+
+
+def test_a_rollback_of_a_tag_that_was_built_again_runs_the_former_image(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    """No registry knows it.  The new build has a health check that fails, which a job ignores."""
+
+    def build(version: str, *changes: str) -> None:
+        made = swarm.docker(1, "create", "busybox", *SLEEP[1:]).strip()
+        swarm.docker(1, "commit", "-c", f"ENV VERSION={version}", *changes, made, image)
+        swarm.docker(1, "rm", made)
+
+    image, file = _LOCAL, tmp_path / "built.yml"
+    here = {"placement": {"constraints": [f"node.hostname=={swarm.host(1)}"]}}
+    update = {"failure_action": "rollback", "monitor": "3s"}
+    app = {"image": image, "deploy": {**here, "update_config": update}}
+    job = {"image": image, "command": "sleep 2", "deploy": {**here, "mode": "replicated-job"}}
+    file.write_text(json.dumps({"services": {"app": app, "job": job}}))
+    deploy = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[1].url, "stack", "deploy"]
+    deploy += ["--detach=false", "-c", str(file), "s"]
+    build("1")
+    subprocess.run(deploy, check=True, capture_output=True)
+    build("2", "-c", 'HEALTHCHECK --interval=200ms --retries=1 CMD ["false"]')
+    ended = subprocess.run(deploy, check=False, capture_output=True, text=True)
+    assert "rolled back to built:latest, 1/1 running" in ended.stderr, ended
+    assert _versions(swarm, "s_app") == ["VERSION=1"]
+    argv = ("service", "ps", "--format", "{{.CurrentState}}", "s_job")
+    swarm.eventually("the job ran twice", lambda: swarm.docker(1, *argv).count("Complete") == 2)
+
+
+def test_with_the_containerd_image_store_a_rollback_needs_no_registry(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    """When a tag moves, that store forgets the digest of a pulled image, and drops a built one."""
+    host, flags = swarm.host(3), ("--no-resolve-image", "--with-registry-auth", "--quiet")
+    settings = swarm.lab.host_folder(host) / "containerd-store.json"
+    settings.write_text('{"features": {"containerd-snapshotter": true}}')
+
+    def restart_engine(*command: str) -> None:
+        swarm.lab.stop_engine(host)
+        swarm.lab.run(host, command)
+        swarm.lab.start_engine(host)
+
+    restart_engine("install", "-D", str(settings), "/etc/docker/daemon.json")
+    try:
+        with registry(swarm, tmp_path) as address:
+            image = f"{address}/private/app:latest"
+            swarm.docker(1, "login", "-u", USER, "-p", PASSWORD, address)
+            _push(swarm, image, "1")
+            there = ("--name", "app", "--constraint", f"node.hostname=={host}")
+            swarm.docker(
+                1, "service", "create", *flags, *there, "--update-monitor=1s", image, *SLEEP[1:]
+            )
+            _push(swarm, image, "2")
+            swarm.docker(1, "service", "update", *flags, "--force", "app")
+            assert _versions(swarm, "app") == ["VERSION=2"]
+        swarm.docker(1, "service", "rollback", "--quiet", "app")
+        assert _versions(swarm, "app") == ["VERSION=1"]
+
+        swarm.lab.engine(host).import_busybox("busybox")
+        _build(swarm, 3, "1")
+        swarm.docker(1, "service", "update", *flags, "--image", _LOCAL, "app")
+        _build(swarm, 3, "2")
+        swarm.docker(1, "service", "update", *flags, "--force", "app")
+        assert _versions(swarm, "app") == ["VERSION=2"]
+        swarm.docker(1, "service", "rollback", "--quiet", "app")
+        assert _versions(swarm, "app") == ["VERSION=1"]
+    finally:
+        swarm.empty()
+        restart_engine("rm", "/etc/docker/daemon.json")
 
 
 def test_a_tag_that_moved_brings_new_code_to_all_nodes(swarm: RealSwarm, tmp_path: Path) -> None:

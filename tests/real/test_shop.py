@@ -3,10 +3,13 @@
 The tests are the steps of one story, in this order.
 """
 
+import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from swarmd.agent.task import REBOOTED, STOPPED
 from tests.real.shop import Shop, opened
 from tests.real.swarm import RealSwarm
 
@@ -46,6 +49,132 @@ def test_a_good_release_fails_no_request_and_leaves_the_database_running(shop: S
     assert {one.version for one in shop.load.seen(since)} == {"1", "2"}
     assert shop.swarm.containers("shop_db") == database
     assert shop.lost() == []
+
+
+def serves_without_a_failure(shop: Shop, since: int, version: str) -> None:
+    shop.swarm.settled("shop_web", 3)
+    shop.load.next()
+    assert shop.load.failed(since) == []
+    assert {one.version for one in shop.load.seen(since)} == {version}
+    assert shop.lost() == []
+
+
+def test_a_broken_release_is_rolled_back_and_the_command_says_why(shop: Shop) -> None:
+    web, since = shop.swarm.containers("shop_web"), shop.load.mark()
+    shop.push("3", "crash")
+    deployed = shop.deploy("3")
+    assert deployed.returncode == 1
+    assert re.search(
+        r"shop_web +failed: its new task exited with \d; rolled back to shop:2, 3/3 running\n",
+        deployed.stdout,
+    ), deployed.stdout
+    assert "    web.1 | " in deployed.stdout
+    assert deployed.stdout.endswith("Revision 3 failed.  More: swarmd service explain shop_web\n")
+    assert "KeyError: 'DATABASE_URL'" in deployed.stdout
+    serves_without_a_failure(shop, since, "2")
+    assert shop.swarm.containers("shop_web") == web
+
+
+def test_the_broken_release_twice_in_a_row_still_returns_to_the_one_that_works(shop: Shop) -> None:
+    web, since = shop.swarm.containers("shop_web"), shop.load.mark()
+    assert shop.deploy("3", "--detach").returncode == 0
+    deployed = shop.deploy("3")
+    assert (deployed.returncode, "rolled back to shop:2, 3/3" in deployed.stdout) == (1, True)
+    serves_without_a_failure(shop, since, "2")
+    assert shop.swarm.containers("shop_web") == web
+
+
+def test_a_failed_migration_ends_the_deployment_and_a_killed_replica_heals(shop: Shop) -> None:
+    swarm, since = shop.swarm, shop.load.mark()
+    victim = swarm.running("shop_web")[0]
+    shop.push("4", "migration")
+    with ThreadPoolExecutor(1) as pipeline:
+        deploying = pipeline.submit(shop.deploy, "4", "--atomic", "-m", "a typo")
+        inspect = ("service", "inspect", "--format", "{{json .UpdateStatus}}", "shop_web")
+        swarm.eventually("it is held", lambda: "shop_migrate" in swarm.docker(1, *inspect))
+        killed_at = shop.load.mark()
+        swarm.engine_docker(victim.place, "kill", victim.container_id)
+        deployed = deploying.result()
+    assert deployed.returncode == 1
+    assert re.search(r"shop_migrate +failed: its task exited with 1, 3 times\n", deployed.stdout), (
+        deployed.stdout
+    )
+    assert 'relation "misspelt" does not exist' in deployed.stdout
+    assert "Stack shop is back at revision" in deployed.stdout
+    assert victim not in swarm.settled("shop_web", 3)
+    assert {one.version for one in shop.load.seen(since)} - {""} == {"2"}
+    # Only orders that reached the killed replica before all nodes knew of its end.
+    failed = shop.load.failed(since)
+    assert len(failed) <= 5
+    assert all(one.number >= killed_at - 1 for one in failed)
+    assert shop.lost() == []
+    assert re.search(
+        r"failed: shop_migrate: .* shop:4 +a typo", shop.swarmd("stack", "history", "shop").stdout
+    )
+
+
+def test_an_edited_config_reaches_the_app_without_a_failed_request(shop: Shop) -> None:
+    since = shop.load.mark()
+    shop.set_banner("Sale")
+    deployed = shop.deploy("2")
+    assert deployed.returncode == 0, deployed.stdout
+    serves_without_a_failure(shop, since, "2")
+    assert {one.banner for one in shop.load.next()} == {"Sale"}
+
+
+def without_the_database(shop: Shop) -> int:
+    """A host with a replica of the app that does not have the database."""
+    (database,) = shop.swarm.running("shop_db")
+    return next(
+        task.place for task in shop.swarm.running("shop_web") if task.place != database.place
+    )
+
+
+def test_a_drain_fails_no_request(shop: Shop) -> None:
+    swarm, since, place = shop.swarm, shop.load.mark(), without_the_database(shop)
+    swarm.docker(1, "node", "update", "--availability", "drain", swarm.host(place))
+    swarm.eventually("the host is empty", lambda: not swarm.containers("shop_web", [place]))
+    serves_without_a_failure(shop, since, "2")
+    swarm.docker(1, "node", "update", "--availability", "active", swarm.host(place))
+
+
+def errors(shop: Shop, *services: str) -> set[str]:
+    argv = ("service", "ps", "--no-trunc", "--format", "{{.Error}}", *services)
+    return {line.strip('"') for line in shop.swarm.docker(1, *argv).splitlines()}
+
+
+def takes_orders_again(shop: Shop) -> None:
+    shop.swarm.settled("shop_db", 1)
+    shop.swarm.settled("shop_web", 3)
+    shop.swarm.eventually("no order fails", lambda: all(one.order for one in shop.load.next()))
+    assert {one.version for one in shop.load.seen()[-15:]} == {"2"}
+    assert shop.lost() == []
+
+
+def test_after_the_databases_engine_has_restarted_everything_is_back(shop: Shop) -> None:
+    swarm = shop.swarm
+    (database,) = swarm.running("shop_db")
+    swarm.lab.stop_engine(swarm.host(database.place))
+    swarm.lab.start_engine(swarm.host(database.place))
+    takes_orders_again(shop)
+    assert STOPPED in errors(shop, "shop_db")
+
+
+def test_after_a_power_cut_of_all_hosts_the_app_waits_for_its_database(shop: Shop) -> None:
+    swarm = shop.swarm
+    (database,) = swarm.running("shop_db")
+    early = [number for number in swarm.numbers if number != database.place]
+    swarm.lab.poweroff(*map(swarm.host, swarm.numbers))
+    swarm.lab.poweron(*map(swarm.host, early))
+    swarm.start(*early)
+    argv = ("service", "ps", "--no-trunc", "--format", "{{.Error}}", "shop_web")
+    waiting = "waiting for shop_db to be healthy"
+    swarm.eventually("the app waits", lambda: waiting in swarm.docker(early[0], *argv))
+    assert swarm.containers("shop_web", early) == {}
+    swarm.lab.poweron(swarm.host(database.place))
+    swarm.start(database.place)
+    takes_orders_again(shop)
+    assert REBOOTED in errors(shop, "shop_db") & errors(shop, "shop_web")
 
 
 def test_the_scheduled_dump_holds_the_orders(shop: Shop) -> None:
