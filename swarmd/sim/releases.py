@@ -110,6 +110,11 @@ def _image(spec: ServiceSpec) -> str:
     return container.image if container else ""
 
 
+def _mark(spec: ServiceSpec) -> int:
+    container = spec.task_template.container_spec
+    return int(container.env[0].removeprefix("MARK=")) if container else 0
+
+
 def unreleased(view: View, wishes: Wishes) -> str:
     """Why the last version that works is not the one that runs; empty if it is."""
     if wishes.release is None:
@@ -120,9 +125,11 @@ def unreleased(view: View, wishes: Wishes) -> str:
     status = service.update_status
     if _image(view.spec(service)) == BROKEN and status and status.state is UpdateState.COMPLETED:
         return ""  # `ReleaseChecks` has judged that
-    container = view.spec(service).task_template.container_spec
-    if container is None or container.env != (f"MARK={wishes.release}",):
-        return f"{RELEASED} is to run version {wishes.release}, not {container}"
+    mark = _mark(view.spec(service))
+    # A broken version may have replaced the wished one before that had worked.
+    is_passed_over = status and status.state.is_rollback and view.current(service).proven_at
+    if mark != wishes.release and not (is_passed_over and mark < wishes.release):
+        return f"{RELEASED} is to run version {wishes.release}, not {mark}"
     has_nodes = any(
         node.spec.availability is Availability.ACTIVE and node.status.state is NodeState.READY
         for node in view.nodes().values()
@@ -161,6 +168,9 @@ class ReleaseChecks:
             and old.update_status.state is UpdateState.ROLLBACK_STARTED
         ):
             self._world.violate(f"the rollback of {RELEASED} became an update")
+        worked = (_mark(one.spec) for one in view.specs_of(service.id).values() if one.proven_at)
+        if state.is_rollback and max(worked, default=0) > _mark(view.spec(service)):
+            self._world.violate(f"the rollback of {RELEASED} passed over a version that worked")
         if _image(view.spec(service)) != BROKEN:
             return
         if state in (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_COMPLETED):
