@@ -88,7 +88,7 @@ def assert_shown(printed: str) -> None:
     ]
     assert [(line[0], line[2:]) for line in answers] == [(h, HOSTS) for h in HOSTS for _ in "12"]
     assert sum("http://127.0.0.1:8080/" in line for line in answers) == len(HOSTS)
-    assert "converged" in printed
+    assert "is deployed." in printed or "Nothing had to change." in printed
     for words in ("node ls", "stack services web", "service ps"):
         assert f"{HOSTS[0]}$ swarmd {words}" in printed
     assert "3/3" in printed
