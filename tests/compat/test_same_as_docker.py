@@ -237,8 +237,7 @@ def test_a_stack_is_the_one_that_docker_deploys(both: Both, tmp_path: Path) -> N
     for run in (both.docker, both.swarmd):
         ran = run(f"stack deploy --detach=false --resolve-image never -c {file} pile")
         assert ran.code == 0, ran.err
-        # While it waits, swarmd shows the services in lines of its own.
-        outs.append(sorted(line for line in ran.out.splitlines() if "Creating network" in line))
+        outs.append(sorted(line for line in ran.out.splitlines() if line.startswith("Creating")))
         specs.append([_without_ids(both.spec(f"pile_{name}")) for name in ("web", "db")])
         assert both.swarmd("stack rm --detach=false pile").code == 0
     assert outs[1] == outs[0]
