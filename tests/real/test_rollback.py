@@ -13,7 +13,7 @@ def test_a_rollback_goes_on_under_another_leader(hosts: RealSwarm) -> None:
     hosts.reset()
     hosts.form(managers=3)
     policy = "--update-failure-action rollback --update-parallelism 2 --update-monitor 2s"
-    slowly = "--rollback-parallelism 1 --rollback-delay 3s --rollback-monitor 1s"
+    slowly = "--rollback-parallelism 1 --rollback-delay 3s --rollback-monitor 8s"
     # Two on each host: the leader's are lost with it, and two others are updated at most.
     service = f"--detach --name web --replicas 6 {policy} {slowly}"
     hosts.docker(1, "service", "create", *service.split(), *SLEEP)
