@@ -122,10 +122,7 @@ def test_users_of_a_container_own_their_files_where_the_engine_remaps_them(
     assert said.split() == ["7:8", "400", PASSWORD]
 
     swarm.docker(1, "swarm", "leave", "--force")
-    assert (
-        swarm.lab.run(swarm.host(1), ["find", "/run", "-maxdepth", "1", "-path", "/run/swarmd-*"])
-        == ""
-    )
+    assert swarm.lab.run(swarm.host(1), ["find", "/run", "-path", "/run/swarmd-*"]) == ""
 
 
 def test_a_stack_that_is_deployed_again_brings_its_changed_files(

@@ -131,8 +131,9 @@ def _be_init(boot: Boot) -> None:
     boot_id.write_text(Path("/proc/sys/kernel/random/uuid").read_text())
     mount(str(boot_id), "/proc/sys/kernel/random/boot_id", flags=MS_BIND)
     # A user namespace may mount proc only while one mount of it has nothing covered.
-    Path("/run/whole-proc").mkdir(exist_ok=True)
-    mount("proc", "/run/whole-proc", "proc")
+    Path("/run/hidden/proc").mkdir(parents=True, exist_ok=True)
+    mount("proc", "/run/hidden/proc", "proc")
+    mount("tmpfs", "/run/hidden", "tmpfs")  # tests search /run
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     if boot.engine.program:
