@@ -192,6 +192,7 @@ _GOES_BACK = {
 }
 #: Last lines of one and the same end: in Docker it depends on who is quicker, its updates or its restarts.
 _IS_BACK = (["verify: Service back converged"], ["rollback: rollback completed"])
+_UNTRIED = re.compile(r"the previous spec of back has never worked\..*\n")
 
 
 @pytest.mark.parametrize("way", _GOES_BACK)
@@ -201,7 +202,8 @@ def test_a_service_goes_back_with_the_same_words(twins: Twins, way: str) -> None
     try:
         for args in story:
             ours, docker = twins.each(lambda twin, args=args: _end(twin.docker(args)))  # type: ignore[misc]  # mypy knows no defaults of lambdas
-            assert ours[::2] == docker[::2], args
+            # Only swarmd knows whether the previous spec has worked, and warns if not.
+            assert (ours[0], _UNTRIED.sub("", ours[2])) == docker[::2], args
             assert ours[1] == docker[1] or (ours[1] in _IS_BACK and docker[1] in _IS_BACK), args
         for twin in twins:
             twin.settle(lambda t=twin: state in t.ok(status))  # type: ignore[misc]  # likewise
