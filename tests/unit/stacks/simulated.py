@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from swarmd.api import message, respond, routes
-from swarmd.cli import stack_wait
+from swarmd.cli import stack_wait, wait
 from swarmd.cli.client import ApiError, Client, Response
 from swarmd.cli.main import run
 from swarmd.cli.planned import JsonResponse
@@ -173,7 +173,8 @@ def simulated(seed: int, folder: Path) -> Iterator[Shop]:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(Client, "call", shop.call)
             clock = SimpleNamespace(sleep=shop.sleep, perf_counter=lambda: shop.swarm.loop.now)
-            patch.setattr(stack_wait, "time", clock)
+            for waiting in (stack_wait, wait):
+                patch.setattr(waiting, "time", clock)
             patch.setenv("DOCKER_CONFIG", str(folder))
             yield shop
         assert (shop.swarm.world.violations, shop.swarm.loop.unhandled) == ([], [])
