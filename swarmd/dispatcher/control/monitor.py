@@ -4,13 +4,16 @@ An update watches the tasks that it made: those created since it began, other th
 their version is untried, it also watches those that an interrupted update left half-way.  A
 server's task has worked once it has run for the monitor period.  Work that ends has once it exits
 with 0, however long that takes.
+
+A task of an untried version that crashes after its monitor period fails no update by itself.  The
+update then waits until its restart has outlived it, and fails if that crashes too.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.restart import is_last
-from swarmd.dispatcher.control.slots import Cleanliness
+from swarmd.dispatcher.control.slots import Cleanliness, current_tasks
 from swarmd.dispatcher.control.step import Wake, restart_policy
 from swarmd.dispatcher.scheduler.readiness import is_confirmed, may_finish
 from swarmd.model.ids import TaskID
@@ -19,6 +22,9 @@ from swarmd.model.spec import SECOND, UpdateConfig
 from swarmd.model.task import Task, TaskState, ending
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
+
+#: A task that crashes after running this long says nothing about its version.
+_LONGEST_DOUBT = 60 * SECOND
 
 
 class Monitor:
@@ -34,6 +40,8 @@ class Monitor:
         self._period = period if config.delay < period else config.delay + SECOND
         #: the watched tasks
         self.tasks = self._made() + self._taken_over()
+        #: the restarts of those that crashed late, each with its own monitor period
+        self._retries = list(self._second_chances())
 
     def _made(self) -> list[Task]:
         return [
@@ -58,6 +66,19 @@ class Monitor:
             and clean.is_clean(task)
         ]
 
+    def _second_chances(self) -> Iterator[tuple[Task, int]]:
+        if self._is_one_shot or not self._view.current(self._service).is_untried:
+            return
+        late = {
+            task.slot_key: task
+            for task in self.tasks
+            if task.has_failed and not self._counts(task) and task.ended_within(_LONGEST_DOUBT)
+        }
+        for task in current_tasks(self._view, self._service) if late else ():
+            first = late.get(task.slot_key)
+            if first and task.created_at > first.created_at:
+                yield task, first.observed_at - first.running_at + self._period
+
     def failures(self) -> list[TaskID]:
         """The watched tasks that have failed since the last look."""
         view, service, known = self._view, self._service, self._status.failed_tasks
@@ -66,13 +87,21 @@ class Monitor:
         exited = [task for task in ended if task.state is TaskState.COMPLETE]
         if exited and not is_exit_success(view, service):
             failed += exited
-        return sorted(task.id for task in _not_lost(failed, self.tasks) if self._counts(task))
+        early = [task.id for task in _not_lost(failed, self.tasks) if self._counts(task)]
+        counted = {task.slot_key for task, _ in self._retries if task.id in known}
+        again = {
+            task.slot_key: task.id
+            for task, period in self._retries
+            if task.has_failed and task.ended_within(period) and task.slot_key not in counted
+        }
+        return sorted({*early, *again.values()})
 
     def failure(self, failed: Sequence[TaskID]) -> Failure:
         """What the failed tasks have in common, by the last of them."""
         last = self._view.task(failed[-1])
         slots = len({task.slot_key for task in self.tasks})
-        count = len({task.slot_key for task in self.tasks if task.id in failed})
+        watched = (*self.tasks, *(task for task, _ in self._retries))
+        count = len({task.slot_key for task in watched if task.id in failed})
         which = f"{count} of {slots} new tasks" if slots > 1 else "its new task"
         return Failure(cause=f"{which} {ending(last) if last else 'failed'}", task_id=failed[-1])
 
@@ -88,9 +117,14 @@ class Monitor:
             # With the failure action `continue`, a task that is retried holds nothing up.
             failed = {t.slot_key for t in self.tasks if t.id in self._status.failed_tasks}
             return None if any(t.is_active and t.slot_key not in failed for t in self.tasks) else 0
-        if not all(map(has_run, self.tasks)):
+        failed = {t.slot_key for t, _ in self._retries if t.id in self._status.failed_tasks}
+        periods = [
+            *((task, self._period) for task in self.tasks),
+            *(one for one in self._retries if one[0].is_wanted and one[0].slot_key not in failed),
+        ]
+        if not all(has_run(task) for task, _ in periods):
             return None
-        return max((t.running_at or t.observed_at for t in self.tasks), default=0) + self._period
+        return max(((t.running_at or t.observed_at) + period for t, period in periods), default=0)
 
     @property
     def is_in_doubt(self) -> bool:

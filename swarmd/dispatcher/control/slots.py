@@ -270,6 +270,23 @@ class Cleanliness:
         return node is not None and matches(placement.constraints, node)
 
 
+def current_tasks(view: View, service: Service) -> list[Task]:
+    """The tasks of the current version or run, also those that have ended.
+
+    A task that another version followed in its slot is of an earlier release, even if the same spec
+    was deployed again since.
+    """
+    clean, tasks = Cleanliness(view, service), view.tasks_of(service.id).values()
+    followed: dict[SlotKey, Timestamp] = {}
+    for task in itertools.filterfalse(clean.is_clean, tasks):
+        followed[key_of(task)] = max(followed.get(key_of(task), 0), task.created_at)
+    return [
+        task
+        for task in filter(clean.is_clean, tasks)
+        if task.is_wanted or task.created_at >= followed.get(key_of(task), 0)
+    ]
+
+
 def _compare(old: ServiceSpec, new: ServiceSpec) -> tuple[bool, bool]:
     """(equal, equal but for placement) of what a task is made from."""
     old, new = in_one_order(old), in_one_order(new)

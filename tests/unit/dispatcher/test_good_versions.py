@@ -15,6 +15,7 @@ from swarmd.model.node import Availability
 from swarmd.model.service import UpdateState
 from swarmd.model.settings import MIN_RUNNING
 from swarmd.model.spec import (
+    SECOND,
     EndpointSpec,
     Placement,
     PortConfig,
@@ -263,3 +264,18 @@ def test_start_first_keeps_a_task_while_its_successor_only_waits_for_a_dependenc
     scene.ship(release("slow2", order=START_FIRST, after="db"), release("v1", 1, name="db"))
     scene.pass_time(30)
     assert (scene.images(), ("web", "slow2") in scene.started) == (["v1"] * 3, True)
+
+
+@pytest.mark.parametrize(("crashes", "image"), [(1, "v2"), (2, "v1")])
+def test_a_late_crash_keeps_the_update_open_and_a_second_one_fails_it(
+    crashes: int, image: str
+) -> None:
+    scene, update = Scene(release("v1")), release("v2", action=ROLLBACK)
+    slowly = msgspec.structs.replace(update.update_config, delay=4 * SECOND)
+    scene.ship(msgspec.structs.replace(update, update_config=slowly))
+    for _ in range(crashes):
+        scene.pass_time(10)
+        assert (scene.state(), good_image(scene)) == (UpdateState.UPDATING, "v1")
+        scene.kill(scene.running()[0])
+    scene.pass_time(30)
+    assert (scene.images(), good_image(scene)) == ([image] * 3, image)
