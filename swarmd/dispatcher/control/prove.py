@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.monitor import is_exit_success
-from swarmd.dispatcher.control.slots import Cleanliness
+from swarmd.dispatcher.control.slots import Cleanliness, current_tasks
 from swarmd.dispatcher.control.step import NOTHING, Step, earliest, update_config
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.readiness import has_completed, is_confirmed
@@ -52,8 +52,7 @@ def prove(view: View, service: Service, now: Timestamp) -> Step:
 
 def evidence(view: View, service: Service, now: Timestamp) -> Step | None:
     """None if the tasks show that the current version works; else when to look again."""
-    spec, clean = view.spec(service), Cleanliness(view, service)
-    tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]
+    spec, tasks = view.spec(service), current_tasks(view, service)
     has_exited = any(task.state is TaskState.COMPLETE for task in tasks)
     if has_exited and is_exit_success(view, service) and has_completed(view, service):
         return None

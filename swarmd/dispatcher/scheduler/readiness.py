@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from swarmd.dispatcher.control.restart import given_up_task
-from swarmd.dispatcher.control.slots import Cleanliness, key_of
+from swarmd.dispatcher.control.slots import current_tasks, key_of
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import Condition, awaited_names, dependencies
@@ -119,9 +119,7 @@ def is_confirmed(view: View, task: Task) -> bool:
 def _is_met(
     view: View, other: Service, condition: Condition, since: Timestamp, *, is_current: bool
 ) -> bool:
-    clean, tasks = Cleanliness(view, other), list(view.tasks_of(other.id).values())
-    if is_current:
-        tasks = list(filter(clean.is_clean, tasks))
+    tasks = current_tasks(view, other) if is_current else list(view.tasks_of(other.id).values())
     if condition is Condition.HEALTHY:
         return any(task.is_running and is_up(view, task) for task in tasks)
     runs_later = view.spec(other).labels.get(SCHEDULE) or (other.job and other.job.awaits_run)
@@ -141,8 +139,7 @@ def _wants_no_task(view: View, spec: ServiceSpec) -> bool:
 
 def has_completed(view: View, service: Service) -> bool:
     """Whether a task of the current spec or run exited with 0 in each slot."""
-    clean = Cleanliness(view, service)
-    tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]
+    tasks = current_tasks(view, service)
     done = {key_of(task) for task in tasks if task.state is TaskState.COMPLETE}
     slots = view.spec(service).slots
     if slots is not None:

@@ -14,7 +14,7 @@ from swarmd.dispatcher.control.global_services import takes_updates
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.monitor import is_exit_success
 from swarmd.dispatcher.control.restart import given_up_task, may_run
-from swarmd.dispatcher.control.slots import Cleanliness, key_of
+from swarmd.dispatcher.control.slots import current_tasks, key_of
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.model.base import docker_name
 from swarmd.model.dependencies import awaited_names
@@ -87,7 +87,7 @@ class _Release:
         self._spec = self._view.scaled_spec(service)
         self._patience = progress_deadline(self._spec.labels) or PATIENCE
         self._all = list(self._view.tasks_of(service.id).values())
-        self._tasks = list(filter(Cleanliness(self._view, service).is_clean, self._all))
+        self._tasks = current_tasks(self._view, service)
         self._wanted = [task for task in self._tasks if task.is_wanted]
         exited = [t for t in self._tasks if t.state is TaskState.COMPLETE]
         self._completed = exited if exited and self._may_exit() else []
@@ -169,7 +169,8 @@ class _Release:
             return self.told(
                 State.FAILED, f"{'rolled' if is_back else 'could not roll'} {text}", failure
             )
-        return self.told(State.RECOVERING, f"rolling {text}", failure)
+        # Without the counts: a log would repeat the cause for each of them.
+        return self.told(State.RECOVERING, f"rolling back to {image}", failure)
 
     def _failure(self) -> Failure | None:
         if task := given_up_task(self._view, self._service):
@@ -230,14 +231,18 @@ class _Release:
         status, ready, slots = self._service.update_status, self._ready(), self._slots()
         if status and status.is_pulling:
             return f"pulling {short_image(self._spec.image)}"
-        if obstacle := self._obstacle():
+        is_moving = any(_is_in_transit(self._view, t) for t in self._all if not t.is_wanted)
+        # A task that is stopping may free what is in the way, such as a port of its host.
+        if not is_moving and (obstacle := self._obstacle()):
             return obstacle if not ready else f"{ready}/{slots} running; {obstacle}"
         if self._spec.runs_to_completion:
             text = f"running, {ready}/{slots} completed" if slots > 1 else "running"
         elif ready >= slots:
             text = f"verifying, {ready}/{slots} running"
+        elif status:
+            text = f"updating, {ready}/{slots} updated"
         else:
-            text = f"{'updating' if status else 'starting'}, {ready}/{slots} running"
+            text = f"starting, {ready}/{slots} running"
         retried = next((self._last_end(task) for task in self._wanted if task.tried_since), None)
         return f"{text}; a task {ending(retried)}" if retried else text
 

@@ -160,3 +160,16 @@ def test_after_a_change_of_leader_a_task_starts_once_the_databases_node_has_repo
     scene.agenda.release_waiting()
     scene.settle()
     assert scene.images() == ["v1"]
+
+
+def test_an_earlier_run_of_the_same_migration_meets_no_condition() -> None:
+    scene = Scene(migration("long1", "one-shot"))
+    scene.report("migrate", TaskState.COMPLETE)
+    scene.ship(migration("done2", "one-shot"), release("v2", after=AFTER))
+    scene.pass_time(30)
+    scene.ship(migration("long1", "one-shot"), release("v3", after=AFTER))
+    scene.pass_time(30)
+    assert scene.images() == ["v2"] * 3
+    scene.report("migrate", TaskState.COMPLETE)
+    scene.pass_time(30)
+    assert scene.images() == ["v3"] * 3

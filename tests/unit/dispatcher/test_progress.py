@@ -103,7 +103,7 @@ def test_a_rollback_that_fails_too_ends_the_release_with_both_causes() -> None:
     scene.kill(scene.tasks()[0], err="task: non-zero exit (3)")
     assert (progress(scene).state, progress(scene).text) == (
         State.RECOVERING,
-        "rolling back to v1, 0/1 running",
+        "rolling back to v1",
     )
     scene.pass_time(2)
     scene.kill(scene.running()[0], err="task: non-zero exit (4)")
