@@ -128,11 +128,15 @@ def _gap_table(nodes: list[Json]) -> Iterator[str]:
         yield "To see the other nodes, use --json."
 
 
-def _summary(found: Json) -> Iterator[str]:
+def _counts(found: Json) -> Iterator[str]:
     name, running, waiting = found["Service"], found["Running"], found["Waiting"]
     rest = f"; {waiting} {'waits' if waiting == 1 else 'wait'} for a node" if waiting else ""
     if (completed := found.get("Completed")) is None:
         yield f"{name}: {running} of {found['Wanted']} tasks run{rest}."
+    elif found.get("IsOneShot"):
+        yield f"{name}: tasks of this one-shot service: {completed} completed, {running} running{rest}."
+        if not found["Wanted"]:
+            yield f"To run it again: swarmd service update --force {name}"
     else:
         yield f"{name}: tasks of this job: {completed} completed, {running} running{rest}."
         if due := found.get("NextRun"):
@@ -140,6 +144,10 @@ def _summary(found: Json) -> Iterator[str]:
             yield f"The next run starts at {due}{condition}."
         if not found["Wanted"]:
             yield f"To run it now: swarmd service run {name}"
+
+
+def _summary(found: Json) -> Iterator[str]:
+    yield from _counts(found)
     if auto := found.get("Autoscaling"):
         why = f" because {auto['Why']}" if auto["Why"] else ""
         yield f"Autoscaled to {auto['Replicas']}{why}."

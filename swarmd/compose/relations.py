@@ -120,8 +120,9 @@ def _let_finish(one: Translation, why: str) -> None:
     deploy = one.service.setdefault("deploy", {})
     is_decided = "restart_policy" in deploy or one.service.get("restart", "no") != "no"
     if not is_decided and not deploy.get("mode", "").endswith("-job"):
-        deploy["restart_policy"] = {"condition": "on-failure"}
-        one.moved["restart"] = f"deploy.restart_policy (on-failure, because {why})"
+        condition = "none" if "restart" in one.service else "on-failure"
+        deploy["restart_policy"] = {"condition": condition}
+        one.moved["restart"] = f"deploy.restart_policy ({condition}, because {why})"
 
 
 def _runs_once(service: model.Service) -> bool:

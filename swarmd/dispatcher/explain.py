@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarmd.dispatcher.autoscaler.scaler import current_scaling
-from swarmd.dispatcher.control.slots import Cleanliness, key_of
+from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, current_tasks, key_of
 from swarmd.dispatcher.control.versions import way_back
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
 from swarmd.dispatcher.scheduler.readiness import unmet
@@ -108,6 +108,8 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     next_run: str = ""
     #: the next run cannot start before the current one has ended
     is_next_run_blocked: bool = False
+    #: it does its work once, but is no job
+    is_one_shot: bool = False
 
 
 def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
@@ -128,6 +130,7 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         update=status.message if status is not None and status.state.is_paused else "",
         is_rolled_back=state is UpdateState.ROLLBACK_COMPLETED,
         completed=_completed(view, service),
+        is_one_shot=service.job is None and view.spec(service).runs_to_completion,
         nodes=nodes,
         autoscaling=_autoscaled(view, service),
         changes=cheapest_changes(nodes),
@@ -174,9 +177,8 @@ def _cause(view: View, service: Service, now: Timestamp) -> str:
 
     A failure comes before a lack of nodes, because more nodes would only fail the same way.
     """
-    clean = Cleanliness(view, service)
-    tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]
-    good = {key_of(t) for t in tasks if t.has_completed or (t.is_wanted and t.is_running)}
+    tasks = current_tasks(view, service)
+    good = {key_of(t) for t in tasks if t.is_wanted and t.is_running} | _done(view, service)
     latest = {
         key_of(task): task
         for task in sorted(tasks, key=lambda one: one.created_at)
@@ -263,10 +265,13 @@ def _autoscaled(view: View, service: Service) -> Autoscaled | None:
 
 
 def _completed(view: View, service: Service) -> int | None:
-    if service.job is None:
-        return None
-    clean, tasks = Cleanliness(view, service), view.tasks_of(service.id).values()
-    return len({key_of(task) for task in tasks if task.has_completed and clean.is_clean(task)})
+    return len(_done(view, service)) if view.spec(service).runs_to_completion else None
+
+
+def _done(view: View, service: Service) -> set[SlotKey]:
+    """The slots whose work is done; none of a server."""
+    tasks = current_tasks(view, service) if view.spec(service).runs_to_completion else ()
+    return {key_of(task) for task in tasks if task.state is TaskState.COMPLETE}
 
 
 def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tuple[NodeSays, ...]:

@@ -95,7 +95,7 @@ def restart(view: View, service: Service, now: Timestamp) -> Step:
 def _reason(view: View, service: Service, task: Task, now: Timestamp) -> Reason:
     if not task.is_terminal or task.state is TaskState.ORPHANED:
         return node_reason(view, task.node_id, Cause.NODE_DOWN)
-    if _permits(_policy(view, service, _version_after(view, service, task)), task, now):
+    if _permits(_spec(view, service, _version_after(view, service, task)), task, now):
         return Reason(Cause.TASK_ENDED, task.id)
     return Reason(Cause.RESTART_FORBIDDEN)
 
@@ -193,7 +193,7 @@ def is_last(view: View, service: Service, task: Task, now: Timestamp) -> bool:
     """Whether the restart policy forbids replacing this ended or lost task."""
     if _is_retried(view, service, task):
         return False
-    return not _permits(restart_policy(view.spec_of(task)), task, task.observed_at or now)
+    return not _permits(view.spec_of(task), task, task.observed_at or now)
 
 
 def _is_retried(view: View, service: Service, task: Task) -> bool:
@@ -214,8 +214,9 @@ def replacement(
     It waits until `old` has stopped, unless it `is_first`.
     """
     version = _version_after(view, service, old)
-    policy = _policy(view, service, version)
-    if not _permits(policy, old, now):
+    spec = _spec(view, service, version)
+    policy = restart_policy(spec)
+    if not _permits(spec, old, now):
         return []
     if service.job and old.job_iteration != service.job.iteration:
         return []  # only the newest run gets new tasks
@@ -246,8 +247,8 @@ def _version_after(view: View, service: Service, old: Task) -> Version:
     return service.task_version if is_clean else slot_version(view, service, old)
 
 
-def _policy(view: View, service: Service, version: Version) -> RestartPolicy:
-    return restart_policy(view.specs_of(service.id)[version].spec)
+def _spec(view: View, service: Service, version: Version) -> ServiceSpec:
+    return view.specs_of(service.id)[version].spec
 
 
 def _is_attempt(task: Task) -> bool:
@@ -289,12 +290,13 @@ def awaited(view: View, old: Task) -> TaskID:
     return old.id
 
 
-def _permits(policy: RestartPolicy, task: Task, now: Timestamp) -> bool:
-    """Whether the policy lets another task follow `task`, which ended or was lost at `now`."""
+def _permits(spec: ServiceSpec, task: Task, now: Timestamp) -> bool:
+    """Whether the spec's policy lets another task follow `task`, which ended or was lost at `now`."""
+    policy = restart_policy(spec)
     if task.is_overdue:
         return False
-    if task.status.is_interrupted and task.job_iteration is not None:
-        return True  # a job's work is done once, and this was not an attempt at it
+    if task.status.is_interrupted and spec.runs_to_completion:
+        return True  # its work is done once, and this was not an attempt at it
     if policy.condition is RestartCondition.NONE:
         return False
     is_success = task.state is TaskState.COMPLETE

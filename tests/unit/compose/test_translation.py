@@ -119,6 +119,12 @@ def test_dependencies_of_both_forms_are_merged_and_deployed_first() -> None:
     assert one_shots == ["shop_init"]
 
 
+def test_a_migration_that_asks_for_no_restart_gets_one_attempt() -> None:
+    waits = "depends_on: {init: {condition: service_completed_successfully}}"
+    found = stack(services(app=waits, init='restart: "no"')).services
+    assert at(found, "shop_init", "TaskTemplate", "RestartPolicy") == {"Condition": "none"}
+
+
 def test_a_cycle_is_refused_unless_docker_deploys_it() -> None:
     error = refusal(
         services(a="depends_on: {b: {condition: service_healthy}}", b="volumes_from: [a]")
