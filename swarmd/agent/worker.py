@@ -437,6 +437,8 @@ class Worker:
             if local.memory.container_id:
                 self._asked.add(_version_of(task))
             self._watch_for(local)
+            if local.memory.status.is_interrupted and task.is_wanted:  # the session begins with it
+                self._report_again(task.id, 0)
             self._touched[task.id] = 0
             self._due[task.id] = None
 

@@ -1,7 +1,7 @@
 """Filters an agent's reports of statuses and images down to the new ones.
 
-Ignored are deleted tasks, states that go backwards (a stale report), duplicates, and a terminal
-state other than the stored one (an agent that lost its records guesses).  A report about another
+Ignored are deleted tasks, states that go backwards (a stale report), duplicates, and an end
+other than the stored one (an agent that lost its records guesses).  A report about another
 node's task is refused.  Texts are truncated, since every manager stores them while the task is in
 the history.  Numbers that Docker's clients cannot decode are dropped, or they would refuse the whole
 list of tasks.
@@ -57,7 +57,8 @@ def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> It
         status = task.stopped_as(status)
         if status.host_ports:
             status = _with_own_ports(status, view.spec_of(task))
-        if task.is_terminal and status.state is not task.state:
+        is_same = status.state is task.state and status.is_interrupted == task.status.is_interrupted
+        if task.is_terminal and not is_same:
             continue
         if status.state.rank >= task.state.rank and status != task.status:
             yield PatchTask(id=task.id, status=status)

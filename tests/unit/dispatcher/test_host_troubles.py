@@ -3,9 +3,13 @@
 import pytest
 
 from swarmd.dispatcher.control.versions import last_good
+from swarmd.dispatcher.explain import explain
+from swarmd.dispatcher.statuses import accepted
+from swarmd.model.assignment import StatusUpdate
 from swarmd.model.service import UpdateState
 from swarmd.model.settings import PROGRESS_DEADLINE, RESTART_MAX_DELAY, TIME_LIMIT
 from swarmd.model.spec import SECOND, RestartCondition, UpdateOrder
+from swarmd.model.task import TaskState, TaskStatus
 from tests.unit.dispatcher.cluster import no_delay
 from tests.unit.dispatcher.scene import ROLLBACK, Scene, migration, release
 
@@ -25,13 +29,27 @@ def test_interruptions_use_no_attempt_and_no_restart_delay(replicas: int | None)
         assert len(scene.running()) == running
 
 
-def test_an_interrupted_job_runs_again_even_if_it_is_never_retried() -> None:
+@pytest.mark.parametrize("kind", ["job", "one-shot"])
+def test_interrupted_work_runs_again_even_if_it_is_never_retried(kind: str) -> None:
     never = no_delay(condition=RestartCondition.NONE)
-    scene = Scene(migration("work", "job", restart_policy=never))
+    scene = Scene(migration("work", kind, restart_policy=never))
     for _ in range(3):
         scene.interrupt(*scene.running("migrate"))
         scene.pass_time(1)
         assert len(scene.running("migrate")) == 1
+    scene.report("migrate", TaskState.COMPLETE)
+    found = explain(scene.tables, scene.service("migrate"))
+    assert (found.completed, found.cause) == (1, "")
+
+
+def test_a_crash_stays_one_although_its_host_lost_power_before_it_had_noted_that() -> None:
+    scene = Scene(release("v1", 1))
+    (task,) = scene.running()
+    scene.kill(task)
+    guess = TaskStatus(state=TaskState.FAILED, is_interrupted=True)
+    assert not [
+        *accepted(scene.tables, task.node_id, [StatusUpdate(task_id=task.id, status=guess)])
+    ]
 
 
 @pytest.mark.parametrize("order", UpdateOrder)
