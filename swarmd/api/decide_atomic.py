@@ -14,7 +14,7 @@ from swarmd.dispatcher.stacks.content import (
     revisions,
     written_since,
 )
-from swarmd.dispatcher.stacks.progress import State, judged
+from swarmd.dispatcher.stacks.progress import PATIENCE, State, judged
 from swarmd.dispatcher.stacks.recording import Author, recorded
 from swarmd.errors import ConflictError
 from swarmd.model.ids import RequestID, id_from
@@ -57,7 +57,9 @@ def _judged(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp)
     working = [one for one in found if one.state is not State.DONE]
     if not working:
         return [_put(revision, AtomicState.SUCCEEDED, "converged")]
-    if 0 < atomic.deadline <= now:
+    # A power cut may have used up the time.  A new leader gives the services a moment to come back.
+    least = view.contact.since + min(PATIENCE, atomic.deadline - revision.created_at)
+    if atomic.deadline and max(atomic.deadline, least) <= now:
         return [failed(revision, f"timed out; {working[0].name}: {working[0].text}", now)]
     return []
 

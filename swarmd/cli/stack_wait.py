@@ -6,6 +6,7 @@ failed task's last log lines and the next command.
 """
 
 import os
+import re
 import sys
 import time
 from collections.abc import Callable, Collection, Sequence
@@ -27,6 +28,7 @@ _POLL_S = 0.1
 #: How long the daemon or the leader may be away before the wait ends.
 _OUTAGE_S = 60.0
 _LOG_LINES, _LOG_CHARS, _LOG_S = 10, 300, 5.0
+_COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _FAILED = ("recovering", "failed")
 _OPEN = ("sending", "watched", "failed")
 
@@ -65,7 +67,8 @@ def wait_for(client: Client, sent: Deployment, *, is_quiet: bool, timeout: int =
     try:
         wait.run()
     except KeyboardInterrupt:
-        click.echo(f"The deployment goes on. To see how far it is: swarmd stack ps {sent.stack}")
+        click.echo(wait.goes_on(), err=True)
+        raise
 
 
 def _wait_for_each(client: Client, service_ids: Sequence[str], *, is_quiet: bool) -> None:
@@ -110,6 +113,11 @@ class _Wait:
             )
         self._board.finish(self._lines(), self._summary(self._success()))
 
+    def goes_on(self) -> str:
+        """What to say when the command ends before the deployment does."""
+        watch = ", and the leader takes it back if it fails" * (self._atomic_state() in _OPEN)
+        return f"The deployment goes on{watch}. To see how far it is: swarmd stack ps {self._sent.stack}"
+
     # ---- watching
 
     def _poll(self, has_ended: Callable[[], bool]) -> None:
@@ -118,9 +126,10 @@ class _Wait:
             try:
                 self._look()
             except (ApiError, UnavailableError) as error:
-                is_refused = isinstance(error, ApiError) and error.status < 500
-                if is_refused or time.perf_counter() > answered_at + _OUTAGE_S:
+                if isinstance(error, ApiError) and error.status < 500:
                     raise
+                if time.perf_counter() > answered_at + _OUTAGE_S:
+                    raise UnavailableError(f"{error}\n{self.goes_on()}") from error
             else:
                 answered_at = time.perf_counter()
                 if has_ended():
@@ -164,7 +173,7 @@ class _Wait:
     def _follow_rollback(self) -> None:
         assert self._revision is not None
         outcome, to = self._revision["Outcome"], self._revision["Atomic"]["To"]
-        self._board.finish(self._lines(), "")
+        self._board.keep()  # the last look shows the rollback already
         _echo_error(self._failure_lines())
         more = self._next_command()
         if self._atomic_state() == "stuck":
@@ -246,7 +255,7 @@ def _log_end(client: Client, task_id: str) -> list[str]:
         data = b"".join(chunks if container.get("TTY") else (line for _, line in frames(chunks)))
     except (SwarmError, OSError) as error:
         return [f"(its log could not be read: {error})"]
-    lines = data.decode(errors="replace").expandtabs(4).splitlines()[-_LOG_LINES:]
+    lines = _COLOUR.sub("", data.decode(errors="replace")).expandtabs(4).splitlines()[-_LOG_LINES:]
     return [line if len(line) <= _LOG_CHARS else f"{line[:_LOG_CHARS]}…" for line in lines]
 
 
@@ -275,6 +284,10 @@ class Board:
         up = f"\x1b[{self._rows}A" if self._rows else ""
         click.echo(f"{up}\r\x1b[J" + "".join(f"{row}\n" for row in rows), nl=False, color=True)
         self._rows = 0 if is_final else len(rows)
+
+    def keep(self) -> None:
+        """Leave the lines as they were last shown."""
+        self.finish(self._lines, "")
 
     def finish(self, lines: dict[str, str], summary: str) -> None:
         """Draw the lines in full, for good."""

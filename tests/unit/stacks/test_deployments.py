@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 from typing import Any
 
 import pytest
@@ -120,6 +121,23 @@ def test_an_atomic_deployment_that_fails_takes_the_whole_stack_back(
     assert running.state() == before
     assert running.history("Action")[-1] == "automatic rollback to 1"
     assert "Nothing had to change" in running.ok("stack rollback --no-resolve-image shop")
+
+
+def test_an_interrupted_command_does_not_report_success(running: Shop) -> None:
+    running.meanwhile = lambda: signal.raise_signal(signal.SIGINT)
+    ran = deploy(running, stack("busybox:2"), "--atomic")
+    assert ran.code == 130
+    assert "The deployment goes on, and the leader takes it back if it fails." in ran.err
+
+
+def test_a_power_cut_does_not_use_up_the_timeout_of_an_atomic_deployment(running: Shop) -> None:
+    running.ok(f"stack deploy --atomic --timeout 45s -d {running.write(stack('busybox:2'))}")
+    world = running.swarm.world
+    for machine in world.machines:
+        world.kill(machine)
+        running.swarm.loop.call_later(100, world.start, machine)
+    running.wait(160)
+    assert running.history("Outcome")[1] == "converged"
 
 
 def test_an_atomic_first_deployment_that_fails_leaves_nothing(shop: Shop) -> None:
