@@ -3,8 +3,9 @@
 They judge by what the engines really did, and by the names of images: one named `SICK` never works.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 
+from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.stacks.content import open_deployment, revisions
 from swarmd.dispatcher.stacks.progress import State, judged
 from swarmd.model.labels import TASK_ID_LABEL
@@ -35,6 +36,8 @@ class ApplicationChecks:
         self._rebooted_at: float | None = None
         #: task → the machine and its daemon's life, where the host or the engine stopped it
         self._cut_off: dict[str, tuple[Machine, int | None]] = {}
+        #: (service, slot) that a broken release added, or took from an unfinished one before it ran
+        self._idle: set[tuple[str, int]] = set()
         self._also_acted, world.on_act = world.on_act, self._acted
         world.on_newer.append(self._newer)
 
@@ -65,6 +68,7 @@ class ApplicationChecks:
         has_lost_database = self._has_lost_database()
         for service in view.services().values() if before else ():
             assert before is not None
+            self._note_idle_slots(before, view, service)
             problems = [
                 *_keeps_what_works(before, view, service),
                 *_starts_first(before, view, service),
@@ -75,6 +79,21 @@ class ApplicationChecks:
                 problems.append("a task was placed by a status from before the power cut")
             for problem in problems:
                 self._world.violate(f"{service.name}: {problem}")
+
+    def _note_idle_slots(self, before: View, view: View, service: Service) -> None:
+        specs, tasks = before.specs_of(service.id), before.tasks_of(service.id).values()
+        known = {task.slot for task in tasks if task.desired_state is not TaskState.REMOVE}
+        unfinished = {
+            task.slot
+            for task in tasks
+            if task.is_wanted and not task.is_running
+            if specs[task.spec_version].is_untried and not _is_sick(before.spec_of(task))
+        }
+        for task in _created(before, view, service):
+            if not _is_sick(view.spec_of(task)):
+                self._idle.discard((service.name, task.slot))
+            elif task.slot not in known or task.slot in unfinished:
+                self._idle.add((service.name, task.slot))
 
     def _has_lost_database(self) -> bool:
         """Whether every host has lost power since a database last ran."""
@@ -108,7 +127,7 @@ class ApplicationChecks:
         """The first problem in the final state; empty if there is none."""
         managers = (machine.manager for machine in self._world.live() if machine.manager)
         now = max((manager.store.now() for manager in managers), default=view.time)
-        return (*_ends(view, now), *_serves(view), "")[0]
+        return (*_ends(view, now), *_serves(view, self._idle), "")[0]
 
 
 def _keeps_what_works(before: View, view: View, service: Service) -> Iterator[str]:
@@ -191,8 +210,8 @@ def _ends(view: View, now: int) -> Iterator[str]:
                 yield f"{DUMP}: task {task.id} outlasts its time limit"
 
 
-def _serves(view: View) -> Iterator[str]:
-    """As long as a database runs, a failed release costs one replica at most."""
+def _serves(view: View, idle: Set[tuple[str, int]]) -> Iterator[str]:
+    """As long as a database runs, a failed release costs one replica of a good version at most."""
     running = {
         service.name: {
             t.slot for t in view.tasks_of(service.id).values() if t.is_wanted and t.is_running
@@ -202,13 +221,16 @@ def _serves(view: View) -> Iterator[str]:
     ready = sum(node.is_ready for node in view.nodes().values())
     for name, needed in ((WEB, DB), (WORKER, WEB)):
         service = view.service_named(name)
-        if service is None or not (ready and running[needed]):
+        if service is None or not (
+            ready and running[DB] and running[needed] and last_good(view, service)
+        ):
             continue
         spec = view.scaled_spec(service)
         is_limited = spec.task_template.placement and spec.task_template.placement.max_replicas
         owed = min(spec.replicas, ready) if is_limited else spec.replicas
         is_paused = service.update_status is not None and service.update_status.state.is_paused
-        if len(running[name]) < owed - (is_paused or _is_sick(spec)):
+        added = {t.slot for t in view.tasks_of(service.id).values() if (name, t.slot) in idle}
+        if len(running[name] | added) < owed - (is_paused or _is_sick(spec)):
             yield f"{name}: {len(running[name])} of {owed} tasks run"
 
 

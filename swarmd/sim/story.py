@@ -105,7 +105,8 @@ def _described(view: View, record: Task | Service | Node) -> str:
                 f"to be {record.desired_state}; {words}"
             )
         case Service():
-            update = record.update_status
+            told = record.update_status
+            update = f"{told.state}: {told.message}" if told else "none"
             return f"service {record.id} {record.name}: spec {record.spec_version}, update {update}"
         case Node():
             parts = (record.status.state, record.spec.availability, record.spec.role, record.role)
