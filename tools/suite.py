@@ -1,8 +1,9 @@
 """The test suite, its parts at once: `python -m tools.suite` is `make test`, with `--quick` `make check`.
 
-Groups run in parallel, and the commands of a group one after another.  Two groups share the tests
-with engines.  A third runs the simulator, which only computes: at a lower priority, so that it
-cannot slow the others down.  Whichever group has finished takes a share of the unit tests.
+Groups run in parallel, and the commands of a group one after another.  Three groups share the tests
+with engines, which wait about half of their time.  A fourth runs the simulator, which only computes:
+at a lower priority, so that it cannot slow the others down.  Whichever group has finished takes a
+share of all that is left.
 
 The first group's output is shown live, the others' when they finish, and then the slowest tests.
 An interruption is passed once to each part, which then removes its engines and hosts.
@@ -79,21 +80,27 @@ def _quick(notes: Path) -> list[list[Command]]:
 
 
 def _whole(notes: Path) -> list[list[Command]]:
-    real = _pytest(notes, _REAL)
-    # A prefix of its own for the hosts of the second group.
-    elsewhere = ("env", f"SWARMD_TEST_LAB=z{os.environ.get('SWARMD_TEST_LAB', 'test')[:6]}")
+    real, compared = _pytest(notes, _REAL), _pytest(notes, _COMPARED)
+    name = os.environ.get("SWARMD_TEST_LAB", "test")[:6]
+    # Each group's hosts have a prefix of their own.
+    second, third = (("env", f"SWARMD_TEST_LAB={letter}{name}") for letter in "yz")
     groups = [
         [Command(real)],
-        [Command(_pytest(notes, _COMPARED)), Command((*elsewhere, *real))],
+        [Command((*second, *real))],
+        [Command(compared), Command((*third, *real))],
         [Command(_pytest(notes, *_COMPUTING), gives_way=True)],
     ]
-    return [[*group, _unit(notes)] for group in groups]
+    return [[*group, _all_but(notes, _REAL, _COMPARED)] for group in groups]
 
 
 def _unit(notes: Path, python: str = sys.executable) -> Command:
-    """All the other tests.  Some use sockets and processes in real time, so they do not give way."""
-    others = (f"--ignore={folder}" for folder in (_REAL, _COMPARED, *_COMPUTING))
-    return Command(_pytest(notes, "-q", "tests", *others, python=python))
+    return _all_but(notes, _REAL, _COMPARED, *_COMPUTING, python=python)
+
+
+def _all_but(notes: Path, *folders: str, python: str = sys.executable) -> Command:
+    """Some unit tests use sockets and processes in real time, so they never give way."""
+    ignored = (f"--ignore={folder}" for folder in folders)
+    return Command(_pytest(notes, "-q", "tests", *ignored, python=python))
 
 
 def _pytest(notes: Path, *words: str, python: str = sys.executable) -> tuple[str, ...]:

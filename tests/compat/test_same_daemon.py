@@ -11,6 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.compat.twins import Ran, Twin, Twins
+from tests.real.swarm import BRIEFLY
 
 pytestmark = pytest.mark.real
 
@@ -215,7 +216,8 @@ def test_a_service_goes_back_with_the_same_words(twins: Twins, way: str) -> None
 @pytest.mark.parametrize("network", ["host", "bridge"])
 def test_a_service_may_be_on_an_engine_s_own_network(twins: Twins, network: str) -> None:
     try:
-        twins.both(f"service create -q --no-resolve-image --name on --network {network} {_SLEEP}")
+        create = f"service create -q --no-resolve-image {BRIEFLY}"
+        twins.both(f"{create} --name on --network {network} {_SLEEP}")
         specs = [twin.specs("on") for twin in twins]
         assert specs[0] == specs[1]
         assert specs[0]["on"]["TaskTemplate"]["Networks"] == [{"Target": network}]

@@ -42,7 +42,7 @@ _OURS_APART = {
     "service update -d --health-start-interval 3s f1": "docker forgets the flag",
     "service update -d --max-concurrent 2 web": "docker forgets the flag",
     "stack deploy -c stack.yml 'a b'": "refused before anything is created",
-    "network create --config-from n3 n4": "the default driver is overlay",
+    "network create --config-from n-3 n-4": "the default driver is overlay",
     "swarm update": "prints the help",
 }
 
@@ -152,15 +152,15 @@ _STORIES: dict[str, Sequence[str]] = {
     ),
     "networks": (
         ("network create --driver overlay --attachable --internal --label a=b --opt x=y --scope swarm "
-        "--subnet 10.91.0.0/24 --gateway 10.91.0.9 --ip-range 10.91.0.128/25 --ipam-driver default n1"),
-        "network inspect --format '{{json .IPAM}} {{json .Labels}} {{.Attachable}} {{.Internal}} {{.ConfigOnly}}' n1",
-        "network create -d overlay --ipv6 --subnet fd00:91::/64 --subnet 10.92.0.0/24 --aux-address a=10.92.0.5 n7",
-        "network inspect --format '{{.EnableIPv6}}' n7", "network rm n7",
-        "network create -d overlay --ingress n2", "network create -d overlay --ipv4=false n2",
-        "network create --config-only n3", "network create --config-from n3 n4", "network create --config-from n5 n6",
+        "--subnet 10.91.0.0/24 --gateway 10.91.0.9 --ip-range 10.91.0.128/25 --ipam-driver default n-1"),
+        "network inspect --format '{{json .IPAM}} {{json .Labels}} {{.Attachable}} {{.Internal}} {{.ConfigOnly}}' n-1",
+        "network create -d overlay --ipv6 --subnet fd00:91::/64 --subnet 10.92.0.0/24 --aux-address a=10.92.0.5 n-7",
+        "network inspect --format '{{.EnableIPv6}}' n-7", "network rm n-7",
+        "network create -d overlay --ingress n-2", "network create -d overlay --ipv4=false n-2",
+        "network create --config-only n-3", "network create --config-from n-3 n-4", "network create --config-from n-5 n-6",
         ("network connect --alias a --driver-opt x=y --gw-priority 1 --ip 10.91.0.7 --ip6 ::1 --link a:b "
-        "--link-local-ip 169.254.1.1 n4 nope"),
-        "network disconnect --force n4 nope", "network rm --force n4 n3 n1 nope", "network rm back",
+        "--link-local-ip 169.254.1.1 n-4 nope"),
+        "network disconnect --force n-4 nope", "network rm --force n-4 n-3 n-1 nope", "network rm back",
     ),
     "the swarm": (
         "swarm ca --rotate --ca-cert nope", "swarm ca --cert-expiry 1h", "swarm ca --external-ca foo --rotate",

@@ -35,9 +35,7 @@ _DEPLOY = "stack deploy -d --resolve-image never"
 def empty(twins: Twins) -> Iterator[None]:
     """No stack is there afterwards."""
     yield
-    for twin in twins:
-        twin.docker("stack rm st")
-        twin.settle(lambda t=twin: not t.specs("st_"))  # type: ignore[misc]  # mypy knows no defaults of lambdas
+    twins.each(lambda twin: twin.specs("st_") and _remove(twin))
 
 
 def _ways(twins: Twins) -> list[tuple[Twin, Callable[..., Ran]]]:

@@ -63,7 +63,7 @@ def outside(twins: Twins) -> Iterator[Twins]:
 
 
 def _is_inside(twin: Twin) -> bool:
-    return twin.ok("info -f {{.Swarm.LocalNodeState}}").strip() != "inactive"
+    return twin.ask("GET", "/info")[1]["Swarm"]["LocalNodeState"] != "inactive"
 
 
 @pytest.mark.parametrize("args", OUTSIDE)

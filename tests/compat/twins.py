@@ -13,11 +13,11 @@ import shlex
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
+from tests.real.polling import attempts
 from tests.real.single_engine import DOCKER
 from tools.lab.lab import Lab
 from tools.lab.swarmd import HostSwarmd
@@ -104,10 +104,7 @@ class Twin:
 
     def settle(self, holds: Callable[[], bool]) -> None:
         """Returns when it holds."""
-        deadline = time.perf_counter() + _SETTLE_S
-        while not holds():
-            assert time.perf_counter() < deadline, f"{self.url} does not settle"
-            time.sleep(0.1)
+        assert any(holds() for _ in attempts(_SETTLE_S)), f"{self.url} does not settle"
 
     def specs(self, prefix: str) -> dict[str, Any]:
         """The specs of the services whose name begins so, and what is asked of their networks.

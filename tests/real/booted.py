@@ -12,10 +12,10 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from tests.real.polling import attempts
 from tools.lab import cgroups
 from tools.lab.busybox import busybox_tar
 
@@ -80,6 +80,9 @@ class Booted:
         (upper / "etc/docker/daemon.json").write_text(json.dumps({"cgroup-parent": self._cgroup}))
         (upper / "etc/dpkg/dpkg.cfg.d").mkdir(parents=True)
         (upper / "etc/dpkg/dpkg.cfg.d/quick").write_text("force-unsafe-io\n")
+        # Without lists of packages apt starts fifty times as fast; it could fetch nothing anyway.
+        (upper / "var/lib/apt/lists").mkdir(parents=True)
+        os.setxattr(upper / "var/lib/apt/lists", "trusted.overlay.opaque", b"y")
         # An index of all manuals takes longer than everything else.
         (upper / "usr/bin").mkdir(parents=True)
         (upper / "usr/bin/mandb").symlink_to("true")
@@ -169,11 +172,8 @@ class Booted:
 
     def eventually(self, what: str, check: Callable[[], bool]) -> None:
         """Returns when `check()` is true.  Raises FailedError."""
-        deadline = time.perf_counter() + _LONGEST_S
-        while not check():
-            if time.perf_counter() > deadline:
-                raise FailedError(f"not so within {_LONGEST_S:g} s: {what}\n{self._console()}")
-            time.sleep(0.2)
+        if not any(check() for _ in attempts(_LONGEST_S)):
+            raise FailedError(f"not so within {_LONGEST_S:g} s: {what}\n{self._console()}")
 
     def _console(self) -> str:
         return (self._folder / "console").read_text(errors="replace")[-2000:]

@@ -10,14 +10,31 @@ from pathlib import Path
 
 import pytest
 
+from tests.real.shared_swarm import SharedSwarm
 from tests.real.swarm import RealSwarm
 from tools.lab.lab import EngineOptions, Lab
 from tools.lab.unix_http import call
 
 #: Made by `tools/get-engine .engine`, unless $SWARMD_TEST_ENGINE names another folder.
 _ENGINE = Path(__file__).parents[2] / ".engine"
+_HERE = Path(__file__).parent
 _NODES = 3
 _OLDEST = 26
+#: Modules that take minutes.  They go first, so that parallel runs end at about the same time.
+_LONG = ("test_firewalls", "test_package", "test_planned_moves", "test_shop", "test_upgrade")
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Long modules first, then those that share a swarm: any other module in between ends it."""
+
+    def rank(item: pytest.Item) -> int:
+        if item.path.stem in _LONG:
+            return 0
+        return 1 if item.getparent(pytest.Module).get_closest_marker("shares_swarm") else 2
+
+    places = [at for at, item in enumerate(items) if item.path.is_relative_to(_HERE)]
+    for at, item in zip(places, sorted((items[at] for at in places), key=rank), strict=True):
+        items[at] = item
 
 
 @pytest.fixture(scope="session")
@@ -41,7 +58,7 @@ def _require_current(lab: Lab, host: str) -> None:
 def lab(engine_bin: Path) -> Iterator[Lab]:
     """Hosts 1 to 3, each with an engine and the image busybox, and host 4, a client outside.
 
-    Their names are `lab.prefix` and the number.  One lab for all tests: each leaves it as it was.
+    Their names are `lab.prefix` and the number.  One lab for all tests: each resets the hosts first.
     """
     made = Lab(os.environ.get("SWARMD_TEST_LAB", "test"))
     made.destroy()  # what an interrupted run left
@@ -56,12 +73,16 @@ def lab(engine_bin: Path) -> Iterator[Lab]:
 
 @pytest.fixture(scope="module")
 def hosts(
-    lab: Lab, engine_bin: Path, tmp_path_factory: pytest.TempPathFactory
+    lab: Lab,
+    engine_bin: Path,
+    tmp_path_factory: pytest.TempPathFactory,
+    request: pytest.FixtureRequest,
 ) -> Iterator[RealSwarm]:
     """Hosts for a module whose tests reset them first, and break them."""
     made = RealSwarm(lab, engine_bin / "docker", tmp_path_factory.mktemp("docker"))
     yield made
-    made.reset()
+    if not request.node.get_closest_marker("shares_swarm"):
+        made.power_off()
 
 
 @pytest.fixture(scope="module")
@@ -72,8 +93,19 @@ def formed(hosts: RealSwarm) -> RealSwarm:
     return hosts
 
 
+@pytest.fixture(scope="session")
+def shared() -> SharedSwarm:
+    return SharedSwarm()
+
+
 @pytest.fixture
-def swarm(formed: RealSwarm) -> Iterator[RealSwarm]:
-    """The swarm without a service; those of a test go with it."""
-    yield formed
-    formed.empty()
+def swarm(
+    hosts: RealSwarm, shared: SharedSwarm, request: pytest.FixtureRequest
+) -> Iterator[RealSwarm]:
+    """The module's swarm, or the shared one, without a service; those of a test go with it."""
+    if request.node.get_closest_marker("shares_swarm"):
+        with shared.on(hosts):
+            yield hosts
+    else:
+        yield request.getfixturevalue("formed")
+        hosts.empty()

@@ -4,7 +4,6 @@ import asyncio
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import NamedTuple
@@ -20,6 +19,7 @@ from swarmd.ports import Container
 from swarmd.wire.container import ContainerHost, container_request
 from tests.planes import CLIENT_3, INGRESS, STACK, WEB_1, WEB_2, plane, without_tasks
 from tests.real.plane_node import Attach, Done, Follow, Leave, Order, Tasks
+from tests.real.polling import attempts
 from tools.lab.lab import Lab
 
 ROOT = Path(__file__).parents[2]
@@ -292,10 +292,7 @@ class PlaneCluster:
 
 def eventually(is_so: Callable[[], bool], what: str) -> None:
     """Returns when it is so; the test fails if it never is."""
-    deadline = time.perf_counter() + LONGEST_S
-    while not is_so():
-        assert time.perf_counter() < deadline, f"never: {what}"
-        time.sleep(0.1)
+    assert any(is_so() for _ in attempts(LONGEST_S)), f"never: {what}"
 
 
 def _seen(answer: str) -> Seen | None:

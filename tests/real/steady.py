@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from tests.real.swarm import SLEEP, RealSwarm
+from tests.real.swarm import BRIEFLY, SLEEP, RealSwarm
 
 PORT = 8080
 NETWORK, SERVICE, WITNESS = "shop", "web", "witness"
@@ -51,7 +51,7 @@ def create_service(swarm: RealSwarm, *options: str, has_ipv6: bool = False) -> N
 def create_witness(swarm: RealSwarm, number: int) -> None:
     """A container in the service's network, on one host, for clients of the virtual address."""
     place = f"--constraint=node.hostname=={swarm.host(number)}"
-    argv = ("service", "create", "--name", WITNESS, "--network", NETWORK, place)
+    argv = ("service", "create", BRIEFLY, "--name", WITNESS, "--network", NETWORK, place)
     swarm.docker(1, *argv, *SLEEP)
 
 

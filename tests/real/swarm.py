@@ -4,12 +4,12 @@ import http.client
 import json
 import shutil
 import subprocess
-import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
+from tests.real.polling import attempts
 from tools.lab.lab import Lab, LabError
 from tools.lab.swarmd import HostSwarmd
 from tools.lab.unix_http import call
@@ -23,6 +23,8 @@ _CALL_S = 30.0
 SLEEP = ("busybox", "sh", "-c", "trap 'exit 0' TERM; sleep 1000000 & wait")
 #: A page with the container's name; it ends at once, too, which a bare httpd as process 1 does not.
 WEB = "hostname > /var/www/index.html; trap 'exit 0' TERM; httpd -f -p 80 -h /var/www & wait"
+#: A flag of `service create`: the command watches the running tasks for one second, and not for five.
+BRIEFLY = "--update-monitor=1s"
 T = TypeVar("T")
 
 
@@ -71,24 +73,28 @@ class RealSwarm:
 
     # -- life
 
+    def power_off(self) -> None:
+        """All hosts of the lab that have an engine, also those that are not part of this swarm."""
+        if on := [host for host in self.lab.with_engines() if self.lab.init_pid(host) is not None]:
+            self.lab.poweroff(*on)
+
     def reset(self) -> None:
-        """All hosts on, engines up and without containers, no daemon and no state of one.
+        """These hosts on, engines up and without containers, no daemon and no state of one.
 
         A power failure is the surest broom: no process, link or rule outlives it.  An engine that
         was making a network keeps it without listing it, so its notes of networks go as well.
         """
         hosts = [self.host(number) for number in self.numbers]
         self.lab.heal(*hosts)
-        self.lab.poweroff(*hosts)
+        self.power_off()
         for host in hosts:
             shutil.rmtree(self.lab.host_folder(host) / "swarmd", ignore_errors=True)
             (self.lab.host_folder(host) / "swarmd.log").unlink(missing_ok=True)
             self.lab.engine(host).forget_networks()
         self.lab.poweron(*hosts)
-        for host in hosts:
-            left = self._run(f"unix://{self.lab.socket_path(host)}", "ps", "-aq").split()
-            if left:
-                self._run(f"unix://{self.lab.socket_path(host)}", "rm", "-f", *left)
+        for number in self.numbers:
+            if left := [one["Id"] for one in self._ask_engine(number, "/containers/json?all=1")]:
+                self.engine_docker(number, "rm", "-f", *left)
 
     def start(self, *numbers: int) -> None:
         """Start these daemons, or all; returns when they answer."""
@@ -108,7 +114,8 @@ class RealSwarm:
 
     def token(self, role: str) -> str:
         """The join token of a role."""
-        return self.docker(1, "swarm", "join-token", "--quiet", role).strip()
+        cluster: Any = self.daemons[1].get("/swarm")
+        return str(cluster["JoinTokens"][role.capitalize()])
 
     def join(self, number: int, token: str) -> None:
         """Have a host join the first's swarm."""
@@ -147,14 +154,13 @@ class RealSwarm:
 
     def node_states(self, number: int) -> dict[str, str]:
         """`Ready`, `Down` … by hostname, as a manager shows it."""
-        lines = self.docker(number, "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
-        return dict(line.split(" ", 1) for line in lines.splitlines())
+        nodes: list[Any] = self.get(number, "/nodes")
+        return {_hostname(node): node["Status"]["State"].capitalize() for node in nodes}
 
     def leader(self, number: int) -> int:
         """The number of the leader, as a manager shows it."""
-        form = "{{.Hostname}} {{.ManagerStatus}}"
-        lines = self.docker(number, "node", "ls", "--format", form).splitlines()
-        (name,) = [line.split()[0] for line in lines if line.endswith(" Leader")]
+        nodes: list[Any] = self.get(number, "/nodes")
+        (name,) = [_hostname(node) for node in nodes if node.get("ManagerStatus", {}).get("Leader")]
         return int(name.removeprefix(self.lab.prefix))
 
     def running(self, service: str, *, by: int = 1) -> tuple[Running, ...]:
@@ -192,17 +198,17 @@ class RealSwarm:
 
     def task_containers(self) -> list[str]:
         """Containers of tasks that run anywhere."""
-        found = []
-        for number in self.numbers:
-            argv = ("ps", "-q", "--filter", "label=com.docker.swarm.task.id")
-            found += self.docker(number, *argv).split()
-        return found
+        wanted = quote(json.dumps({"label": ["com.docker.swarm.task.id"]}))
+        target = f"/containers/json?filters={wanted}"
+        return [str(one["Id"]) for number in self.numbers for one in self.get(number, target)]
 
     def empty(self) -> None:
         """Remove all stacks and services; returns when no container of theirs is left."""
-        for name in self.docker(1, "stack", "ls", "--format", "{{.Name}}").split():
+        services: list[Any] = self.get(1, "/services")
+        stacks = {one["Spec"]["Labels"].get("com.docker.stack.namespace") for one in services}
+        for name in sorted(stacks - {None}):
             self.docker(1, "stack", "rm", name)
-        if left := self.docker(1, "service", "ls", "-q").split():
+        if left := [str(one["ID"]) for one in self.get(1, "/services")]:
             self.docker(1, "service", "rm", *left)
         self.eventually("no container of a task is left", lambda: not self.task_containers())
 
@@ -237,9 +243,8 @@ class RealSwarm:
 
         An empty answer is an answer: a service without replicas has settled when no task runs.
         """
-        deadline = time.perf_counter() + longest_s
         last: object = None
-        while time.perf_counter() < deadline:
+        for _ in attempts(longest_s):
             try:
                 found = look()
                 if found is not None:
@@ -247,7 +252,6 @@ class RealSwarm:
                 last = found
             except (DockerError, LabError, OSError, http.client.HTTPException) as error:
                 last = error
-            time.sleep(0.1)
         raise AssertionError(f"not within {longest_s} s: {what} (last: {last!r})\n{self.logs()}")
 
     def logs(self) -> str:
@@ -272,7 +276,7 @@ class RealSwarm:
             raise DockerError(f"docker {' '.join(argv)}: {done.returncode}: {done.stderr.strip()}")
         return done.stdout
 
-    def _ask_engine(self, number: int, target: str) -> object:
+    def _ask_engine(self, number: int, target: str) -> Any:
         path = self.lab.socket_path(self.host(number))
         answer = call(path, "GET", target, longest_s=_CALL_S)
         if answer.status != 200:

@@ -96,7 +96,7 @@ def alone(lab: Lab, engine_bin: Path, folder: Path, tmp_path: Path) -> Iterator[
     made.daemon.binary = folder / "swarmd"
     yield made
     made.daemon.binary = None
-    made.swarm.reset()
+    made.swarm.power_off()
 
 
 def test_a_container_runs_on_while_the_daemon_is_restarted_from_the_binary(alone: Alone) -> None:

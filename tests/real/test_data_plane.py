@@ -20,6 +20,7 @@ from tests.real.plane_cluster import (
     Seen,
     eventually,
 )
+from tests.real.swarm import RealSwarm
 from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.real
@@ -33,9 +34,10 @@ _ASKED = 4
 
 
 @pytest.fixture(scope="module")
-def cluster(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[PlaneCluster]:
+def cluster(hosts: RealSwarm, tmp_path_factory: pytest.TempPathFactory) -> Iterator[PlaneCluster]:
     """Service web on nodes 1 and 2, published on 8080 and by UDP on 8053; a client container on node 3."""
-    made = PlaneCluster(lab, tmp_path_factory.mktemp("planes"))
+    hosts.reset()
+    made = PlaneCluster(hosts.lab, tmp_path_factory.mktemp("planes"))
     try:
         for number in (1, 2, 3):
             made.start_node(number)

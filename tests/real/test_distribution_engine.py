@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.swarm import WEB, RealSwarm
+from tests.real.swarm import BRIEFLY, WEB, RealSwarm
 from tools.lab.lab import EngineOptions, Lab
 
 pytestmark = pytest.mark.real
@@ -38,7 +38,7 @@ def test_a_service_runs_on_the_distributions_engine(swarm: RealSwarm, tmp_path: 
         swarm.docker(1, kind, "create", "own", str(tmp_path / kind))
     service = ("--name", "web", "--replicas", "2", "--publish", "8080:80")
     files = ("--secret", "own", "--config", "source=own,target=/bin/told,mode=0500")
-    swarm.docker(1, "service", "create", *service, *files, "busybox", "sh", "-c", WEB)
+    swarm.docker(1, "service", "create", BRIEFLY, *service, *files, "busybox", "sh", "-c", WEB)
     names = {task.container_id[:12] for task in swarm.settled("web", 2)}
     for task in swarm.settled("web", 2):
         assert swarm.docker(1, "exec", task.container_id, "told") == "sesame"

@@ -29,7 +29,7 @@ def alone(lab: Lab, engine_bin: Path, tmp_path: Path) -> Iterator[RealSwarm]:
     made.reset()
     made.start()
     yield made
-    made.reset()
+    made.power_off()
 
 
 def test_a_network_that_the_engine_keeps_and_does_not_list_is_named_with_the_way_out(

@@ -10,7 +10,7 @@ import pytest
 
 from tests.real.swarm import COMMAND_S, SLEEP, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 #: From the leader's death to the next accepted write.
 WRITE_S = 20.0
@@ -18,82 +18,78 @@ WRITE_S = 20.0
 REPLACED_S = 40.0
 
 
-@pytest.fixture
-def swarm(hosts: RealSwarm) -> RealSwarm:
-    """Hosts without a swarm: each test forms its own, and breaks it."""
-    hosts.reset()
-    return hosts
-
-
-def test_a_workers_daemon_is_killed_and_back_and_no_container_notices(swarm: RealSwarm) -> None:
+def test_a_workers_daemon_is_killed_and_back_and_no_container_notices(hosts: RealSwarm) -> None:
     """An upgrade of swarmd, or the kernel's out-of-memory killer."""
-    swarm.form(managers=1)
-    _create(swarm, 6)
-    before = swarm.settled("sleeper", 6)
-    started = swarm.containers("sleeper")
-    swarm.daemons[3].end(signal.SIGKILL)
-    swarm.start(3)
+    hosts.reset()
+    hosts.form(managers=1)
+    _create(hosts, 6)
+    before = hosts.settled("sleeper", 6)
+    started = hosts.containers("sleeper")
+    hosts.daemons[3].end(signal.SIGKILL)
+    hosts.start(3)
     # Only a worker that has a session again takes part in this.
-    swarm.docker(1, "service", "scale", "--detach", "sleeper=12")
-    after = swarm.settled("sleeper", 12)
+    hosts.docker(1, "service", "scale", "--detach", "sleeper=12")
+    after = hosts.settled("sleeper", 12)
     assert sum(task.place == 3 for task in after) == 4
     assert set(before) < set(after), "no task has moved"
-    assert started.items() < swarm.containers("sleeper").items(), "no container has restarted"
-    assert len(_all_tasks(swarm)) == 12, "no task was replaced on the way"
+    assert started.items() < hosts.containers("sleeper").items(), "no container has restarted"
+    assert len(_all_tasks(hosts)) == 12, "no task was replaced on the way"
 
 
-def test_the_leaders_daemon_is_killed_and_nothing_acknowledged_is_lost(swarm: RealSwarm) -> None:
-    swarm.form(managers=3)
-    leader = swarm.leader(1)
-    other, third = (number for number in swarm.numbers if number != leader)
-    acknowledged = [_write(swarm, leader, f"before{index}") for index in range(5)]
+def test_the_leaders_daemon_is_killed_and_nothing_acknowledged_is_lost(hosts: RealSwarm) -> None:
+    hosts.reset()
+    hosts.form(managers=3)
+    leader = hosts.leader(1)
+    other, third = (number for number in hosts.numbers if number != leader)
+    acknowledged = [_write(hosts, leader, f"before{index}") for index in range(5)]
     # Under way when the leader dies: it may be lost, unless it is acknowledged.
-    writing = subprocess.Popen(swarm.docker_command(other, *_service("during")))
-    swarm.daemons[leader].end(signal.SIGKILL)
+    writing = subprocess.Popen(hosts.docker_command(other, *_service("during")))
+    hosts.daemons[leader].end(signal.SIGKILL)
     attempts = iter(range(1000))
-    write = lambda: _write(swarm, other, f"after{next(attempts)}")  # noqa: E731  a fresh name each
-    acknowledged.append(swarm.awaited("a write is accepted again", write, WRITE_S))
+    write = lambda: _write(hosts, other, f"after{next(attempts)}")  # noqa: E731  a fresh name each
+    acknowledged.append(hosts.awaited("a write is accepted again", write, WRITE_S))
     if writing.wait(COMMAND_S) == 0:
         acknowledged.append("during")
-    assert set(acknowledged) <= _services(swarm, other)
+    assert set(acknowledged) <= _services(hosts, other)
 
-    swarm.start(leader)
-    swarm.eventually("it is a manager again", lambda: _reachable(swarm, other) == 3)
+    hosts.start(leader)
+    hosts.eventually("it is a manager again", lambda: _reachable(hosts, other) == 3)
     # Of three managers, one may be away: the one that was restarted makes the majority now.
-    swarm.daemons[third].end(signal.SIGKILL)
+    hosts.daemons[third].end(signal.SIGKILL)
     acknowledged.append(
-        swarm.awaited("a write with its vote", lambda: _write(swarm, leader, "voted"), WRITE_S)
+        hosts.awaited("a write with its vote", lambda: _write(hosts, leader, "voted"), WRITE_S)
     )
-    assert set(acknowledged) <= _services(swarm, leader)
+    assert set(acknowledged) <= _services(hosts, leader)
 
 
 @pytest.mark.parametrize("managers", [2, 3])
 def test_a_host_loses_its_power_and_its_tasks_run_elsewhere(
-    swarm: RealSwarm, managers: int
+    hosts: RealSwarm, managers: int
 ) -> None:
     """With two managers a worker's host, with three the leader's."""
-    swarm.form(managers=managers)
-    victim = 3 if managers == 2 else swarm.leader(1)
-    witness = next(number for number in swarm.numbers if number != victim)
-    _create(swarm, 6)
-    before = swarm.settled("sleeper", 6)
+    hosts.reset()
+    hosts.form(managers=managers)
+    victim = 3 if managers == 2 else hosts.leader(1)
+    witness = next(number for number in hosts.numbers if number != victim)
+    _create(hosts, 6)
+    before = hosts.settled("sleeper", 6)
     staying = {task for task in before if task.place != victim}
     assert len(staying) == 4
-    swarm.lab.poweroff(swarm.host(victim))
+    hosts.lab.poweroff(hosts.host(victim))
 
     def is_replaced() -> bool:
-        running = swarm.running("sleeper", by=witness)
+        running = hosts.running("sleeper", by=witness)
         return len(running) == 6 and all(task.place != victim for task in running)
 
-    swarm.eventually("its tasks run elsewhere", is_replaced, REPLACED_S)
-    after = swarm.settled("sleeper", 6, by=witness)
+    hosts.eventually("its tasks run elsewhere", is_replaced, REPLACED_S)
+    after = hosts.settled("sleeper", 6, by=witness)
     assert staying <= set(after), "the others go on"
-    assert swarm.node_states(witness)[swarm.host(victim)] == "Down"
+    assert hosts.node_states(witness)[hosts.host(victim)] == "Down"
 
-    swarm.lab.poweron(swarm.host(victim))
-    swarm.start(victim)
-    swarm.eventually("it is back", lambda: _state(swarm, witness, victim) == "Ready")
-    assert swarm.settled("sleeper", 6, by=witness) == after, "nothing moves because it is back"
+    hosts.lab.poweron(hosts.host(victim))
+    hosts.start(victim)
+    hosts.eventually("it is back", lambda: _state(hosts, witness, victim) == "Ready")
+    assert hosts.settled("sleeper", 6, by=witness) == after, "nothing moves because it is back"
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
@@ -101,7 +97,6 @@ def test_an_engine_stops_and_starts_under_its_swarmd(
     swarm: RealSwarm, number: signal.Signals
 ) -> None:
     """An upgrade of the engine, or its crash."""
-    swarm.form(managers=2)
     _create(swarm, 6)
     before = swarm.settled("sleeper", 6)
     daemon = swarm.daemons[3].pid()
@@ -122,7 +117,6 @@ def test_an_engine_that_stays_away_loses_its_tasks_and_comes_back_without_them(
     swarm: RealSwarm,
 ) -> None:
     """A crash that is found in the morning: the containers lived on, and nobody could stop them."""
-    swarm.form(managers=2)
     _create(swarm, 6)
     before = swarm.settled("sleeper", 6)
     daemon = swarm.daemons[3].pid()

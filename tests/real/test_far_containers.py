@@ -5,16 +5,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.swarm import WEB, DockerError, RealSwarm
+from tests.real.swarm import BRIEFLY, SLEEP, WEB, DockerError, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 
 def test_a_manager_s_docker_reaches_into_tasks_of_all_hosts(
     swarm: RealSwarm, tmp_path: Path
 ) -> None:
     program = ("busybox", "sh", "-c", f"echo up on $HOSTNAME; {WEB}")
-    swarm.docker(1, "service", "create", "--name", "web", "--replicas", "3", *program)
+    swarm.docker(1, "service", "create", BRIEFLY, "--name", "web", "--replicas", "3", *program)
     sent, back = tmp_path / "sent", tmp_path / "back"
     sent.write_bytes(bytes(range(256)) * 40_000)
     tasks = swarm.settled("web", 3)
@@ -41,8 +41,7 @@ def test_a_manager_s_docker_reaches_into_tasks_of_all_hosts(
 
 def test_input_and_exit_status_of_a_command_cross_the_hosts(swarm: RealSwarm) -> None:
     """The command's input ends, and its output is read on."""
-    program = ("busybox", "sleep", "1000")
-    swarm.docker(1, "service", "create", "--name", "idle", "--mode", "global", *program)
+    swarm.docker(1, "service", "create", BRIEFLY, "--name", "idle", "--mode", "global", *SLEEP)
     counts = "n=$(wc -c); sleep 0.5; echo $n; exit 7"
     for task in swarm.settled("idle", 3):
         argv = swarm.docker_command(1, "exec", "-i", task.container_id, "sh", "-c", counts)

@@ -29,7 +29,7 @@ def alone(lab: Lab, engine_bin: Path, tmp_path: Path) -> Iterator[Alone]:
     made = Alone(lab, engine_bin / "docker", tmp_path)
     made.swarm.reset()
     yield made
-    made.swarm.reset()
+    made.swarm.power_off()
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ import pytest
 
 from tests.real.swarm import RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 WORK = ("busybox", "sh", "-c", "sleep 4")
 CREATE = ("service", "create", "--mode", "replicated-job", "--restart-delay", "0s")

@@ -29,6 +29,7 @@ def swarm(
     """One host whose INPUT is closed; host 4 may not reach what is published on port 53."""
     made = RealSwarm(lab, engine_bin / "docker", tmp_path_factory.mktemp("docker"), nodes=1)
     made.reset()
+    lab.poweron(made.host(2))  # a client
     host = made.host(1)
     published = "-p tcp -m conntrack --ctorigdstport 53 --ctdir ORIGINAL"
     closed = f"-I DOCKER-USER -s {lab.ip(made.host(4))} {published} -j DROP"
@@ -42,7 +43,7 @@ def swarm(
     made.form(managers=1)
     made.docker(1, "network", "create", "--driver", "overlay", "between")
     yield made
-    made.reset()
+    made.power_off()
 
 
 def serve_names(swarm: RealSwarm, address: str, told: str) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from tests.real.swarm import SLEEP, DockerError, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 _STACK = """
 version: "3.8"

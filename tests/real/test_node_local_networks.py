@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-from tests.real.swarm import SLEEP, DockerError, RealSwarm
+from tests.real.swarm import BRIEFLY, SLEEP, DockerError, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 _MACVLAN = ("network", "create", "-d", "macvlan", "--scope", "swarm")
 _PARENT = ("-o", "parent=eth0")
@@ -42,7 +42,7 @@ def test_one_command_gives_tasks_of_all_hosts_addresses_in_the_hosts_network(
     subnet = ("--subnet", "10.66.0.0/24", "--ip-range", "10.66.0.64/28", "--gateway", "10.66.0.1")
     swarm.docker(1, *_MACVLAN, *subnet, *_PARENT, "lan")
     spread = ("--mode", "global", "--network", "lan")
-    swarm.docker(1, "service", "create", "--name", "web", *spread, *SLEEP)
+    swarm.docker(1, "service", "create", BRIEFLY, "--name", "web", *spread, *SLEEP)
     tasks = swarm.settled("web", 3)
     places = {address(swarm, task.place, task.container_id): task for task in tasks}
     assert len(places) == 3
@@ -91,7 +91,7 @@ def test_each_node_s_own_configuration_is_used_where_there_is_one(swarm: RealSwa
 
 @pytest.mark.parametrize(("network", "start"), [("bridge", "172.17."), ("host", "")])
 def test_a_service_may_use_the_engine_s_own_networks(swarm, network, start) -> None:
-    swarm.docker(1, "service", "create", "--name", "web", "--network", network, *SLEEP)
+    swarm.docker(1, "service", "create", BRIEFLY, "--name", "web", "--network", network, *SLEEP)
     (task,) = swarm.settled("web", 1)
     shown = swarm.docker(task.place, "exec", task.container_id, "ip", "-4", "addr", "show", "eth0")
     assert f"inet {start or swarm.ip(task.place) + '/'}" in shown
@@ -116,7 +116,7 @@ def test_a_kernel_without_ipvlan_says_so_in_service_ps_and_one_with_it_runs_the_
     shown = ("service", "ps", "--no-trunc", "--format", "{{.CurrentState}} {{.Error}}", "web")
     words = "Running" if has_module else "load its module `ipvlan`"
     swarm.eventually(words, lambda: words in swarm.docker(1, *shown))
-    swarm.docker(1, "service", "create", "--name", "other", *SLEEP)
+    swarm.docker(1, "service", "create", BRIEFLY, "--name", "other", *SLEEP)
     swarm.docker(1, "service", "rm", "web", "other")
     swarm.eventually("the engines' networks are gone", lambda: are_gone(swarm))
     swarm.docker(1, "network", "rm", "lan")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.swarm import SLEEP, DockerError, RealSwarm
+from tests.real.swarm import BRIEFLY, SLEEP, DockerError, RealSwarm
 from tools.lab.lab import EngineOptions, Lab
 
 pytestmark = pytest.mark.real
@@ -40,7 +40,7 @@ def test_a_task_reads_its_secrets_and_configs_and_no_disk_of_a_worker_has_them(
         *("--config", "source=settings,target=/run/secrets/beside,mode=0440"),
     )
     only = ("--constraint", f"node.hostname=={host}")
-    swarm.docker(1, "service", "create", "--name", "reader", *only, *files, *SLEEP)
+    swarm.docker(1, "service", "create", BRIEFLY, "--name", "reader", *only, *files, *SLEEP)
     expected = [
         f"7:8 400 {PASSWORD}",
         f"0:0 444 {PASSWORD}",
@@ -115,7 +115,7 @@ def test_users_of_a_container_own_their_files_where_the_engine_remaps_them(
     (tmp_path / "password").write_text(PASSWORD)
     swarm.docker(1, "secret", "create", "password", str(tmp_path / "password"))
     owned = ("--user", "7:8", "--secret", "source=password,target=login,uid=7,gid=8,mode=0400")
-    swarm.docker(1, "service", "create", "--name", "reader", *owned, *SLEEP)
+    swarm.docker(1, "service", "create", BRIEFLY, "--name", "reader", *owned, *SLEEP)
     (task,) = swarm.settled("reader", 1)
     code = "stat -c '%u:%g %a' /run/secrets/login; cat /run/secrets/login"
     said = swarm.docker(1, "exec", task.container_id, "sh", "-c", code)

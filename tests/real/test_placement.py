@@ -5,7 +5,7 @@ import pytest
 from tests.real.swarm import RealSwarm
 from tests.real.test_scaling import CREATE, swarmd
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 SLEEP = ("busybox", "sleep", "600")
 

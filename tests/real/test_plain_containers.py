@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.swarm import COMMAND_S, SLEEP, WEB, DockerError, RealSwarm
+from tests.real.swarm import BRIEFLY, COMMAND_S, SLEEP, WEB, DockerError, RealSwarm
 
 pytestmark = pytest.mark.real
 
@@ -76,7 +76,9 @@ def reaches(swarm: RealSwarm, number: int, container: str, *hosts: str) -> None:
 
 def test_containers_and_tasks_of_all_hosts_find_one_another_by_every_name(net: RealSwarm) -> None:
     """A proxy on a worker, a shell on a manager, and a service."""
-    net.docker(1, "service", "create", "--name", "web", "--network", NET, "--replicas", "2", *PAGE)
+    net.docker(
+        1, "service", "create", BRIEFLY, "--name", "web", "--network", NET, "--replicas", "2", *PAGE
+    )
     tasks = net.settled("web", 2)
     names = ("--network-alias", "front", "--hostname", "edge")
     proxy = run(net, 3, "proxy", *names, image=PAGE)
@@ -193,7 +195,7 @@ def test_a_container_with_another_s_address_gets_one_of_its_own_and_keeps_its_na
 
 def test_a_container_joins_and_leaves_while_it_runs(net: RealSwarm) -> None:
     """It resolves names as well, though its engine was not told of our resolver when it was made."""
-    net.docker(1, "service", "create", "--name", "web", "--network", NET, *PAGE)
+    net.docker(1, "service", "create", BRIEFLY, "--name", "web", "--network", NET, *PAGE)
     net.settled("web", 1)
     run(net, 2, "shell")
     net.docker(3, "run", "-d", "--label", "plain", "--name", "late", *PAGE)
@@ -277,7 +279,9 @@ def test_a_host_that_lost_its_power_comes_back_with_its_containers(net: RealSwar
 
 def test_no_request_of_a_container_is_lost_while_swarmd_restarts(net: RealSwarm) -> None:
     """Of what it has resolved: it asks a service's virtual address all the time."""
-    net.docker(1, "service", "create", "--name", "web", "--network", NET, "--replicas", "2", *PAGE)
+    net.docker(
+        1, "service", "create", BRIEFLY, "--name", "web", "--network", NET, "--replicas", "2", *PAGE
+    )
     net.settled("web", 2)
     shown = net.docker(1, "service", "inspect", "-f", "{{json .Endpoint.VirtualIPs}}", "web")
     [vip] = json.loads(shown)

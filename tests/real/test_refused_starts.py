@@ -26,7 +26,7 @@ def formed(lab: Lab, engine_bin: Path, tmp_path_factory: pytest.TempPathFactory)
     made = Alone(lab, engine_bin / "docker", tmp_path_factory.mktemp("docker"))
     made.form()
     yield made
-    made.swarm.reset()
+    made.swarm.power_off()
 
 
 @pytest.fixture

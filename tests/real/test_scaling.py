@@ -7,7 +7,7 @@ import pytest
 
 from tests.real.swarm import WEB, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 CREATE = ("service", "create", "-d", "--no-resolve-image", "--stop-grace-period", "0s", "--name")
 

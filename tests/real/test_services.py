@@ -1,14 +1,17 @@
 """What a service's options do to real containers, by the unmodified docker CLI."""
 
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from tests.real.registry import PASSWORD, USER, registry
-from tests.real.swarm import SLEEP, DockerError, RealSwarm
+from tests.real.swarm import BRIEFLY, COMMAND_S, SLEEP, DockerError, RealSwarm
 from tests.real.test_swarmd_command import swarmd
+from tools.lab.unix_http import call
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 
 def test_an_image_is_pulled_with_the_credentials_that_came_with_the_service(
@@ -21,7 +24,7 @@ def test_an_image_is_pulled_with_the_credentials_that_came_with_the_service(
         swarm.docker(1, "login", "-u", USER, "-p", PASSWORD, address)
         swarm.docker(1, "push", "-q", image)
         swarm.docker(1, "rmi", image)
-        argv = ("service", "create", "--mode", "global", "--name", "tool")
+        argv = ("service", "create", BRIEFLY, "--mode", "global", "--name", "tool")
         swarm.docker(1, *argv, "--with-registry-auth", image, *SLEEP[1:])
         running = swarm.settled("tool", 3)
         assert {task.place for task in running} == {1, 2, 3}
@@ -137,10 +140,10 @@ def test_a_task_is_asked_to_stop_by_its_signal_and_killed_after_its_grace(
 ) -> None:
     say = "trap 'echo asked; exit 0' USR1; echo ready; while :; do sleep 0.1; done"
     stop = ("--stop-signal", "USR1", "--name", "polite", "busybox", "sh", "-c", say)
-    swarm.docker(1, "service", "create", *stop)
+    swarm.docker(1, "service", "create", BRIEFLY, *stop)
     deaf = "trap '' TERM; while :; do sleep 0.1; done"
     grace = ("--stop-grace-period", "1s", "--name", "deaf", "busybox", "sh", "-c", deaf)
-    swarm.docker(1, "service", "create", *grace)
+    swarm.docker(1, "service", "create", BRIEFLY, *grace)
     swarm.docker(1, "service", "update", "--detach", "--force", "polite")
     swarm.docker(1, "service", "update", "--detach", "--force", "deaf")
     swarm.eventually("it says so", lambda: "asked" in swarm.docker(1, "service", "logs", "polite"))
@@ -200,12 +203,20 @@ def test_a_timer_that_removes_stopped_containers_makes_no_task_fail(swarm: RealS
     """It meets those of tasks that are about to start, too."""
     create = ("service", "create", "--detach", "--name", "brief", "--replicas", "6")
     swarm.docker(1, *create, "--restart-delay", "500ms", "busybox", "sh", "-c", "exit 3")
-    said: set[str] = set()
-    for _ in range(25):
-        for number in swarm.numbers:
-            swarm.engine_docker(number, "container", "prune", "--force")
-        said |= set(_errors(swarm, "brief"))
-    assert said - {""} == {"task: non-zero exit (3)"}
+    said: dict[str, str] = {}
+
+    def prune(number: int) -> None:
+        """On each host by itself, as timers do.  The tasks fail at full speed meanwhile."""
+        engine = swarm.lab.socket_path(swarm.host(number))
+        for _ in range(25):
+            time.sleep(0.5)
+            assert call(engine, "POST", "/containers/prune", longest_s=COMMAND_S).status == 200
+            tasks = swarm.get(1, "/tasks")
+            said.update({t["ID"]: t["Status"]["Err"] for t in tasks if t["Status"].get("Err")})
+
+    with ThreadPoolExecutor(len(swarm.numbers)) as pool:
+        list(pool.map(prune, swarm.numbers))
+    assert set(said.values()) == {"task: non-zero exit (3)"}
 
 
 def test_a_volume_with_other_options_is_named_and_not_written_to(swarm: RealSwarm) -> None:
@@ -214,8 +225,12 @@ def test_a_volume_with_other_options_is_named_and_not_written_to(swarm: RealSwar
         return f"type=volume,source=sized,target=/d,volume-driver=local,{options}"
 
     here = ("--constraint", f"node.hostname=={swarm.host(1)}")
-    swarm.docker(1, "service", "create", "--name", "old", *here, "--mount", mount("1m"), *SLEEP)
-    swarm.docker(1, "service", "create", "--name", "same", *here, "--mount", mount("1m"), *SLEEP)
+    swarm.docker(
+        1, "service", "create", BRIEFLY, "--name", "old", *here, "--mount", mount("1m"), *SLEEP
+    )
+    swarm.docker(
+        1, "service", "create", BRIEFLY, "--name", "same", *here, "--mount", mount("1m"), *SLEEP
+    )
     swarm.settled("same", 1)
     create = ("service", "create", "--detach", "--name", "new", *here)
     swarm.docker(1, *create, "--mount", mount("2m"), *SLEEP)

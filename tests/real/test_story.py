@@ -7,7 +7,7 @@ import pytest
 
 from tests.real.swarm import SLEEP, WEB, DockerError, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 EXAMPLES = Path(__file__).parents[2] / "compose-examples"
 #: What `stack services` must show of each example, on three nodes.

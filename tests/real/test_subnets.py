@@ -27,7 +27,7 @@ def swarm(lab: Lab, engine_bin: Path, tmp_path: Path) -> Iterator[RealSwarm]:
     token = ("--token", made.token("worker"))
     made.docker(2, "swarm", "join", *token, "--advertise-addr", _ADDRESSES[2], _ADDRESSES[1])
     yield made
-    made.reset()
+    made.power_off()
 
 
 def test_default_networks_leave_the_hosts_their_own(swarm: RealSwarm) -> None:

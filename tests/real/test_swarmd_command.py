@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.cli.output import parse_time
-from tests.real.swarm import COMMAND_S, SLEEP, RealSwarm
+from tests.real.swarm import BRIEFLY, COMMAND_S, SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
 
@@ -59,7 +59,9 @@ def test_a_service_gets_what_was_made_by_hand_and_other_files_by_an_update(
     swarmd(swarm, "config", "create", "site", "-", data="listen 80;")
 
     files = ("--secret", "source=pw,target=login,mode=0400", "--config", "site")
-    swarmd(swarm, "service", "create", "--name", "web", "--network", "back", *files, *SLEEP)
+    swarmd(
+        swarm, "service", "create", BRIEFLY, "--name", "web", "--network", "back", *files, *SLEEP
+    )
     assert read(swarm, "web", "/run/secrets/login") == "sesame"
     assert read(swarm, "web", "/site") == "listen 80;"
     pretty = swarmd(swarm, "service", "inspect", "--pretty", "web")

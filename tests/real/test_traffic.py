@@ -9,7 +9,7 @@ import pytest
 
 from tests.real.swarm import RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 PORT = 8080
 

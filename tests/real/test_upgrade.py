@@ -1,12 +1,13 @@
 """Hosts that run an earlier version are upgraded one after another, under a service that runs on."""
 
+import compileall
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import pytest
@@ -33,11 +34,26 @@ services:
 """
 
 
+@pytest.fixture(scope="module")
+def code_of(tmp_path_factory: pytest.TempPathFactory) -> Callable[[Path], Path]:
+    """A version's package, compiled once and not by each daemon."""
+
+    @cache
+    def code(version: Path) -> Path:
+        folder = unpacked(version / SOURCE, tmp_path_factory.mktemp(version.name))
+        assert compileall.compile_dir(folder, quiet=1)
+        return folder
+
+    return code
+
+
 @pytest.fixture
-def swarm(hosts: RealSwarm, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[RealSwarm]:
+def swarm(
+    hosts: RealSwarm, request: pytest.FixtureRequest, code_of: Callable[[Path], Path]
+) -> Iterator[RealSwarm]:
     """Two managers and a worker of the first version, or of the one that the test names."""
     hosts.reset()
-    code = unpacked(getattr(request, "param", FIRST) / SOURCE, tmp_path)
+    code = code_of(getattr(request, "param", FIRST))
     for daemon in hosts.daemons.values():
         daemon.source = code
     hosts.form(managers=2)

@@ -1,16 +1,15 @@
 """Controls a host's dockerd from outside: checks it, imports an image, stops it."""
 
 import signal
-import time
 from collections.abc import Collection
 from pathlib import Path
 from urllib.parse import urlencode
 
 from tools.lab.busybox import busybox_tar
-from tools.lab.processes import end, find
+from tools.lab.processes import comes_up, end, find
 from tools.lab.records import running_init
 from tools.lab.shell import LabError
-from tools.lab.unix_http import CALL_S, answers, call
+from tools.lab.unix_http import answers, call
 
 _IMPORT_S = 60.0
 _STOP_S = 60.0
@@ -33,15 +32,8 @@ class HostEngine:
 
     def await_answer(self, longest_s: float) -> None:
         """Raises LabError with the end of its log if it died or is silent for too long."""
-        deadline = time.perf_counter() + longest_s
-        began = time.perf_counter()
-        while not self.answers():
-            now = time.perf_counter()
-            # init needs a moment before there is a process to find.
-            is_dead = now - began > CALL_S and self.pid() is None
-            if is_dead or now > deadline or running_init(self._folder) is None:
-                raise LabError(f"{self.name}: dockerd does not answer\n{self._log_end()}")
-            time.sleep(0.05)
+        if not comes_up(self.answers, lambda: self.pid() is not None, longest_s):
+            raise LabError(f"{self.name}: dockerd does not answer\n{self._log_end()}")
 
     def pid(self) -> int | None:
         """PID of dockerd as seen from this machine, or None."""

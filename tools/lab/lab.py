@@ -153,6 +153,10 @@ class Lab:
             found.update(dict.fromkeys(matches))
         return list(found)
 
+    def with_engines(self) -> list[str]:
+        """Hosts that have an engine."""
+        return [name for name, host in self._record.hosts.items() if host.engine.program]
+
     def host_folder(self, host: str) -> Path:
         """Where a host keeps its `run`, `etc`, `docker` and logs."""
         return self.folder / host
@@ -212,7 +216,7 @@ class Lab:
         """Standard output of a command in a host.  Raises LabError if it fails and is checked."""
         try:
             done = subprocess.run(
-                self.command(host, argv),
+                self._plain_command(host, argv),
                 input=text,
                 capture_output=True,
                 text=True,
@@ -287,6 +291,17 @@ class Lab:
         self._underlay().limit(host, rate)
 
     # -- inside
+
+    def _plain_command(self, host: str, argv: Sequence[str]) -> list[str]:
+        """Like `command`, but it passes no signals on, and starts ten times as fast."""
+        init, here = self.init_pid(host), Path.cwd()
+        if init is None or not Path(f"/proc/{init}/root{here}").is_dir():
+            return self.command(host, argv)
+        return [
+            *("nsenter", f"--target={init}", "--net", "--uts", "--ipc", "--pid", "--mount"),
+            *("env", f"--chdir={here}", "--unset=DOCKER_HOST"),
+            *("setpriv", "--pdeathsig=KILL", "--", *argv),
+        ]
 
     @property
     def _record_path(self) -> Path:

@@ -1,4 +1,4 @@
-"""Daemons in a host, from outside: found by their command lines, and ended."""
+"""Daemons in a host, from outside: found by their command lines, waited for, and ended."""
 
 import contextlib
 import os
@@ -8,6 +8,9 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from tools.lab.linux import start_time
+
+#: A process that was started needs a moment to appear, and looking for it reads all of /proc.
+_LOOK_S = 2.0
 
 
 def find(init: int | None, is_wanted: Callable[[Collection[bytes]], bool]) -> int | None:
@@ -26,6 +29,21 @@ def find(init: int | None, is_wanted: Callable[[Collection[bytes]], bool]) -> in
             if is_here and is_wanted((process / "cmdline").read_bytes().split(b"\0")):
                 return int(process.name)
     return None
+
+
+def comes_up(answers: Callable[[], bool], exists: Callable[[], bool], longest_s: float) -> bool:
+    """Wait until a daemon that was just started answers; False if it is gone or takes longer."""
+    began = looked = time.perf_counter()
+    while not answers():
+        now = time.perf_counter()
+        if now - began > longest_s:
+            return False
+        if now - looked > _LOOK_S:
+            if not exists():
+                return False
+            looked = time.perf_counter()
+        time.sleep(0.05)
+    return True
 
 
 def end(pid: int, number: signal.Signals, longest_s: float) -> bool:

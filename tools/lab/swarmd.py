@@ -7,15 +7,14 @@ of the lab ends it.  Its state is on the host's disk and survives a power failur
 import json
 import signal
 import sys
-import time
 from collections.abc import Collection
 from pathlib import Path
 
 from tools.lab.clock import WallClock
 from tools.lab.lab import Lab
-from tools.lab.processes import end, find
+from tools.lab.processes import comes_up, end, find
 from tools.lab.shell import LabError
-from tools.lab.unix_http import CALL_S, answers, call
+from tools.lab.unix_http import answers, call
 
 _START_S = 60.0
 _END_S = 30.0
@@ -72,13 +71,8 @@ class HostSwarmd:
 
     def await_answer(self, longest_s: float = _START_S) -> None:
         """Raises LabError with the end of its log if it died or is silent for too long."""
-        began = time.perf_counter()
-        while not self.answers():
-            waited = time.perf_counter() - began
-            # sh and the interpreter need a moment before there is a daemon to find.
-            if waited > longest_s or (waited > CALL_S and self.pid() is None):
-                raise LabError(f"{self.host}: swarmd does not answer\n{self.log_end()}")
-            time.sleep(0.05)
+        if not comes_up(self.answers, lambda: self.pid() is not None, longest_s):
+            raise LabError(f"{self.host}: swarmd does not answer\n{self.log_end()}")
 
     def answers(self) -> bool:
         """Whether `/_ping` is answered now."""
