@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 import msgspec
 
 from swarmd.daemon.ports import Ports
-from swarmd.engine.archive import ArchiveVerifier, pinned_digest
+from swarmd.engine.archive import ArchiveVerifier, is_foreign, pinned_digest
 from swarmd.errors import EngineError, NotPermittedError, SwarmError, UnavailableError, WireError
 from swarmd.ports import Peer, Seconds
 from swarmd.wire.packed import pack, unpack
@@ -136,7 +136,23 @@ class Copies:
     async def find(self, image: str) -> str:
         """The id of this node's copy of a pinned image; empty if it has none."""
         held = await self._copy_of(pinned_digest(image))
-        return held.image_id if held else ""
+        if held is None:
+            return ""
+        # Earlier versions recorded whatever a manager sent.
+        is_wrong = not held.manifests and await self.platform_problem(image, held.image_id)
+        return "" if is_wrong else held.image_id
+
+    async def platform_problem(self, image: str, image_id: str) -> str:
+        """Why a manager's copy cannot stand for a pinned image; empty if it can.
+
+        An index has the same digest on all architectures.  An image id chooses one.
+        """
+        found = await self._engine.inspect_image(image_id) if "@" in image else None
+        if found is None or not found.architecture:
+            return ""
+        machine = (await self._engine.info()).architecture
+        is_wrong = is_foreign(found.architecture, machine)
+        return f"its image is for {found.architecture}, not {machine}" if is_wrong else ""
 
     async def record(self, image: str, image_id: str, manifests: Sequence[bytes] = ()) -> None:
         """Add a copy of a pinned image to the list, and drop those that were removed."""

@@ -14,12 +14,13 @@ from swarmd.agent.actions import Pull
 from swarmd.agent.assigned import SpecKey
 from swarmd.daemon.image_copies import Offer
 from swarmd.dispatcher.images import is_pre_pulling, needed, nodes_of, references
-from swarmd.engine.archive import pinned_digest
-from swarmd.errors import NotFoundError, NotPermittedError
+from swarmd.engine.archive import is_foreign, pinned_digest
+from swarmd.errors import NotFoundError, NotPermittedError, PreconditionError
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import StoredSpec
 from swarmd.model.settings import shares_image
 from swarmd.ports import Engine, Peer, Random
+from swarmd.ports.engine import EngineImage
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 
@@ -61,12 +62,20 @@ async def send_image(
     stored = await permitted_spec(view, planned, peer.node_id, unpack(payload, Pull).version)
     for reference in references(stored):
         if image := await engine.inspect_image(reference):
+            await _check_architecture(engine, image, view.node(peer.node_id))
             yield image.id.encode()
             async with contextlib.aclosing(engine.save_image(image.id)) as chunks:
                 async for chunk in chunks:
                     yield chunk
             return
     raise NotFoundError("image", stored.spec.image)
+
+
+async def _check_architecture(engine: Engine, image: EngineImage, node: Node | None) -> None:
+    """Raises PreconditionError.  A node that is like this manager may emulate as this one does."""
+    machine = node.description.platform.architecture if node and node.description else ""
+    if is_foreign(image.architecture, machine) and (await engine.info()).architecture != machine:
+        raise PreconditionError(f"its image is for {image.architecture}, not {machine}")
 
 
 async def find_source(

@@ -17,6 +17,7 @@ from swarmd.errors import (
     EngineError,
     NotFoundError,
     NotPermittedError,
+    PreconditionError,
     SwarmError,
 )
 from swarmd.model.names import is_mutable
@@ -167,11 +168,13 @@ class Images:
             contextlib.aclosing(link.stream(methods.COPY_IMAGE, pack(request))) as items,
         ):
             image_id = (await anext(items)).decode()
-            if await self._engine.inspect_image(image_id):
-                return image_id
-            # Another kind of image store gives the image another id.
-            image_id = await self._engine.load_image(items)
-        log.info("copied an image from a manager", extra={"image": pull.image, "from": address})
+            if not await self._engine.inspect_image(image_id):
+                # Another kind of image store gives the image another id.
+                image_id = await self._engine.load_image(items)
+                extra = {"image": pull.image, "from": address}
+                log.info("copied an image from a manager", extra=extra)
+        if pull.is_pinned and (problem := await self.copies.platform_problem(pull.image, image_id)):
+            raise PreconditionError(problem)
         return image_id
 
     async def offer_on(self, node: Node, offer: Offer) -> Source | None:

@@ -32,6 +32,8 @@ _PLATFORMS = {
     "armv6l": ("arm/v6", "arm/v5"),
     "armv5tel": ("arm/v5",),
 }
+#: The 32-bit programs that a 64-bit processor runs too.
+_NARROWER = {"x86_64": "386", "aarch64": "arm"}
 _SYNONYMS = {"arm": "arm/v7", "arm64/v8": "arm64", "amd64/v1": "amd64"}
 
 
@@ -64,6 +66,13 @@ def pinned_digest(reference: str) -> str:
     """The digest or image id in a reference; empty if it has only a tag."""
     digest = reference.rpartition("@")[2]
     return digest if DIGEST.fullmatch(digest) else ""
+
+
+def is_foreign(architecture: str, machine: str) -> bool:
+    """Whether an image's architecture is known not to run on a kernel's, short of emulation."""
+    if not architecture or machine not in _PLATFORMS:
+        return False
+    return architecture not in (_PLATFORMS[machine][0].partition("/")[0], _NARROWER.get(machine))
 
 
 def digest_of(data: bytes) -> str:

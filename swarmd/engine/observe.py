@@ -411,6 +411,7 @@ def problem(data: bytes) -> str:
 class _Image(msgspec.Struct, frozen=True, rename="pascal"):
     id: str
     repo_tags: tuple[str, ...] | None = None
+    architecture: str = ""
 
 
 def image(data: bytes) -> EngineImage:
@@ -418,7 +419,7 @@ def image(data: bytes) -> EngineImage:
     found = decoded(data, _Image)
     # The containerd store also lists here each digest by which the image was pulled.
     tags = tuple(name for name in found.repo_tags or () if "@" not in name)
-    return EngineImage(id=found.id, tags=tags)
+    return EngineImage(id=found.id, tags=tags, architecture=found.architecture)
 
 
 def pull_progress(line: bytes) -> tuple[str, str]:

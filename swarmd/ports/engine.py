@@ -136,6 +136,8 @@ class EngineImage(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     tags: tuple[str, ...] = ()
+    #: as Go names it, such as arm64; empty if the engine does not say
+    architecture: str = ""
 
 
 class Volume(msgspec.Struct, frozen=True, kw_only=True):

@@ -5,6 +5,7 @@ import json
 from collections.abc import AsyncIterator, Iterator
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.agent.actions import Pull
 from swarmd.daemon import methods, pre_pull
@@ -14,7 +15,7 @@ from swarmd.errors import EngineError, NotPermittedError
 from swarmd.model.node import Role
 from swarmd.model.task import Task
 from swarmd.ports import DiskSpace
-from swarmd.ports.engine import EngineImage
+from swarmd.ports.engine import EngineImage, EngineInfo
 from swarmd.sim.client import Client
 from swarmd.sim.engine import SimEngine
 from swarmd.sim.meters import IdleMeters
@@ -173,3 +174,35 @@ def test_a_pre_pull_from_a_follower_runs_one_forecast(monkeypatch: pytest.Monkey
         swarm.loop.run_until_complete(story())
     finally:
         swarm.end()
+
+
+@pytest.mark.parametrize("image", ["app", PINNED])
+def test_a_managers_image_of_another_architecture_is_not_used(
+    swarm: Swarm, monkeypatch: pytest.MonkeyPatch, image: str
+) -> None:
+    """The manager holds back a tag.  The node refuses a digest even from a manager like itself."""
+
+    async def inspect(self: Engine, reference: str) -> EngineImage | None:
+        found = await SimEngine.inspect_image(self, reference)
+        return found and EngineImage(id=found.id, architecture="arm64")
+
+    async def info(self: Engine) -> EngineInfo:
+        found = await SimEngine.info(self)
+        is_arm = self._state.name == "h1" and image == "app"
+        return replace(found, architecture="aarch64") if is_arm else found
+
+    async def load(self: Engine, _archive: AsyncIterator[bytes]) -> str:
+        self._state.images.add("copy")
+        return "copy"
+
+    for name, method in (("inspect_image", inspect), ("info", info), ("load_image", load)):
+        monkeypatch.setattr(Engine, name, method)
+    monkeypatch.setattr(Engine, "image_manifests", SimEngine.image_manifests)
+    swarm.first.engine.images.add(image)
+    assert "its image is for arm64, not x86_64" in first_task(swarm, "a", image).status.err
+
+    receiver = swarm.world.machines[3]
+    copies = receiver.daemon.node.images.copies
+    receiver.engine.images.add("copy")
+    swarm.loop.run_until_complete(copies.record(PINNED, "copy"))
+    assert not swarm.loop.run_until_complete(copies.find(PINNED)), "an older version's record"
