@@ -11,6 +11,7 @@ from swarmd.compose.reader import IN_DEPLOY, SECTIONS
 _MOVED = {
     **{key: ".".join(("deploy", *path)) for key, path in IN_DEPLOY.items()},
     "env_file": "environment",
+    "label_file": "labels",
     "restart": "deploy.restart_policy",
 }
 #: Notes on a key that counts all the same.

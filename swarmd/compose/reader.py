@@ -73,6 +73,8 @@ class Reader:
         if environment:
             found["environment"] = {name: environment[name] for name in sorted(environment)}
         found.pop("env_file", None)
+        if labels := self._file_labels(found.pop("label_file", []), at / "label_file"):
+            found["labels"] = labels | dict(shapes.mapped(found.get("labels", {}), at))
         if "volumes" in found:
             found["volumes"] = self._mounts(found["volumes"], at / "volumes")
         deploy = shapes.mapped(found.get("deploy", {}), at / "deploy")
@@ -120,6 +122,13 @@ class Reader:
             found.update(self._from_file(shapes.mapped(entry, at), at / "env_file"))
         found.update(self._filled(shapes.mapped(service.get("environment", {}), at)))
         return found
+
+    def _file_labels(self, paths: Json, at: Place) -> dict[str, Json]:
+        """The files have the form of an `env_file`.  Later ones win."""
+        found: dict[str, Json] = {}
+        for path in shapes.listed(paths, at):
+            found.update(self._from_file({"path": path}, at))
+        return {name: value or "" for name, value in found.items()}
 
     def _from_file(self, entry: Mapping[str, Json], at: Place) -> dict[str, Json]:
         path = str(entry.get("path", ""))

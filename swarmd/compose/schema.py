@@ -247,6 +247,8 @@ _DEPLOY = fields(
     keeps=("replicas", "update_config", "rollback_config", "restart_policy"),
 )
 _NOT_PRIVILEGED = "containers of a service have no such privileges in a swarm"
+_NO_HOOKS = "tasks have no hooks: move the commands into the entrypoint"
+_NO_MODELS = "a swarm has no model runner: run the model as a service"
 #: One service.
 SERVICE = fields(
     {
@@ -302,6 +304,7 @@ SERVICE = fields(
         "ipc": _unsupported(_NOT_PRIVILEGED),
         "isolation": text,
         "labels": pairs,
+        "label_file": shapes.strings,
         "links": _translated,
         "logging": fields({"driver": text, "options": options}),
         "mac_address": _unsupported(_ON_ALL_NODES),
@@ -309,6 +312,7 @@ SERVICE = fields(
         "mem_reservation": shapes.size,
         "mem_swappiness": _unsupported("services of a swarm cannot set it"),
         "memswap_limit": _swap,
+        "models": _unsupported(_NO_MODELS),
         "network_mode": _translated,
         "networks": _networks,
         "oom_kill_disable": _unsupported("services of a swarm cannot set it"),
@@ -316,9 +320,14 @@ SERVICE = fields(
         "pids_limit": _pids,
         "platform": _ignored("nodes are chosen by what the image offers; see placement"),
         "ports": ports,
+        "post_start": _unsupported(_NO_HOOKS),
+        "pre_start": _unsupported("run these steps as a job, and name it in `depends_on`"),
+        "pre_stop": _unsupported(_NO_HOOKS),
         "privileged": _translated,
         "profiles": unique,
+        "provider": _unsupported("a swarm runs only containers: name an `image`"),
         "pull_policy": _ignored("images are pulled by the nodes that need them"),
+        "pull_refresh_after": _ignored("images are pulled by the nodes that need them"),
         "read_only": boolean,
         # Honoured in place of deploy.restart_policy; `load` notes it if both are there.
         "restart": text,
@@ -335,6 +344,7 @@ SERVICE = fields(
         "tmpfs": _translated,
         "tty": boolean,
         "ulimits": named(_ulimit),
+        "use_api_socket": _unsupported("mount the socket in `volumes`"),
         "user": text,
         "oom_score_adj": integer,
         "userns_mode": _unsupported("the engine's default is used"),
@@ -408,6 +418,7 @@ FILE = fields(
         "volumes": named(or_null(_VOLUME)),
         "secrets": named(_SECRET),
         "configs": named(_CONFIG),
+        "models": _unsupported(_NO_MODELS),
     },
     keeps=("services",),
     needs=("services",),

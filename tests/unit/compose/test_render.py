@@ -1,5 +1,6 @@
 import json
 
+import pytest
 from hypothesis import given, settings, strategies
 
 from swarmd.compose import Loaded, load, specs
@@ -147,3 +148,24 @@ def test_any_model_survives_printing(services: dict[str, object]) -> None:
     text = json.dumps({"services": services}, ensure_ascii=False).replace("\\u007f", "")
     found = load([("f.yml", text)], {}, interpolate=False)
     assert _again(found).model == found.model
+
+
+def test_label_files_give_labels_that_the_services_own_override() -> None:
+    files = {"a": "# why\ncom.example.one=a\ntwo=a\nthree=a\n", "b": "two=b\n"}
+    text = service("label_file: [a, b]\nlabels: {three: own}")
+    found = loaded(text, read_file=files.__getitem__).model["services"]["web"]
+    assert found["labels"] == {"com.example.one": "a", "two": "b", "three": "own"}
+    assert "label_file" not in found
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *(f"{hook}: [{{command: x}}]" for hook in ("pre_start", "post_start", "pre_stop")),
+        *("use_api_socket: true", "pull_refresh_after: 1h", "provider: {type: x}", "models: [m]"),
+    ],
+)
+def test_a_current_key_of_compose_without_effect_gets_a_note(line: str) -> None:
+    notes = loaded(service(line) + "\nmodels: {m: {model: x}}\n").notes
+    assert len(notes) == 2
+    assert line.partition(":")[0] in str(notes[0])
