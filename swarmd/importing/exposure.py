@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Pod, identity, namespace
-from swarmd.importing.stack import Stack, slug
+from swarmd.importing.stack import Stack, inert, slug
 from swarmd.model.settings import PORT_MAP
 
 #: Labels that Kubernetes adds to each pod of a StatefulSet.
@@ -51,7 +51,8 @@ def separate_namespaces(stack: Stack, pods: Sequence[Pod]) -> None:
                 aliases[:] = [alias for alias in aliases if alias != name]
             full = " or ".join(f"{name}.{space}" for space in spaces)
             stack.steps.append(
-                f"Point clients of {name} at {full}, or import each namespace into its own stack."
+                f"Point clients of {inert(name)} at {inert(full)}, "
+                "or import each namespace into its own stack."
             )
         elif any(pod.main.name == name and pod.namespace not in spaces for pod in pods):
             _ask_rename(stack, name, targets[0])
@@ -63,7 +64,9 @@ def _aliases(pod: Pod) -> list[str]:
 
 
 def _ask_rename(stack: Stack, name: str, meant: Pod) -> None:
-    stack.steps.append(f"Rename the service {name}: clients mean {meant.main.name} by that name.")
+    stack.steps.append(
+        f"Rename the service {inert(name)}: clients mean {meant.main.name} by that name."
+    )
 
 
 def is_headless(service: Field) -> bool:
@@ -82,9 +85,13 @@ def _ask_one_task(stack: Stack, service: Field, pods: Sequence[Pod]) -> bool:
         if ordinal and kind == "StatefulSet" and is_meant:
             service.left_out("it selects one pod, and an alias stands for all tasks")
             task = f"{slug(own)}-{ordinal}"
-            stack.steps.append(f"Point clients of {name} at {task}, with the container's port.")
+            stack.steps.append(
+                f"Point clients of {inert(name)} at {inert(task)}, with the port of the container."
+            )
             if service["spec.type"].text() in ("NodePort", "LoadBalancer"):
-                stack.steps.append(f"Publish a proxy to {task} for clients outside the swarm.")
+                stack.steps.append(
+                    f"Publish a proxy to {inert(task)} for clients outside the swarm."
+                )
             return True
     return False
 
@@ -93,10 +100,10 @@ def _leave_out(stack: Stack, service: Field, *, is_on_host: bool) -> None:
     name = service["metadata.name"].text()
     if other := service["spec.externalName"].text():
         service.left_out("an alias cannot point outside the stack")
-        stack.steps.append(f"Point clients of {name} at {other}.")
+        stack.steps.append(f"Point clients of {inert(name)} at {inert(other)}.")
     elif is_on_host:
         service.left_out("its pods use the host's network")
-        stack.steps.append(f"Point clients of {name} at the nodes' addresses.")
+        stack.steps.append(f"Point clients of {inert(name)} at the addresses of the nodes.")
     else:
         service.left_out("it selects no imported workload")
 
@@ -106,12 +113,14 @@ def _headless(service: Field, pod: Pod) -> None:
     is_published = any(port["mode"] == "ingress" for port in main.body.get("ports", ()))
     if is_published or PORT_MAP in main.at("deploy").get("labels", ()):
         source.left_out(f"published and mapped ports need a virtual IP: resolve tasks.{name}")
-        pod.stack.steps.append(f"Point clients that need all addresses of {name} at tasks.{name}.")
+        pod.stack.steps.append(
+            f"Point clients that need all addresses of {inert(name)} at tasks.{inert(name)}."
+        )
     else:
         source.to("deploy.endpoint_mode")
         main.put("deploy.endpoint_mode", "dnsrr")
     early = service["spec.publishNotReadyAddresses"].left_out("only healthy tasks have names")
-    if early.flag() and "healthcheck" in main.body:
+    if early.flag() and "test" in main.body.get("healthcheck", {}):
         pod.stack.steps.append(
             f"Remove the healthcheck of {main.name} if it passes only after tasks found each other."
         )
@@ -137,7 +146,7 @@ def _map(pod: Pod, service: Field, port: Field, target: int) -> None:
     if not pod.main.map_port(number or target, target, port["protocol"].text("tcp").lower()):
         port["targetPort"].left_out("a port can be mapped only once, and only for TCP and UDP")
         pod.stack.steps.append(
-            f"Point clients of {name}:{number} at port {target} of tasks.{name}."
+            f"Point clients of {inert(name)}:{number} at port {target} of tasks.{inert(name)}."
         )
     elif number != target:
         port["targetPort"].to(f"the label {PORT_MAP} of {pod.main.name}")

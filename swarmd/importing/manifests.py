@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 
 from swarmd.importing.fields import Field
-from swarmd.importing.stack import Section, Stack, size
+from swarmd.importing.stack import Section, Stack, inert, size
 
 _UNITS = {
     **{unit: Fraction(1000) ** power for power, unit in enumerate([*"num", "", *"kMGTPE"], -3)},
@@ -52,7 +52,7 @@ class Pod:
     def ask_for(self, kind: str, name: str, source: Field) -> None:
         """Leave out a field that refers to an object that the input lacks."""
         source.left_out(f"the {kind} {name} is not in the input")
-        self.stack.steps.append(f"Import again together with the {kind} {name}.")
+        self.stack.steps.append(f"Import again together with the {inert(kind)} {inert(name)}.")
 
     def security(self, container: Field, key: str) -> Field:
         """A field of the container's security context, or else of the pod's."""

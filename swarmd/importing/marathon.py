@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from swarmd.importing import marathon_tasks as tasks
 from swarmd.importing.fields import Field, Table, reasons_by_key
-from swarmd.importing.stack import Section, Stack, cores, image, literal, size
+from swarmd.importing.stack import Section, Stack, cores, image, inert, literal, size
 from swarmd.model import settings
 
 _REASONS = reasons_by_key(
@@ -95,7 +95,7 @@ def _walk(stack: Stack, one: Field, base: str, above: list[tuple[Field, str]]) -
     containers = one["containers"].each()
     if not all([c["image.id"] for c in containers] or [one["container.docker.image"]]):
         one.left_out(_NO_IMAGE)
-        stack.steps.append(f"Add a service for {path}, which has no Docker image.")
+        stack.steps.append(f"Add a service for {inert(path)}, which has no Docker image.")
         return []
     one["id"].required()
     service = stack.service(one["id"], path)
@@ -104,7 +104,7 @@ def _walk(stack: Stack, one: Field, base: str, above: list[tuple[Field, str]]) -
     service.at("environment").update(MARATHON_APP_ID=literal(path), **_TASK_VARIABLES)
     downloads = (one["fetch"], one["uris"], *(container["artifacts"] for container in containers))
     if any(source.each() for source in downloads):
-        stack.steps.append(f"Put the files that {path} downloads into its image.")
+        stack.steps.append(f"Put the files that {inert(path)} downloads into its image.")
     (_pod if containers else _app)(stack, one, service)
     return [_Imported(path, service, needs)]
 

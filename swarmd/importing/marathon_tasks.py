@@ -5,7 +5,7 @@ import re
 from collections.abc import Mapping, Sequence
 
 from swarmd.importing.fields import Field
-from swarmd.importing.stack import Section, Stack, literal, slug
+from swarmd.importing.stack import Section, Stack, inert, literal, slug
 from swarmd.model.settings import STICKY
 
 #: Where Mesos mounts the task's directory; relative paths start there.
@@ -83,7 +83,9 @@ def _virtual_ips(
             label.to(f"the address {name}:{match[2]}")
         else:
             label.left_out("the swarm chooses addresses, and maps a port only once")
-            stack.steps.append(f"Point clients of {label.text()} at {service.name}:{target}.")
+            stack.steps.append(
+                f"Point clients of {inert(label.text())} at {service.name}:{target}."
+            )
 
 
 def _host_port(service: Section, target: int, published: int, protocol: str) -> None:

@@ -2,7 +2,7 @@
 
 from swarmd.importing.fields import Field, Table
 from swarmd.importing.manifests import Pod, memory, quantity
-from swarmd.importing.stack import Section, cores, image, size
+from swarmd.importing.stack import Section, cores, image, inert, size
 from swarmd.importing.storage import mounts_only_files, translate_mounts
 from swarmd.importing.variables import ContainerVariables
 from swarmd.model.settings import PRIORITY, TOLERATE
@@ -84,7 +84,7 @@ def translate_pod(pod: Pod) -> None:
         if pod.mode == "replicated-job":
             one.left_out("a job has only one container")
             pod.stack.steps.append(
-                f"Move the container {one['name'].text()} into {main.name}'s image."
+                f"Move the container {inert(one['name'].text())} into the image of {main.name}."
             )
         else:
             pod.sidecars.append(_extra_service(pod, one))
@@ -120,7 +120,9 @@ def _init_job(pod: Pod, container: Field) -> Section | None:
     if is_local or not mounts_only_files(pod, container):
         container.left_out("it has to run before each task: move its work into the entrypoint")
         name = container["name"].text()
-        pod.stack.steps.append(f"Move the init container {name} into {pod.main.name}'s entrypoint.")
+        pod.stack.steps.append(
+            f"Move the init container {inert(name)} into the entrypoint of {pod.main.name}."
+        )
         return None
     job = _extra_service(pod, container)
     job.copy(pod.spec, _NETWORK)
@@ -173,6 +175,7 @@ def _health_check(
         if probe and (test := _test(pod, probe, variables)):
             break
     else:
+        service.put("healthcheck.disable", value=True)  # Kubernetes ignores the image's own
         return
     start = probe["initialDelaySeconds"].to("healthcheck.start_period").count()
     if startup := container["startupProbe"]:

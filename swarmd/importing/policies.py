@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from swarmd.importing.affinity import selects
 from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Pod, identity, pod_count
-from swarmd.importing.stack import Stack
+from swarmd.importing.stack import Stack, inert
 from swarmd.model import settings
 
 _HIGHEST = 999_999_999
@@ -70,6 +70,8 @@ def add_step(stack: Stack, left_out: Field) -> None:
     kind, name = identity(left_out)
     spec = left_out["spec"].value
     if kind in _STEPS:
-        stack.steps.append(_STEPS[kind].format(kind, name))
+        stack.steps.append(_STEPS[kind].format(kind, inert(name)))
     elif isinstance(spec, dict) and spec.keys() & {"template", "replicas", "instances"}:
-        stack.steps.append(f"Replace the {kind} {name}: it needs a Kubernetes controller.")
+        stack.steps.append(
+            f"Replace the {inert(kind)} {inert(name)}: it needs a Kubernetes controller."
+        )

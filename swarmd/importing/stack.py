@@ -200,13 +200,13 @@ class Stack:
             asked = _shell_name(f"{asked}_{service.name}".upper())
         service.at("environment")[name] = ShellVariable(asked)
         source.to("environment; the value comes from the shell that deploys")
-        self.steps.append(f"export {asked}=VALUE  # {origin}")
+        self.steps.append(f"export {asked}=VALUE  # {inert(origin)}")
 
     def ask_grants(self, service: Section) -> None:
         """Add a step for each kind of host access that the service needs."""
         for grant in ("privileged", "gpus"):
             if service.body.get(grant):
-                self.steps.append(f"Start the nodes' daemons with `--allow {grant}`.")
+                self.steps.append(f"Start swarmd on the nodes with `--allow {grant}`.")
 
     def volume(self, *words: str, namespace: str = "") -> str:
         """Declare the volume that the words identify, and return its key.
@@ -247,6 +247,11 @@ class Stack:
         url = "".join(f"--header {shlex.quote(header)} " for header in headers) + url
         wget = "wget --no-check-certificate" if scheme == "https" else "wget"
         return ["CMD-SHELL", f"curl -fsko /dev/null {url} || {wget} -qO /dev/null {url}"]
+
+
+def inert(text: str) -> str:
+    """A text of the input, for a sentence among the steps.  Users paste those into a shell."""
+    return re.sub(r"[^\w.,:/@+= -]", "?", text)
 
 
 def _shell_name(name: str) -> str:

@@ -6,7 +6,7 @@ import shlex
 
 from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Pod, data_of, identity, namespace, quantity
-from swarmd.importing.stack import Section, Stack, hashed
+from swarmd.importing.stack import Section, Stack, hashed, inert
 from swarmd.model import settings
 
 #: The prefix of a reference's key → the kind that it refers to, and the section of the stack.
@@ -69,7 +69,7 @@ def _report_mount(pod: Pod, service: Section, mount: Field, target: str) -> None
         mount[key].to(f"a mount at {target}")
     if mount["subPathExpr"].left_out("a mount's source cannot use variables").text():
         pod.stack.steps.append(
-            f"Check the mount at {target} of {service.name}: it now shows the whole volume."
+            f"Check the mount at {inert(target)} of {service.name}: it now shows the whole volume."
         )
 
 
@@ -100,7 +100,7 @@ def _directory(pod: Pod, service: Section, mount: Field, volume: Field, target: 
     elif volume.entries().keys() - {"name", "emptyDir"}:
         for one in (mount, volume):
             one.left_out("this type of volume needs Kubernetes")
-        stack.steps.append(f"Give {service.name} a volume at {target}.")
+        stack.steps.append(f"Give {service.name} a volume at {inert(target)}.")
         return
     elif _is_shared(pod, mount):
         source = stack.pod_volume(*name, part)
@@ -122,8 +122,8 @@ def _note_part(stack: Stack, volume: tuple[str, ...], part: str) -> None:
         outer, inner = sorted((part, other))
         if not outer or inner.startswith(f"{outer}/"):
             stack.steps.append(
-                f"The subPath {inner} of {volume[-1]} became a volume of its own. If mounts must "
-                "share it, give them one volume and use `volume.subpath`."
+                f"The subPath {inert(inner)} of {inert(volume[-1])} became a volume of its own. "
+                "If mounts must share it, give them one volume and use `volume.subpath`."
             )
     parts.add(part)
 
@@ -147,8 +147,8 @@ def _scratch(
     empty.to("an anonymous volume without a size limit")
     if _owner(service) and posixpath.normpath(target) not in _WORLD_WRITABLE:
         pod.stack.steps.append(
-            f"Unless the image of {service.name} has a writable {target}, change that mount to "
-            "`type: tmpfs` and `tmpfs: {mode: 01777}`."
+            f"Unless the image of {service.name} has a writable {inert(target)}, "
+            "change that mount to `type: tmpfs` and `tmpfs: {mode: 01777}`."
         )
     return "volume", {}
 
@@ -187,7 +187,7 @@ def _keep_with_claim(pod: Pod, claim: Field) -> None:
     users.add(pod.main.name)
     if len(users) > 1 or pod.mode != "replicated" or pod.main.at("deploy").get("replicas", 1) > 1:
         pod.stack.steps.append(
-            f"Give the volume {claim.text()} a shared driver such as NFS, or constrain its "
+            f"Give the volume {inert(claim.text())} a shared driver such as NFS, or constrain its "
             "services to one node."
         )
     if found := pod.find("PersistentVolumeClaim", claim.text()):
@@ -203,9 +203,10 @@ def _ask_slot_volume(pod: Pod, claim: str, source: str) -> None:
             if match := re.fullmatch(re.escape(f"{name}-{owner}-") + "([0-9]{1,9})", claim):
                 slot = int(match[1]) + 1
                 pod.stack.steps.append(
-                    f"The volume {source} of {pod.main.name} starts empty. To reach the data of "
-                    f"{owner}-{match[1]}, give it the `name` of the volume {name} of slot {slot} "
-                    f"of {owner} (see `docker volume ls`), and constrain {pod.main.name} to that node."
+                    f"The volume {inert(source)} of {pod.main.name} starts empty. To reach the "
+                    f"data of {inert(owner)}-{match[1]}, give it the `name` of the volume "
+                    f"{inert(name)} of slot {slot} of {inert(owner)} (see `docker volume ls`), "
+                    f"and constrain {pod.main.name} to that node."
                 )
 
 

@@ -10,7 +10,7 @@ from typing import Any
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Field, Table, reasons_by_key
 from swarmd.importing.listed import check_lists
-from swarmd.importing.stack import Section, Stack, cores, size, slug
+from swarmd.importing.stack import Section, Stack, cores, inert, size, slug
 from swarmd.lib.golang import duration_text
 from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
 from swarmd.model.port_addresses import HOST_IP, from_label
@@ -304,7 +304,7 @@ class _Swarm:
         if self._is_own(spec.value) or owner not in stacks:
             return False
         spec.left_out(f"it belongs to the stack {owner}")
-        self._stack.steps.append(f"Import and deploy the stack {owner} first.")
+        self._stack.steps.append(f"Import and deploy the stack {inert(owner)} first.")
         return True
 
     def _files(self, service: Section, container: Field) -> None:
@@ -344,7 +344,9 @@ class _Swarm:
             source.to(f"the same volume, and a constraint to {min(hosts)}, which has its data")
         else:
             where = ", ".join(sorted(hosts)) or "unknown"
-            self._stack.steps.append(f"Constrain {service.name} to its volumes' hosts ({where}).")
+            self._stack.steps.append(
+                f"Constrain {service.name} to the hosts of its volumes ({inert(where)})."
+            )
 
     def add_rest(self) -> None:
         """Declare configs and secrets, and report unused networks and the labels of nodes."""

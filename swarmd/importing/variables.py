@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Pod, data_of, namespace, quantity
-from swarmd.importing.stack import EMPTY, Section, literal
+from swarmd.importing.stack import EMPTY, Section, inert, literal
 
 #: The prefix of a reference's key → the kind that it refers to.
 _KINDS = {"configMap": "ConfigMap", "secret": "Secret"}
@@ -69,7 +69,8 @@ class ContainerVariables:
                 continue
             if name in self._values:
                 self._pod.stack.steps.append(
-                    f"Replace $({name}) in {self._service.name}: let a shell expand the variable."
+                    f"Replace the reference to {inert(name)} in {self._service.name}: "
+                    "let a shell expand the variable."
                 )
             found.append(_Part(piece))
         if sum(len(part.text) + 1 for part in found) > _MAX_LENGTH:
@@ -82,7 +83,8 @@ class ContainerVariables:
             self._values[name] = None
             entry.left_out("a variable cannot hold binary data")
             self._pod.stack.steps.append(
-                f"If {self._service.name} needs the binary data of {name}, mount it as a file."
+                f"If {self._service.name} needs the binary data of {inert(name)}, "
+                "mount it as a file."
             )
             return
         self._values[name] = [_Part(text, is_secret=is_secret)]
@@ -124,7 +126,7 @@ class ContainerVariables:
             variable.left_out(f"no template gives this value: set {name} in the entrypoint")
             is_address = source["fieldRef.fieldPath"].text().startswith("status.podIP")
             self._pod.stack.steps.append(
-                f"If {self._service.name} needs {name}, set it in the entrypoint"
+                f"If {self._service.name} needs {inert(name)}, set it in the entrypoint"
                 + (", from `hostname -i`." if is_address else ".")
             )
 

@@ -141,7 +141,7 @@ def container_request(
     is_modern = place.api_version >= ALL_NETWORKS_AT_CREATE
     joined = tuple(e for e in networks.endpoints if e.network not in _ALONE)
     at_create = joined if is_modern else joined[:1]
-    host_config = _host_config(task, spec, networks, fields, files_at)
+    host_config = _capped(_host_config(task, spec, networks, fields, files_at), place)
     body = CreateBody(
         image=image or container.image,
         labels=_labels(task, spec, place),
@@ -283,6 +283,13 @@ def _claimed(resources: tuple[GenericResource, ...]) -> list[str]:
         elif counted := resource.discrete_resource_spec:
             values.setdefault(counted.kind, []).append(str(counted.value))
     return [f"DOCKER_RESOURCE_{kind.upper()}={','.join(found)}" for kind, found in values.items()]
+
+
+def _capped(config: HostConfig, place: ContainerHost) -> HostConfig:
+    """The engine refuses a CPU limit above the node's cores, which would limit nothing."""
+    cores = place.description.resources.nano_cpus
+    is_above = 0 < cores < config.nano_cpus
+    return msgspec.structs.replace(config, nano_cpus=cores) if is_above else config
 
 
 def _host_config(

@@ -119,7 +119,7 @@ def test_variables_expand_secrets_and_fields_of_the_pod() -> None:
     found, stack = imported(app("a", container), manifest("Secret", "s", stringData={"k": "pw"}))
     assert stack.files["a.env"] == b"PW=pw\nURL=u:pw@{{.Task.Name}}/$(PW)$(X)\n"
     assert found["a"]["command"] == ["$$(URL)", "2"]
-    assert stack.steps == ["Replace $(URL) in a: let a shell expand the variable."]
+    assert stack.steps == ["Replace the reference to URL in a: let a shell expand the variable."]
 
 
 def test_different_secrets_come_from_different_variables_of_the_shell() -> None:
@@ -231,7 +231,7 @@ def test_a_line_break_in_the_input_does_not_split_a_step(
     source = tmp_path / "a.json"
     source.write_text(json.dumps(app(container={"env": [from_secret("s\ndate")]})))
     assert run(["import", "-o", str(tmp_path / "stack.yml"), str(source)]) == 0
-    assert "# the key k of the Secret s\\ndate in default\n" in capsys.readouterr().out
+    assert "# the key k of the Secret s?date in default\n" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(("name", "asked"), [("db.pw", "IMPORTED_db_pw"), ("2FA", "IMPORTED_2FA")])

@@ -40,7 +40,7 @@ def test_kubernetes_workloads_become_services() -> None:
         {"target": 80, "published": 30080, "protocol": "tcp", "mode": "ingress"}
     ]
     assert web["depends_on"] == {"web-wait": {"condition": "service_completed_successfully"}}
-    assert "healthcheck" not in web
+    assert web["healthcheck"] == {"disable": True}
     assert "use --network-checks" in text
     assert services["web-copy"]["network_mode"] == "service:web"
     assert db["volumes"][0]["per"] == "slot"

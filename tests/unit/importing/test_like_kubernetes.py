@@ -128,3 +128,20 @@ def test_a_host_port_keeps_its_address() -> None:
     text = f"{POD}    ports: [{{containerPort: 80, hostPort: 8080, hostIP: 127.0.0.1}}]\n"
     (port,) = imported(text)[0]["a"]["ports"]
     assert (port["host_ip"], port["published"], port["mode"]) == ("127.0.0.1", 8080, "host")
+
+
+@pytest.mark.parametrize("container", [{}, {"livenessProbe": {"httpGet": {"port": 80}}}])
+def test_the_images_own_health_check_does_not_apply(container: dict[str, Any]) -> None:
+    assert imported(app(container=container))[0]["a"]["healthcheck"] == {"disable": True}
+
+
+def test_no_name_of_the_input_is_shell_syntax_among_the_steps() -> None:
+    name = "x$(id)`id`;'\"|&>"
+    container = {
+        "envFrom": [{"secretRef": {"name": name}}],
+        "env": [{"name": "PW", "valueFrom": {"secretKeyRef": {"name": name, "key": name}}}],
+    }
+    outside = manifest("Service", name, spec={"externalName": name})
+    steps = imported(app(container=container), manifest("Ingress", name), outside)[1].steps
+    assert sum("x??id??id?" in step for step in steps) == 4
+    assert "(id)" not in "".join(steps)

@@ -8,7 +8,7 @@ import pytest
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.devices import mac_of
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, ServiceID, TaskID, Version
-from swarmd.model.node import NodeDescription
+from swarmd.model.node import NodeDescription, Resources
 from swarmd.model.spec import (
     SECOND,
     BindOptions,
@@ -450,3 +450,14 @@ def test_secrets_and_configs_are_mounted_after_the_users_own_mounts() -> None:
         },
         {"Type": "bind", "Source": "/memory/t1/1", "Target": "/etc/x", "ReadOnly": True},
     ]
+
+
+@pytest.mark.parametrize(("limit", "given"), [(1, 1), (4, 2)])
+def test_a_cpu_limit_is_capped_at_the_nodes_cores(limit: int, given: int) -> None:
+    description = NodeDescription(resources=Resources(nano_cpus=2 * 10**9))
+    place = msgspec.structs.replace(PLACE, description=description)
+    resources = ResourceRequirements(limits=Limits(nano_cpus=limit * 10**9))
+    made = container_request(
+        TASK, spec(ContainerSpec(image="a"), resources=resources), place, ALONE
+    )
+    assert msgspec.json.decode(made.body)["HostConfig"]["NanoCpus"] == given * 10**9
