@@ -7,6 +7,9 @@ and the reason.
 
 import base64
 import json
+import os
+
+import click
 
 from swarmd.cli.client import ApiError, Client, path
 from swarmd.cli.output import Json, image_name
@@ -23,22 +26,48 @@ _CREDENTIALS = ("username", "password", "identitytoken", "serveraddress")
 def auth_header(image: str) -> dict[str, str]:
     """The header that carries the credentials stored by `docker login` for the image's registry.
 
+    As in the docker command, those in DOCKER_AUTH_CONFIG come first.  Without credentials there is
+    no header, so a service keeps those that it has.
+
     Raises UnavailableError if they cannot be read, as when the program that keeps them is missing.
     """
     from docker import auth, errors  # noqa: PLC0415 - 150 ms, and only wanted with --with-registry-auth
 
     registry = registry_of(image)
     try:
-        config = auth.load_config()
-        found = auth.resolve_authconfig(config, registry) or {}
+        found = (
+            auth.AuthConfig({"auths": _from_variable()}).resolve_authconfig(registry)
+            or auth.resolve_authconfig(auth.load_config(), registry)
+            or {}
+        )
     except errors.DockerException as error:
         raise UnavailableError(f"error getting credentials: {error}") from error
     # docker-py capitalises what comes from a credential store, and writes the rest small.
     given = {name.lower(): value for name, value in found.items() if value}
     credentials = {name: given[name] for name in _CREDENTIALS if name in given}
+    if credentials.keys() <= {"serveraddress"}:
+        return {}
     credentials.setdefault("serveraddress", registry)
     text = base64.urlsafe_b64encode(json.dumps(credentials).encode()).decode()
     return {"X-Registry-Auth": text}
+
+
+def _from_variable() -> dict[str, dict[str, str]]:
+    """The credentials in DOCKER_AUTH_CONFIG, by registry."""
+    found = {}
+    try:
+        config = json.loads(os.environ.get("DOCKER_AUTH_CONFIG") or "{}")
+        for address, entry in config.get("auths", {}).items():
+            username, password = base64.b64decode(entry["auth"]).decode().split(":", 1)
+            found[address] = {"username": username, "password": password, "serveraddress": address}
+    except (ValueError, KeyError, TypeError, AttributeError):
+        click.echo(
+            "WARNING: DOCKER_AUTH_CONFIG is ignored. It must have the form "
+            '{"auths": {"REGISTRY": {"auth": "BASE64 OF USER:PASSWORD"}}}',
+            err=True,
+        )
+        return {}
+    return found
 
 
 def tagged(spec: Json) -> Json:

@@ -17,6 +17,7 @@ _HUB = "https://index.docker.io/v1/"
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A folder with Docker's settings, which is also where programs are looked for."""
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.delenv("DOCKER_AUTH_CONFIG", raising=False)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
     return tmp_path
 
@@ -69,4 +70,30 @@ def test_a_first_part_with_a_capital_is_a_host_and_gets_nothing_of_docker_hub(ho
     """An engine pulls `Acme/app` from the host `Acme`."""
     _configured(home, auths={_HUB: {"auth": base64.b64encode(b"ann:pw").decode()}})
     assert (registry_of("Acme/app"), registry_of("acme/app")) == ("Acme", "docker.io")
-    assert _sent("Acme/app") == {"serveraddress": "Acme"}
+    assert auth_header("Acme/app") == {}
+
+
+def test_credentials_in_the_variable_come_first(
+    home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _configured(home, credsStore="safe")
+    _keeps(home, "ann", "pw")
+    entry = {"auth": base64.b64encode(b"ci:a:b").decode()}
+    monkeypatch.setenv(
+        "DOCKER_AUTH_CONFIG", json.dumps({"auths": {"r.example": entry, _HUB: entry}})
+    )
+    for image, address in (("r.example/app", "r.example"), ("app", _HUB)):
+        assert _sent(image) == {"username": "ci", "password": "a:b", "serveraddress": address}
+    assert _sent("other.example/app")["username"] == "ann"
+
+
+@pytest.mark.usefixtures("home")
+@pytest.mark.parametrize(
+    "text", ["{", "[]", '{"auths": {"r": {}}}', '{"auths": {"r": {"auth": "aHVzaA=="}}}']
+)
+def test_a_variable_that_cannot_be_read_is_named_and_no_header_replaces_working_credentials(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], text: str
+) -> None:
+    monkeypatch.setenv("DOCKER_AUTH_CONFIG", text)
+    assert auth_header("app") == {}
+    assert "DOCKER_AUTH_CONFIG is ignored" in capsys.readouterr().err
