@@ -33,7 +33,8 @@ def unlisted_words(engine_id: str) -> str:
     """What happened, and how the administrator repairs it: swarmd does not touch the engine's files."""
     return (
         f"the engine keeps network {engine_id[:_SHORT]} and does not list it: it crashed, or its disk "
-        "was full, while it created the network. Restart the engine. If that does not help, stop it, remove "
+        "was full, while it created the network. Restart the engine. If that does not help, stop it "
+        "(systemctl stop docker.socket docker), remove "
         "network/files/local-kv.db from its data root and start it (networks that are not the "
         "swarm's have to be created again)"
     )
