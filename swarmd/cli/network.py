@@ -20,6 +20,7 @@ from swarmd.cli.listing import LabelsCell, Row, filter_value, listed, parsed_fil
 from swarmd.cli.output import Json, go_time, json_text, natural_key, short_id
 from swarmd.cli.parse import key_values, label
 from swarmd.cli.removing import remove_each
+from swarmd.lib.printable import one_line
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.Scope}}"
 _HEADINGS = {
@@ -84,7 +85,7 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
     answer = session.client.post("/networks/create", _wanted(args[0], flags))
     assert isinstance(answer, dict)
     if answer.get("Warning"):
-        click.echo(f"WARNING: {answer['Warning']}", err=True)
+        click.echo(one_line(f"WARNING: {answer['Warning']}"), err=True)
     click.echo(answer["Id"])
 
 

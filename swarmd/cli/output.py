@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from swarmd.lib.printable import in_json
 from swarmd.model.names import familiar_image
 
 #: What the API says of one object.
@@ -146,4 +147,4 @@ def json_text(value: object, *, indent: int | None = None) -> str:
     text = json.dumps(value, indent=indent, separators=separators, ensure_ascii=False)
     for char in "<>&":
         text = text.replace(char, f"\\u{ord(char):04x}")
-    return text
+    return in_json(text)

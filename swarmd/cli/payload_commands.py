@@ -14,6 +14,7 @@ from swarmd.cli.parse import key_values
 from swarmd.cli.payload import name_of
 from swarmd.cli.removing import remove_each
 from swarmd.errors import PreconditionError
+from swarmd.lib.printable import in_values
 
 _HEADINGS = {
     "ID": "ID",
@@ -187,7 +188,7 @@ def pretty_view(found: Json) -> Json:
     return {
         "ID": found["ID"],
         "Name": found["Spec"]["Name"],
-        "Labels": found["Spec"].get("Labels"),
+        "Labels": in_values(found["Spec"].get("Labels")),
         "CreatedAt": capitalized(go_time(found["CreatedAt"])),
         "UpdatedAt": capitalized(go_time(found["UpdatedAt"])),
     }

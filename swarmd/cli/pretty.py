@@ -5,7 +5,6 @@ to the tab; what are methods of Go structs there are plain values here.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
 
 from swarmd.cli.output import (
     Json,
@@ -17,14 +16,15 @@ from swarmd.cli.output import (
 from swarmd.cli.pretty_templates import NODE, SERVICE
 from swarmd.cli.template import parse
 from swarmd.lib.golang import duration_text, size_text
-from swarmd.lib.printable import one_line
+from swarmd.lib.printable import in_lines, in_values, one_line
 
 _NANO = 1e9
 
 
 def pretty_node(node: Json) -> str:
     """A node as `inspect --pretty` prints it."""
-    description, status = _in_lines(node.get("Description", {})), node.get("Status", {})
+    tls_info, node = _tls_info(node.get("Description", {}).get("TLSInfo")), in_values(node)
+    description, status = node.get("Description", {}), node.get("Status", {})
     engine, resources = description.get("Engine", {}), description.get("Resources", {})
     manager = node.get("ManagerStatus") or {}
     memory = resources.get("MemoryBytes", 0)
@@ -46,22 +46,9 @@ def pretty_node(node: Json) -> str:
         "Plugins": _plugins(engine.get("Plugins") or []),
         "EngineVersion": engine.get("EngineVersion", ""),
         "EngineLabels": engine.get("Labels"),
-        "TLSInfo": _tls_info(node.get("Description", {}).get("TLSInfo")),
+        "TLSInfo": tls_info,
     }
     return parse(NODE).render(view) + "\n"
-
-
-def _in_lines(value: Any) -> Any:
-    """What a node says of itself, each text in one line."""
-    match value:
-        case str():
-            return one_line(value)
-        case dict():
-            return {one_line(key): _in_lines(inner) for key, inner in value.items()}
-        case list():
-            return [_in_lines(inner) for inner in value]
-        case _:
-            return value
 
 
 def _tls_info(info: Json | None) -> Json | None:
@@ -80,6 +67,7 @@ def _plugins(plugins: Sequence[Json]) -> Mapping[str, str]:
 
 def pretty_service(service: Json, network_name: Callable[[str], str]) -> str:
     """A service as `inspect --pretty` prints it; `network_name` maps a network's id to its name."""
+    service = in_values(service, in_lines)  # a command may have several lines
     spec = service["Spec"]
     template = spec["TaskTemplate"]
     container = template.get("ContainerSpec") or {}

@@ -6,7 +6,7 @@ from swarmd.cli.listing import LabelsCell, Row
 from swarmd.cli.output import table
 from swarmd.cli.template import parse
 from swarmd.lib.gotemplate.values import Function, Struct
-from swarmd.lib.printable import one_line
+from swarmd.lib.printable import in_lines, one_line
 
 
 def rendered(
@@ -20,9 +20,15 @@ def rendered(
         TemplateError: the template `source` cannot be parsed or rendered.
     """
     template = parse(source)
-    lines = [template.render(_seen(row, one_line if is_table else str)) for row in rows]
+
+    def free_line(row: Row) -> str:
+        """`json` escapes by itself, and must see the exact cells.  The template may add colours."""
+        line = template.render(_seen(row, str))
+        return line if in_lines(line) == line else template.render(_seen(row, in_lines))
+
     if not is_table:
-        return "".join(f"{line}\n" for line in lines)
+        return "".join(f"{free_line(row)}\n" for row in rows)
+    lines = [template.render(_seen(row, one_line)) for row in rows]
     header = template.header({**headings, "Label": Function(_label_heading, ("string",))})
     return table([line.split("\t") for line in (header, *lines)])
 

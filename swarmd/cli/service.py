@@ -20,6 +20,7 @@ from swarmd.cli.listing import Row, filter_value, listed, parsed_filters
 from swarmd.cli.output import Json, image_name, natural_key, short_id
 from swarmd.cli.removing import remove_each
 from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.port_addresses import bracketed
 from swarmd.model.settings import MAX, MIN, SCHEDULE, autoscaled_hint, is_autoscaled
 
@@ -343,5 +344,5 @@ def post_update(
 def show_warnings(answer: object, warning: str) -> None:
     """Print the warnings of a create's or update's answer, and the client's own if there is one."""
     warnings = answer.get("Warnings") if isinstance(answer, dict) else None
-    for text in (*(warnings or ()), *([warning] if warning else ())):
+    for text in (*map(one_line, warnings or ()), *([in_lines(warning)] if warning else ())):
         click.echo(text, err=True)

@@ -19,6 +19,7 @@ from swarmd.lib.gotemplate.errors import CallError
 from swarmd.lib.gotemplate.template import parse as parse_go
 from swarmd.lib.gotemplate.values import Function, NilPointer, Struct, is_list, type_name
 from swarmd.lib.gotemplate.verbs import printed
+from swarmd.lib.printable import in_json
 
 
 class TemplateError(InvalidArgumentError):
@@ -84,7 +85,7 @@ def _json(value: object) -> str:
         return json_text(cells)
     elif isinstance(value, NilPointer):
         value = None
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
+    return in_json(json.dumps(value, separators=(",", ":"), ensure_ascii=False))
 
 
 def _join(items: object, separator: str) -> str:
