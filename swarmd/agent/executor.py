@@ -44,6 +44,7 @@ from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
 from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
 from swarmd.wire.task_networks import TaskNetworks
+from swarmd.wire.templates import without_values
 from swarmd.wire.volumes import volume_conflict
 
 log = logging.getLogger(__name__)
@@ -131,7 +132,7 @@ class Executor:
             return Refused(status=error.status, message=error.message)
         except SwarmError as error:
             # A request that cannot be made, or the node's networks cannot: the task's fault.
-            return Refused(status=400, message=str(error))
+            return Refused(status=400, message=without_values(str(error)))
         finally:
             self._deadlines.pop(order.key, None)
             self._cut.discard(order.key)

@@ -33,6 +33,7 @@ from swarmd.model.stack import AtomicState, StackFile, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Kind, PutStackRevision
 from swarmd.store.view import View
+from swarmd.wire.templates import without_values
 from swarmd.wire.times import rfc3339
 
 #: The files of a revision share a log entry with a config of up to 1,000 KiB.
@@ -158,7 +159,7 @@ async def report(call: Call) -> Response:
         revision, atomic = replace(revision, files=told.files), revision.atomic
         is_sending = atomic is not None and atomic.state is AtomicState.SENDING
         if told.error and (atomic is None or is_sending):
-            return [failed(revision, told.error[:_ERROR_LENGTH], now)]
+            return [failed(revision, without_values(told.error)[:_ERROR_LENGTH], now)]
         if atomic and is_sending:
             revision = replace(revision, atomic=replace(atomic, state=AtomicState.WATCHED))
         return [PutStackRevision(record=revision)]

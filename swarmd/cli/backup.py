@@ -17,13 +17,14 @@ from swarmd.cli.command import Session, command, switch
 from swarmd.cli.files import text
 from swarmd.cli.swarm_ca import start_rotation
 from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
-from swarmd.net.cores import dump_no_core
 
 if TYPE_CHECKING:
     from swarmd.wire.backup import State
 
 _FILE_HELP = "Read the passphrase from the first line of this file"
 _ADDRESS_HELP = 'format: "<ip|interface>[:port]"'
+#: Nothing else protects a backup once it has left the host.
+_SHORTEST_PASSPHRASE = 12
 #: Windows' editors begin a text with it, and show it to nobody.
 _MARK = "\ufeff"
 
@@ -36,7 +37,7 @@ def backup(session: Session, args: list[str], *, output: str, passphrase_file: s
 
     The file holds services, networks, secrets, configs, nodes and the swarm's keys, but no volume
     data.  Run this on any manager; the swarm keeps running.  The file is encrypted with a
-    passphrase and cannot be read without it.
+    passphrase of at least 12 characters, and cannot be read without it.
     """
     del args
     if not output:
@@ -46,7 +47,6 @@ def backup(session: Session, args: list[str], *, output: str, passphrase_file: s
         raise InvalidArgumentError(
             f"the backup would replace its passphrase in {output}: name another file with -o"
         )
-    dump_no_core()
     data = session.client.call("POST", "/swarmd/backup").read()
 
     from swarmd.wire.backup import SALT_BYTES, State, seal  # noqa: PLC0415 - help is not to wait
@@ -115,7 +115,6 @@ def read_backup(file: Path, passphrase_file: str) -> bytes:
     """The decrypted state in a backup file.  Raises InvalidArgumentError, or OSError."""
     from swarmd.wire.backup import check  # noqa: PLC0415 - help is not to wait
 
-    dump_no_core()
     sealed = file.read_bytes()
     try:
         check(sealed)
@@ -159,6 +158,11 @@ def _passphrase(name: str, *, is_new: bool) -> str:
         )
     if not found:
         raise InvalidArgumentError("the passphrase is empty")
+    if is_new and len(found) < _SHORTEST_PASSPHRASE:
+        raise InvalidArgumentError(
+            f"the passphrase has fewer than {_SHORTEST_PASSPHRASE} characters: choose a longer one. "
+            "Earlier backups still open with theirs"
+        )
     return str(found)
 
 

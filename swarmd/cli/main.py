@@ -15,6 +15,7 @@ from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, Session, UsageErr
 from swarmd.defaults import API_HOST
 from swarmd.errors import SwarmError
 from swarmd.lib.printable import in_lines
+from swarmd.net.cores import dump_no_core
 
 #: In this order they are suggested to who typed only the second word.
 _GROUPS = {
@@ -305,6 +306,7 @@ def main() -> NoReturn:
     """The console script, which a shell runs too when it completes a line."""
     # Most commands end before the collector has found anything; the daemon sets its own pace.
     gc.set_threshold(50_000)
+    dump_no_core()  # many commands hold secrets, passwords or keys
     instruction = os.environ.get(COMPLETION_VARIABLE)
     if instruction:
         from swarmd.cli.completion import answer  # noqa: PLC0415 - a shell's business

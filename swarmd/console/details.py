@@ -77,3 +77,14 @@ async def history(client: Client, user: User, query: Mapping[str, str]) -> Json:
     if not user.role.includes(UserRole.OPERATE):
         page["Events"] = [{**event, "Fields": []} for event in page["Events"]]
     return page
+
+
+async def revisions(client: Client, user: User, stack: str) -> list[Json]:
+    """A stack's revisions.  The cause of a failure may quote a spec, so it needs the role operate."""
+    found: list[Json] = await client.get(f"/swarmd/stacks/{stack}/revisions")
+    if user.role.includes(UserRole.OPERATE):
+        return found
+    return [
+        {**one, "Outcome": "failed"} if one["Outcome"].startswith("failed") else one
+        for one in found
+    ]

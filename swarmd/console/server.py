@@ -36,7 +36,6 @@ _ID = f"{{id:{ID}}}"
 _FORWARDED = (
     "/usage",
     "/stacks",
-    f"/stacks/{_ID}/revisions",
     f"/services/{_ID}/usage",
     f"/services/{_ID}/explain",
     f"/tasks/{_ID}/explain",
@@ -63,6 +62,7 @@ class Console:
             ("GET", "/session", read, self._session),
             ("POST", "/logout", read, self._log_out),
             ("GET", "/history", read, self._history),
+            ("GET", f"/stacks/{_ID}/revisions", read, self._revisions),
             *(("GET", path, read, self._forward) for path in _FORWARDED),
             ("GET", f"/services/{_ID}/tasks", read, self._detail(details.tasks)),
             ("GET", f"/services/{_ID}/specs", operate, self._detail(details.specs)),
@@ -193,6 +193,9 @@ class Console:
 
     async def _history(self, request: web.Request, user: User) -> object:
         return await details.history(self._client, user, request.query)
+
+    async def _revisions(self, request: web.Request, user: User) -> object:
+        return await details.revisions(self._client, user, request.match_info["id"])
 
     def _detail(self, load: Callable[[Client, str], Awaitable[object]]) -> _Call:
         return lambda request, _user: load(self._client, request.match_info["id"])

@@ -43,7 +43,10 @@ _CONFIDENTIAL = re.compile(
     r"|(?<![a-z])(keys?|pass)(?![a-z])",
     re.IGNORECASE,
 )
-_IN_ADDRESS = re.compile(r"(://[^:/@\s]*:|https?://(?=[^:/@\s]+@))[^/\s]+@")
+#: What comes before the password in a URL: `://USER:`, or `://` before a token.
+_BEFORE_PASSWORD = re.compile(r"://[^:/\s]*+:|https?://(?=[^:/@]++@)")
+#: What follows the password in an address of Go's MySQL driver, which has no scheme.
+_MYSQL = re.compile(r"@(?:tcp[46]?|unix)\(|@[/(]")
 #: Keys below which users choose the names.
 _FREE_NAMES = ("environment.", "labels.", "deploy.labels.", "logging.options.", "driver_opts.")
 #: The start of `NAME=VALUE`, `"NAME": "VALUE"` or `--NAME VALUE`, and such a value.
@@ -101,8 +104,18 @@ def shown(of: Fields, key: tuple[str, str]) -> str | None:
     name, item = key
     if name.startswith(_FREE_NAMES) and of[key] and _CONFIDENTIAL.search(name):
         return of[key] if _is_pointer(name, of[key]) else _HIDDEN
-    text = _IN_ADDRESS.sub(rf"\1{_HIDDEN}@", item or of[key])
+    text = re.sub(r"\S+", lambda word: _in_address(word[0]), item or of[key])
     return text if name.startswith("deploy.placement.") else _without_passwords(text)
+
+
+def _in_address(word: str) -> str:
+    """Hide from the colon after the user to the last `@`: a password may have any character."""
+    end = word.rfind("@")
+    if end < 0:
+        return word
+    found = _BEFORE_PASSWORD.search(word, 0, end + 1)
+    start = found.end() if found else word.find(":", 0, end) + 1 if _MYSQL.search(word) else 0
+    return f"{word[:start]}{_HIDDEN}{word[end:]}" if 0 < start < end else word
 
 
 def _is_pointer(name: str, value: str) -> bool:

@@ -1,6 +1,8 @@
 """Disables core dumps, which would write keys and secrets to disk."""
 
+import contextlib
 import resource
+from pathlib import Path
 
 
 def dump_no_core() -> None:
@@ -9,4 +11,9 @@ def dump_no_core() -> None:
     One byte, not none: where the kernel hands dumps to a program it ignores a limit of 0, and so does
     Debian's systemd-coredump.  A limit of 1 means "no dump" in both cases (Linux, fs/coredump.c).
     """
-    resource.setrlimit(resource.RLIMIT_CORE, (1, 1))
+    try:
+        resource.setrlimit(resource.RLIMIT_CORE, (1, 1))
+    except ValueError:
+        # After `ulimit -c 0` only root may raise the limit.  Then a dump gets no memory.
+        with contextlib.suppress(OSError):  # not Linux
+            Path("/proc/self/coredump_filter").write_text("0", encoding="ascii")

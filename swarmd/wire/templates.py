@@ -11,6 +11,7 @@ ends within some ten milliseconds, a payload's within a second.
 Source: swarmkit template/context.go and template/expand.go; option missingkey=error.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
@@ -28,6 +29,7 @@ from swarmd.lib.gotemplate.verbs import printed
 _NAME = "expansion"
 _OF_SPEC = Limits(steps=5_000, characters=1_000_000)
 _OF_PAYLOAD = Limits(steps=200_000, characters=16_000_000)
+_QUOTED_VALUE = re.compile(r'(expanding (?:env|map entry) "[^="]*)"?=.*', re.DOTALL)
 
 
 class TemplateError(InvalidArgumentError):
@@ -193,3 +195,11 @@ class _References:
         """Its value in the spec, as it stands there; empty if there is none."""
         entries = (entry.partition("=") for entry in self._env)
         return next((value for found, equals, value in entries if equals and found == name), "")
+
+
+def without_values(message: str) -> str:
+    """An error that names a variable or option with a bad template, but not its value.
+
+    Docker's wording quotes the value, which may be a password.  Stored errors have more readers.
+    """
+    return _QUOTED_VALUE.sub(r'\1": its value is not a valid template', message)

@@ -183,13 +183,13 @@ def test_a_node_without_a_swarm_needs_a_backup(cli: Cli) -> None:
 def test_a_mistyped_passphrase_does_not_spoil_a_backup_on_standard_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsysbinary: pytest.CaptureFixture[bytes]
 ) -> None:
-    typed = iter(("horse", "house", "horse", "horse"))
+    typed = iter(("correct horse", "correct house", "correct horse", "correct horse"))
     monkeypatch.setattr("sys.stdin.isatty", lambda: True)
     monkeypatch.setattr("click.termui.hidden_prompt_func", lambda _: next(typed))
     with serving(tmp_path, {}) as canned:
         canned.answers["POST /swarmd/backup"] = [Answer(pack(STATE))]
         assert run(["-H", canned.host, "backup", "-o", "-"]) == 0
-    assert unseal(capsysbinary.readouterr().out, "horse") == pack(STATE)
+    assert unseal(capsysbinary.readouterr().out, "correct horse") == pack(STATE)
 
 
 def test_a_backup_names_its_missing_directory(cli: Cli, tmp_path: Path, passphrase: str) -> None:
@@ -267,3 +267,16 @@ def test_a_restore_asks_for_the_passphrase_and_a_wrong_one_changes_nothing(
     assert "passphrase" in ran.err
     assert cli("restore", str(file)).code == 0
     assert cli.canned.bodies("POST /swarmd/restore") == [pack(STATE)]
+
+
+def test_a_short_passphrase_opens_an_old_backup_but_makes_no_new_one(
+    cli: Cli, tmp_path: Path
+) -> None:
+    cli.answers({"POST /swarmd/restore": "n1"})
+    short, file = tmp_path / "short", tmp_path / "swarm.backup"
+    short.write_text("x")
+    file.write_bytes(seal(pack(STATE), "x", bytes(16)))
+    ran = cli("backup", "-o", str(file), "--passphrase-file", str(short))
+    assert ran.code == 1
+    assert "fewer than 12 characters" in ran.err
+    assert cli("restore", str(file), "--passphrase-file", str(short)).code == 0

@@ -12,6 +12,7 @@ from swarmd.console import passwords, server
 from swarmd.console.feed import Feed
 from swarmd.console.server import Console
 from swarmd.console.sessions import ATTEMPTS_S, LINK_S, MAX_ATTEMPTS, SESSION_S, Attempts
+from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.store.entry import PutCluster
 from swarmd.wire.swarm import Standing
 from tests.unit.api_nouns.parts import service
@@ -211,3 +212,20 @@ async def test_changes_of_accounts_are_in_the_history(daemon: Daemon) -> None:
         "password of user bob changed",
         "user bob removed",
     ]
+
+
+@pytest.mark.parametrize(
+    ("role", "ending"), [("read", "failed"), ("operate", '"PW": its value is not a valid template')]
+)
+async def test_a_failed_deployment_shows_no_password(
+    daemon: Daemon, shared: SimpleNamespace, role: str, ending: str
+) -> None:
+    headers = {DEPLOYMENT_HEADER: "d1"}
+    await daemon.api.create(service(Labels={"com.docker.stack.namespace": "shop"}), headers)
+    bad = service("db", TaskTemplate={"ContainerSpec": {"Image": "a", "Env": ["PW={{hush"]}})
+    _, error = await daemon.api.refused("service_create", body=bad)
+    await daemon.api.ask("stack_report", id="shop", body={"Error": error}, headers=headers)
+    page = await logged_in(daemon, shared, role)
+    (revision,) = await page.ok("/api/stacks/shop/revisions")
+    assert revision["Outcome"].endswith(ending)
+    assert "hush" not in str(revision)

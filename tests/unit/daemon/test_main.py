@@ -49,3 +49,23 @@ async def test_without_a_watchdog_nothing_is_said(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setenv("WATCHDOG_USEC", "3000")
     monkeypatch.setenv("WATCHDOG_PID", "1")  # of the process that started this one
     await systemd.feed_watchdog()
+
+
+_COMMAND = """
+import atexit, os, pathlib, resource, sys
+from swarmd.cli.main import main
+if sys.argv.pop() == "limited":
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    def refuse(*_):
+        raise ValueError("not allowed to raise maximum limit")
+    resource.setrlimit = refuse  # as for a user who is not root
+kept = pathlib.Path("/proc/self/coredump_filter")
+atexit.register(lambda: print(resource.getrlimit(resource.RLIMIT_CORE), int(kept.read_text(), 16)))
+main()
+"""
+
+
+@pytest.mark.parametrize(("shell", "said"), [("usual", "(1, 1) "), ("limited", "(0, 0) 0")])
+def test_no_command_dumps_its_memory(shell: str, said: str) -> None:
+    command = [sys.executable, "-c", _COMMAND, "--version", shell]
+    assert said in subprocess.run(command, capture_output=True, text=True, check=True).stdout

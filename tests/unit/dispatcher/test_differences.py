@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarmd.api import decide_service
+from swarmd.dispatcher import fields
 from swarmd.dispatcher.differences import (
     Difference,
     FieldChange,
@@ -315,6 +316,26 @@ def test_keys_and_passwords_are_hidden_under_their_usual_names() -> None:
     made = told(Cluster(nodes=1), spec(container_spec=ContainerSpec(image="one", env=env)))
     assert "hush" not in f"{made}"
     assert "shown" in f"{made}"
+
+
+@pytest.mark.parametrize(
+    ("address", "shown"),
+    [
+        ("postgres://me:a/b+c=@db/shop", "postgres://me:(hidden)@db/shop"),
+        ("amqp://me@site:12/a@b@mq", "amqp://me@site:(hidden)@mq"),
+        ("me:a/b@tcp(db:3306)/shop", "me:(hidden)@tcp(db:3306)/shop"),
+        ("me:a@/shop", "me:(hidden)@/shop"),
+        ("a://me:x@one b://me:y@two", "a://me:(hidden)@one b://me:(hidden)@two"),
+        ("registry:5000/app:1@sha256:ab", "registry:5000/app:1@sha256:ab"),
+        ("https://site/@ann", "https://site/@ann"),
+        ("mailto:ann@site", "mailto:ann@site"),
+    ],
+)
+def test_a_password_in_an_address_is_hidden_whatever_its_characters(
+    address: str, shown: str
+) -> None:
+    key = ("environment.DSN", "")
+    assert fields.shown({key: address}, key) == shown
 
 
 def test_a_token_in_place_of_a_urls_user_is_hidden() -> None:

@@ -8,7 +8,7 @@ import pytest
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.spec import ContainerSpec, Driver, Mount, VolumeOptions
 from swarmd.wire.container import check_templates, template_fields
-from swarmd.wire.templates import Payload, TemplateError, expand_payload
+from swarmd.wire.templates import Payload, TemplateError, expand_payload, without_values
 from tests.unit.wire.test_container import PLACE, TASK, body, spec
 
 CONTEXT = template_fields(TASK, spec(ContainerSpec(image="busybox")), PLACE)
@@ -245,3 +245,26 @@ def test_a_payload_cannot_grow_without_end() -> None:
     text = b'{{$x := secret "pw"}}{{range 64}}{{$x = print $x $x}}{{end}}{{$x}}'
     with pytest.raises(TemplateError, match="more than 16000000 characters"):
         expanded(text)
+
+
+@pytest.mark.parametrize(
+    ("container", "name"),
+    [
+        (ContainerSpec(image="busybox", env=('DB_PASSWORD=a"\n{{hush',)), "DB_PASSWORD"),
+        (
+            ContainerSpec(
+                mounts=(Mount(volume_options=VolumeOptions(labels={"o": "{{hush}}"})),),
+                image="busybox",
+            ),
+            "o",
+        ),
+    ],
+)
+def test_a_stored_error_names_the_variable_but_no_part_of_its_value(
+    container: ContainerSpec, name: str
+) -> None:
+    with pytest.raises(InvalidArgumentError, match="hush") as caught:
+        check_templates(spec(container))
+    assert without_values(str(caught.value)).endswith(
+        f' "{name}": its value is not a valid template'
+    )
