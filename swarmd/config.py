@@ -79,5 +79,7 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     metrics_addr: str = ""
     #: host access that tasks may have here; see `model.grants`
     grants: tuple[str, ...] = ()
+    #: `docker cp` may copy the secrets of tasks
+    allow_secret_copies: bool = False
     #: UDP port of the WireGuard tunnel
     encrypted_port: int = TUNNEL_PORT

@@ -34,6 +34,7 @@ from swarmd.lib.bell import Bell, Broadcast
 from swarmd.model.assignment import PayloadData, SessionMessage, StatusUpdate
 from swarmd.model.ids import ClusterID, NodeID, TaskID
 from swarmd.model.node import NodeDescription
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Clock, Disk, Engine, MemoryFiles, Random
 from swarmd.wire.container import CLUSTER_LABEL, ContainerHost
@@ -108,6 +109,7 @@ class Agent:
         self._was_reachable = False
         #: how often the engine was found when it was last told
         self._finds = 0
+        self._worker: Worker | None = None
 
     @property
     def is_engine_reachable(self) -> bool:
@@ -125,6 +127,7 @@ class Agent:
             signal_delay=int(config.signal_delay_s * _NANO),
         )
         worker = Worker(rules, patience=int(config.report_s * _NANO), saved=saved)
+        self._worker = worker
         files = TaskFiles(ports.memory_files, self._fetch, lambda: self._watch.info)
         session = self._session = self._session_loop(worker)
         try:
@@ -145,6 +148,10 @@ class Agent:
     def is_removed(self) -> bool:
         """Whether the managers refuse this node because it was removed from the swarm."""
         return self._session is not None and self._session.is_removed
+
+    def spec_of(self, task_id: TaskID) -> ServiceSpec | None:
+        """The spec of a task; None unless it is assigned to this node."""
+        return self._worker.spec_of(task_id) if self._worker else None
 
     def manager_heard(self) -> None:
         """Notify the session that an unreachable manager is reachable again."""

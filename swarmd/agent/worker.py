@@ -41,6 +41,7 @@ from swarmd.model.assignment import Assignments, StatusUpdate
 from swarmd.model.ids import TaskID
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import is_mutable
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Container, Timestamp
 from swarmd.wire.container import CLUSTER_LABEL
@@ -464,6 +465,11 @@ class Worker:
             return not self._assigned.is_complete
         has_none = local.sighting is not None and local.container is None
         return not (local.state.is_terminal and has_none)
+
+    def spec_of(self, task_id: TaskID) -> ServiceSpec | None:
+        """The spec of a task; None unless it is assigned to this node."""
+        task = self._assigned.tasks.get(task_id)
+        return self._assigned.spec_of(task).spec if task else None
 
     def container_of(self, task_id: TaskID) -> str | None:
         """The container of a task on this node, if it was made."""

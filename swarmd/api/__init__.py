@@ -7,6 +7,8 @@ The path of a request.  From `front` on, no code deals with HTTP or sockets.
     routes versions       find the route and negotiate the API version
     elsewhere             routes requests to containers on other nodes
     container_lookup      decides which container a name or id means
+    secret_guard          keeps secrets out of `docker cp`
+    trace                 names the clients of requests that can reveal secrets
     passthrough hijack    proxy requests and raw streams to the engine
     front                 passes a `message.Request` to its handler
     read respond listing  help handlers parse requests and build responses

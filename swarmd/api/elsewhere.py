@@ -72,6 +72,8 @@ class There(msgspec.Struct, frozen=True, kw_only=True):
     upstream: Upstream | None = None
     #: the container's node, if the response has an exec id that later requests refer to
     command_at: NodeID | None = None
+    #: of a task on another node, in which a command is to run
+    task_id: str = ""
 
 
 class Elsewhere:
@@ -125,7 +127,9 @@ class Elsewhere:
         if found.node_id == self._swarm.own_id():
             return There(path=path)
         command_at = found.node_id if asked[0] == "exec" else None
-        return There(path=path, upstream=await self._at(found.node_id), command_at=command_at)
+        task = find_container(view, reference) if command_at and found.is_task else None
+        upstream, task_id = await self._at(found.node_id), task.id if task else ""
+        return There(path=path, upstream=upstream, command_at=command_at, task_id=task_id)
 
     async def _resolve(self, view: View, reference: str) -> lookup.Match | None:
         if lookup.is_task_name(view, reference):

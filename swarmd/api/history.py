@@ -4,7 +4,7 @@ import asyncio
 import heapq
 import re
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
@@ -15,7 +15,7 @@ from swarmd.api.message import Request, Response
 from swarmd.dispatcher.event_text import shown
 from swarmd.dispatcher.history import EventQuery, Objects, rewind, search
 from swarmd.errors import BadRequestError
-from swarmd.model.features import HISTORY_LEVEL
+from swarmd.model.features import ACCESS_LEVEL, HISTORY_LEVEL
 from swarmd.model.history import (
     Event,
     NetworkSummary,
@@ -26,9 +26,11 @@ from swarmd.model.history import (
     Summary,
     TaskSummary,
 )
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.task import UNPLACED_STATES, TaskState
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Kind
+from swarmd.store.entry import Change, Kind, PatchTask, PutNode
+from swarmd.store.find import find_node, find_task
 from swarmd.store.recording import SUMMARIES
 from swarmd.store.view import View
 from swarmd.wire.times import parse_rfc3339, rfc3339
@@ -139,6 +141,31 @@ def _details(subject: Subject, summary: Summary, running: Counter[str] | None) -
             return {"Revision": summary.revision}
 
 
+async def record_exec(call: Call) -> Response:
+    """Record that the caller runs a command in a task (204)."""
+    reference, reason = call.request.params["id"], Reason(Cause.EXEC)
+    return await _record(
+        call, lambda view: PatchTask(id=find_task(view, reference).id, reason=reason)
+    )
+
+
+async def record_backup(call: Call) -> Response:
+    """Record that the caller takes a backup on a node (204)."""
+    reference, reason = call.request.params["id"], Reason(Cause.BACKUP)
+    return await _record(
+        call, lambda view: PutNode(record=find_node(view, reference), reason=reason)
+    )
+
+
+async def _record(call: Call, access: Callable[[View], Change]) -> Response:
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        check_level(view, ACCESS_LEVEL, "backups and commands in the history")
+        return [access(view)]
+
+    await call.write(decide)
+    return respond.empty(204)
+
+
 def _recording(view: View) -> View:
     check_level(view, HISTORY_LEVEL, "the history")
     return view
@@ -184,4 +211,9 @@ def _time(request: Request, key: str) -> Timestamp | None:
     return min(max(at, 0), _LATEST)
 
 
-HANDLERS: Mapping[str, CallHandler] = {"history": events, "history_state": state}
+HANDLERS: Mapping[str, CallHandler] = {
+    "history": events,
+    "history_state": state,
+    "history_exec": record_exec,
+    "history_backup": record_backup,
+}

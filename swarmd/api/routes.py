@@ -83,6 +83,8 @@ _OURS = """
     GET    /swarmd/logs               any_logs
     GET    /swarmd/history            history
     GET    /swarmd/history/state      history_state
+    POST   /swarmd/history/exec/{id}    history_exec
+    POST   /swarmd/history/backup/{id}  history_backup
     GET    /swarmd/whatif             whatif
     POST   /swarmd/services/{id}/run  service_run
     GET    /swarmd/services/{id}/versions  service_versions
@@ -204,6 +206,10 @@ def find(method: str, path: str) -> Match:
     # The engine reads `/%73warm` as `/swarm`, too.
     segments = [unquote(segment) for segment in path.split("/")[1:]]
     route = _TREE.find(method, segments)
+    if route is None:
+        # An encoded slash is part of a name where a route fits.  The engine reads it as a slash.
+        segments = unquote(path).split("/")[1:]
+        route = _TREE.find(method, segments)
     if route is None:
         is_own = bool(segments) and segments[0] in _OWN_NOUNS
         return Match(Kind.UNKNOWN if is_own else Kind.PASSED)

@@ -12,6 +12,7 @@ import socket
 import struct
 import sys
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
+from http import HTTPStatus
 from typing import Any, NamedTuple, Self, cast
 
 from aiohttp import HttpVersion11, web
@@ -24,6 +25,8 @@ from swarmd.api.hijack import Spent, cut, splice
 from swarmd.api.inherited import Inherited
 from swarmd.api.message import Request, Response
 from swarmd.api.passthrough import relay
+from swarmd.api.secret_guard import SecretGuard
+from swarmd.api.trace import Trace, container_access
 from swarmd.api.upstream import Upstream, end_to_end
 from swarmd.api.versions import agreed, for_handler, split_version
 from swarmd.engine.version import ApiVersion
@@ -50,6 +53,14 @@ _KEEP_FILE: Mapping[str, Any] = {"cleanup_socket": False} if sys.version_info >=
 _UCRED = struct.Struct("3i")
 
 
+class Guards(NamedTuple):
+    """What watches the requests that can reveal secrets."""
+
+    trace: Trace
+    #: None: `--allow-secret-copies`
+    copies: SecretGuard | None
+
+
 class Server:
     """The API on all its `--host`s, and on the sockets that systemd `held` for it.
 
@@ -62,8 +73,11 @@ class Server:
         front: Front,
         upstream: Upstream,
         elsewhere: Elsewhere,
+        guards: Guards,
+        *,
         held: Sequence[Inherited] = (),
     ) -> None:
+        self._guards = guards
         self._held = tuple(held)
         self._hosts = [
             host for host in hosts if not any(listen.is_same(host, one.host) for one in held)
@@ -138,8 +152,14 @@ class Server:
         there = await self._elsewhere.find(path)
         if there is not None:
             path, match = there.path, routes.find(request.method, there.path)
-            if there.upstream is not None:
-                return await self._ask_there(request, match.kind, version, there, mark + query)
+        container, call = container_access(path)
+        if container and request.method != "HEAD":
+            asked_of = _request(request, version, path, {}, b"")
+            await self._guards.trace.reached(asked_of, there.task_id if there else "")
+        if there is not None and there.upstream is not None:
+            return await self._ask_there(request, match.kind, version, there, mark + query)
+        if (request.method, call) == ("GET", "archive") and self._guards.copies:
+            mark, query = "?", await self._guards.copies.checked(container, query)
         if match.kind in (routes.Kind.OURS, routes.Kind.MERGED):
             version = for_handler(match.name, asked, version)
             return await self._answer(request, match, version, path + mark + query)
@@ -150,20 +170,12 @@ class Server:
         self, request: web.BaseRequest, match: routes.Match, version: ApiVersion, target: str
     ) -> web.StreamResponse:
         """A request that a handler of ours answers."""
-        client = _client_of(request)
         with _counted(self._short):
-            asked = Request(
-                method=request.method,
-                target=target,
-                params=match.params,
-                version=version,
-                query={key: request.query[key] for key in request.query},
-                headers=_headers(request),
-                body=await _whole_body(request, _MOST_BYTES.get(match.name, MAX_BODY_BYTES)),
-                principal=client.principal,
-                origin=client.origin,
-            )
+            body = await _whole_body(request, _MOST_BYTES.get(match.name, MAX_BODY_BYTES))
+            asked = _request(request, version, target, match.params, body)
             response = await self._front.answer(match.name, asked)
+            if response.status == HTTPStatus.OK:
+                await self._guards.trace.answered(match.name, asked)
             if isinstance(response.body, bytes):
                 return await self._send(request, response)
         with _counted(self._long):
@@ -332,6 +344,27 @@ def _counted(tasks: set[asyncio.Task[object]]) -> Iterator[None]:
         yield
     finally:
         tasks.discard(task)
+
+
+def _request(
+    request: web.BaseRequest,
+    version: ApiVersion,
+    target: str,
+    params: Mapping[str, str],
+    body: bytes,
+) -> Request:
+    client = _client_of(request)
+    return Request(
+        method=request.method,
+        target=target,
+        params=params,
+        version=version,
+        query={key: request.query[key] for key in request.query},
+        headers=_headers(request),
+        body=body,
+        principal=client.principal,
+        origin=client.origin,
+    )
 
 
 def _headers(request: web.BaseRequest) -> dict[str, str]:

@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from swarmd.cli.command import Parsed, Session, command, repeated
+from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.grants import parse_grant
 
@@ -59,6 +59,7 @@ def _port(text: str) -> int:
     type=Parsed("list", parse_grant),
     text='Allow tasks on this node host access ("privileged", "gpus", "devices", "device=/dev/NAME")',
 )
+@switch("--allow-secret-copies", text="Let `docker cp` copy the secrets of tasks on this node")
 @click.option(
     "--encrypted-port",
     type=Parsed("port", _port),

@@ -45,7 +45,7 @@ from swarmd.errors import (
 )
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.dataplane import PlaneNetwork
-from swarmd.model.ids import NodeID, Version, id_of
+from swarmd.model.ids import NodeID, TaskID, Version, id_of
 from swarmd.model.node import Role
 from swarmd.ports import Address, CertificateFacts, Connection
 from swarmd.raft.interface import Witness
@@ -251,6 +251,12 @@ class Daemon:
     def networks_here(self) -> Sequence[PlaneNetwork]:
         """See `Cluster`."""
         return () if self.node is None else self.node.planes.networks
+
+    def may_have_secrets(self, task_id: TaskID) -> bool:
+        """False only for a task of this node that is known to use no secret."""
+        spec = self.node.agent.spec_of(task_id) if self.node else None
+        container = spec.task_template.container_spec if spec else None
+        return container is None or bool(container.secrets)
 
     def plain_containers(self) -> PlainLoop | None:
         """The loop that tracks this node's plain containers; None outside a swarm.

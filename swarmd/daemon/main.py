@@ -28,7 +28,9 @@ from swarmd.api.merged import Merged
 from swarmd.api.merged_containers import MergedContainers
 from swarmd.api.merged_events import MergedEvents
 from swarmd.api.merged_networks import MergedNetworks
-from swarmd.api.server import Server, check_aiohttp
+from swarmd.api.secret_guard import SecretGuard
+from swarmd.api.server import Guards, Server, check_aiohttp
+from swarmd.api.trace import Trace
 from swarmd.api.upstream import Upstream
 from swarmd.ca.crypto import X509Crypto
 from swarmd.config import DaemonConfig
@@ -199,13 +201,16 @@ async def _serve(
     )
     visits = Visits(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))
     elsewhere = Elsewhere(upstream, daemon, visits.socket_of)
+    copies = SecretGuard(upstream, str(root_for(config.state_dir)), daemon.may_have_secrets)
+    trace = Trace(front, daemon.own_id, SystemClock().monotonic)
+    guards = Guards(trace, None if config.allow_secret_copies else copies)
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
         stack.callback(visits.close)
         stack.push_async_callback(elsewhere.close)
         if config.metrics_addr:
             await stack.enter_async_context(exporting(daemon, config.metrics_addr))
         # The node touches its files and the machine only when all sockets are bound.
-        async with Server(config.hosts, front, upstream, elsewhere, held):
+        async with Server(config.hosts, front, upstream, elsewhere, guards, held=held):
             running = group.create_task(daemon.run())
             calm_collector()
             systemd.tell("READY=1")  # what a unit with `Type=notify` waits for

@@ -72,6 +72,14 @@ REASONS: Mapping[Cause, str] = {
     Cause.NO_NODE: "every node refused it",
     Cause.UNUSED: "nothing used it any more",
     Cause.TERMINAL: "a user opened a terminal in {0}",
+    Cause.EXEC: "a client ran a command in {0}",
+    Cause.BACKUP: "a client took a backup on {0}",
+}
+#: The texts of events that change nothing, with the object's name and its node's.
+_ACCESSES = {
+    Cause.TERMINAL: "terminal opened in {0} on {1}",
+    Cause.EXEC: "command run in {0} on {1}",
+    Cause.BACKUP: "backup taken",
 }
 
 
@@ -95,7 +103,7 @@ class ShownEvent(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     service_id: str
     node_id: str
     hostname: str
-    #: create | update | remove | terminal
+    #: create | update | remove | terminal | exec | backup
     action: str
     text: str
     fields: tuple[FieldChange, ...]
@@ -118,8 +126,8 @@ def shown(view: View, event: Event) -> ShownEvent:
         was = fields_of(view, before) if before else None
         changes = field_changes(subject.kind, was, fields_of(view, after))
     action = "remove" if after is None else "update" if before else "create"
-    if event.is_access:
-        action, reason = "terminal", None
+    if reason and event.is_access:
+        action, reason = reason.cause.value, None
     return ShownEvent(
         number=event.number,
         time=rfc3339(event.time),
@@ -171,7 +179,7 @@ def _settings(key: str, value: Any) -> Iterator[tuple[tuple[str, str], str]]:
 def event_text(event: Event) -> str:
     """What happened, without the object's name, the changed fields and the reason."""
     if event.reason and event.is_access:
-        return f"terminal opened in {event.reason.subject} on {event.subject.hostname}"
+        return _ACCESSES[event.reason.cause].format(event.reason.subject, event.subject.hostname)
     match event.before, event.after:
         case PayloadSummary(revision=revision), None:
             parts = iter([f"revision {revision} removed"])

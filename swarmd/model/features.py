@@ -86,6 +86,8 @@ INTERRUPTIONS_LEVEL = 8
 GOOD_VERSIONS_LEVEL = 8
 #: Adds time limits of jobs, growing restart delays, and since when a slot's attempts fail.
 ATTEMPTS_LEVEL = 8
+#: Adds backups, and commands in tasks of other nodes, to the history.
+ACCESS_LEVEL = 8
 #: Adds atomic deployments, and messages of revisions.
 DEPLOYMENTS_LEVEL = 8
 

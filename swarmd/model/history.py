@@ -10,7 +10,7 @@ from swarmd.model.cluster import ClusterSpec
 from swarmd.model.network import NetworkSpec
 from swarmd.model.node import NodeSpec, NodeState
 from swarmd.model.payload import PayloadSpec
-from swarmd.model.reason import Cause, Reason
+from swarmd.model.reason import Reason
 from swarmd.model.service import Scaling, UpdateState
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
@@ -110,5 +110,5 @@ class Event(_Stored, frozen=True):
 
     @property
     def is_access(self) -> bool:
-        """Whether it records a terminal, not a change.  Both summaries are then the task's."""
-        return self.reason is not None and self.reason.cause is Cause.TERMINAL
+        """Whether it records an access, not a change.  Both summaries are then the same."""
+        return self.reason is not None and self.reason.cause.is_access

@@ -64,6 +64,13 @@ class Cause(StrEnum):
     UNUSED = "unused"
     # Not a change: it is only recorded
     TERMINAL = "terminal"
+    EXEC = "exec"
+    BACKUP = "backup"
+
+    @property
+    def is_access(self) -> bool:
+        """Whether a client reached into something, and changed nothing."""
+        return self in (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP)
 
 
 class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -74,8 +74,8 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     if summarize is None:
         return
     reason, is_task = reason_of(change), kind is Kind.TASK
-    if reason and reason.cause is Cause.TERMINAL:
-        _record_terminal(tables, entry, old)
+    if reason and reason.cause.is_access:
+        _record_access(tables, entry, kind, old, reason.cause)
         return
     has_ended = is_task and old is not None and old.is_terminal
     if has_ended and not (reason and reason.cause is Cause.RESTART_FORBIDDEN):
@@ -96,12 +96,13 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
         tables.object_history = tables.object_history.appended(event)
 
 
-def _record_terminal(tables: Tables, entry: Entry, task: Task) -> None:
-    """The event belongs to the service, because restarts soon evict the events of tasks."""
-    own, summary = subject_of(tables, Kind.TASK, task), _task(tables, task)
-    name = own.name.rpartition(".")[0]
-    subject = Subject(Kind.SERVICE, task.service_id, name, "", own.node_id, own.hostname)
-    number, reason = _next_number(tables), Reason(Cause.TERMINAL, own.name)
+def _record_access(tables: Tables, entry: Entry, kind: Kind, record: Any, cause: Cause) -> None:
+    """That to a task belongs to the service, because restarts soon evict the events of tasks."""
+    subject, summary = subject_of(tables, kind, record), SUMMARIES[kind](tables, record)
+    number, reason = _next_number(tables), Reason(cause, subject.name)
+    if kind is Kind.TASK:
+        name, node_id = subject.name.rpartition(".")[0], subject.node_id
+        subject = Subject(Kind.SERVICE, record.service_id, name, "", node_id, subject.hostname)
     event = Event(number, tables.time, entry.principal, subject, summary, summary, reason)
     tables.object_history = tables.object_history.appended(event)
 

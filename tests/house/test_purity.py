@@ -50,6 +50,7 @@ IO = {
     "swarmd.api.planning",
     "swarmd.api.rebalancing",
     "swarmd.api.server",
+    "swarmd.api.trace",
     "swarmd.api.upstream",
     "swarmd.console.access",
     "swarmd.console.assets",

@@ -52,6 +52,10 @@ def test_a_task_reads_its_secrets_and_configs_and_no_disk_of_a_worker_has_them(
     with pytest.raises(DockerError, match="Read-only file system"):
         swarm.docker(WORKER, "exec", task.container_id, "touch", "/run/secrets/login")
     assert PASSWORD not in swarm.engine_docker(WORKER, "inspect", task.container_id)
+    swarm.docker(1, "exec", "reader.1", "ln", "-s", "run/secrets", "/way")
+    with pytest.raises(DockerError, match="may hold a secret"):
+        swarm.docker(1, "cp", "reader.1:/way/login", "-")
+    assert "hostname" in swarm.docker(1, "cp", "reader.1:/etc/hostname", "-")
 
     # Swarmd ends and begins: the container goes on, and its files stay.
     swarm.daemons[WORKER].end()

@@ -18,7 +18,9 @@ from swarmd.api.merged_containers import MergedContainers
 from swarmd.api.merged_events import MergedEvents
 from swarmd.api.merged_networks import MergedNetworks
 from swarmd.api.message import Handler, Request, Response
-from swarmd.api.server import Server
+from swarmd.api.secret_guard import SecretGuard
+from swarmd.api.server import Guards, Server
+from swarmd.api.trace import Trace
 from swarmd.api.upstream import Upstream
 from swarmd.doctor.facts import Limits
 from swarmd.errors import NotManagerError
@@ -26,6 +28,9 @@ from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.ids import NodeID
 from swarmd.store.view import View
 from swarmd.wire.errors import NOT_IN_SWARM
+
+#: Where the secrets and configs of tasks are.
+FILES = "/run/swarmd-0123456789ab"
 
 
 class Swarm:
@@ -52,6 +57,9 @@ class Swarm:
         #: node → the socket of its API
         self.doors: dict[str, str] = {}
         self.reported = Inventory({})
+        #: tasks that have only configs
+        self.secretless: set[str] = set()
+        self.allows_copies = False
 
     async def inventory(self) -> Inventory:
         return self.reported
@@ -125,7 +133,10 @@ async def serving(
         )
         elsewhere = Elsewhere(upstream, swarm, swarm.socket_of)
         try:
-            async with Server(hosts, front, upstream, elsewhere, held):
+            copies = SecretGuard(upstream, FILES, lambda task_id: task_id not in swarm.secretless)
+            trace = Trace(front, swarm.own_id, lambda: swarm.now / 1e9)
+            guards = Guards(trace, None if swarm.allows_copies else copies)
+            async with Server(hosts, front, upstream, elsewhere, guards, held=held):
                 yield upstream
         finally:
             await elsewhere.close()

@@ -36,6 +36,11 @@ from swarmd.api.routes import Kind, Match
         ("GET /nodes/a/b", Match(Kind.UNKNOWN)),
         ("GET /swarmd/doctor", Match(Kind.OURS, "doctor")),
         ("GET /swarmd", Match(Kind.UNKNOWN)),
+        ("GET /swarm%2Funlockkey", Match(Kind.OURS, "swarm_unlock_key")),
+        ("POST /swarm%2finit", Match(Kind.OURS, "swarm_init")),
+        ("GET /swarm%2Fother", Match(Kind.UNKNOWN)),
+        ("POST /networks/a%2Fconnect", Match(Kind.MERGED, "network_connect", {"id": "a"})),
+        ("GET /networks/a%2Fb", Match(Kind.MERGED, "network_inspect", {"id": "a/b"})),
     ],
 )
 def test_a_path_leads_to_whoever_answers_it(request_line: str, match: Match) -> None:

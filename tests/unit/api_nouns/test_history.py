@@ -8,7 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.cli.history import events_text, state_text
-from swarmd.store.entry import PutNode
+from swarmd.model.features import ACCESS_LEVEL
+from swarmd.store.entry import PutCluster, PutNode
 from swarmd.wire.times import rfc3339
 from tests.unit.api_nouns.parts import Api, FakeCluster, service, worker
 
@@ -150,3 +151,23 @@ async def test_bad_queries(api: Api, route: str, query: dict[str, str], message:
     status, text = await api.refused(route, query=query)
     assert status == 400
     assert message in text
+
+
+async def test_a_command_and_a_backup_are_recorded_and_change_nothing(api: Api) -> None:
+    await api.create(service("web", 1))
+    await api.cluster.settle()
+    (task,) = api.cluster.view().tasks()
+    before = await history(api, "history_state", at=rfc3339(api.cluster.view().time))
+    for access, identity in (("exec", task.id), ("backup", task.node_id)):
+        assert (await api.ask(f"history_{access}", id=identity)).status == 204
+    events = (await history(api))["Events"][-2:]
+    assert [(one["Name"], one["Action"], one["Text"], one["Principal"]) for one in events] == [
+        ("web", "exec", "command run in web.1 on host-n1", "uid=0@unix"),
+        ("host-n1", "backup", "backup taken", "uid=0@unix"),
+    ]
+    after = await history(api, "history_state", at=rfc3339(api.cluster.view().time))
+    assert {**after, "At": ""} == {**before, "At": ""}
+
+    older = replace(api.cluster.view().cluster, feature_level=ACCESS_LEVEL - 1)
+    await api.cluster.commit(PutCluster(record=older))
+    assert b"too old" in (await api.ask("history_exec", id=task.id)).body
