@@ -78,7 +78,9 @@ class HostMesh:
         self._entrances = Entrances()
         self._outlasting = Outlasting()
         self._rules = _Rules()
-        self._writer = TableWriter(kernel)
+        self._writer, self._ipv6_writer = TableWriter(kernel), TableWriter(kernel)
+        #: why the IPv6 guards are missing; empty if they are not
+        self._ipv6_problem = ""
         #: VXLAN ids of the last plane's networks; None = there was none yet
         self._vnis: frozenset[int] | None = None
         #: those of removed networks whose bridges still exist
@@ -94,8 +96,12 @@ class HostMesh:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """Warnings about published ports that other programs use."""
-        return self._reservations.warnings
+        """Warnings about published ports that other programs use, and about missing guards."""
+        unguarded = (
+            "WARNING: this node does not isolate its overlay networks over IPv6. Switch IPv6 off, "
+            f"or use a kernel that has nftables for it: {self._ipv6_problem}"
+        )
+        return (*self._reservations.warnings, *([unguarded] if self._ipv6_problem else []))
 
     @property
     def lacks_ports(self) -> bool:
@@ -116,6 +122,7 @@ class HostMesh:
         self._routed = None
         if rules_too:
             self._writer.forget()
+            self._ipv6_writer.forget()
 
     async def write(self, plane: DataPlane, now: Seconds) -> bool:
         """Write the routes and rules for `plane`; False if the ingress bridge is not ready.
@@ -242,12 +249,22 @@ class HostMesh:
             moved = moved_rules(before.ways, rules.ways, rules.zone, are_ports=True)
         else:
             moved = await leading()
+        await self._guard_ipv6()
         try:
             await self._writer.write(rules.tables, moved, leading)
         except OSError:
             self.guarded = frozenset()
             raise
         self._rules, self.guarded = rules, rules.guarded
+
+    async def _guard_ipv6(self) -> None:
+        try:
+            if self._tables and self._kernel.has_ipv6():
+                await self._ipv6_writer.write([self._tables.ipv6])
+        except OSError as error:
+            self._ipv6_problem = str(error)
+        else:
+            self._ipv6_problem = ""
 
     async def _ingress_ports(self, plane: DataPlane) -> BridgePorts:
         """Without an ingress network there is nothing to wait for."""

@@ -22,6 +22,8 @@ MARK_MASK = 0xFF00_0000
 REFUSED = MARK | 0x00FF_FFFF
 #: Marks datagrams of a flow that was moved off a removed backend (`lingering`).
 LED_ON = 0x5E00_0000
+#: Marks what has come to the host from another node, through an overlay network (`guards`).
+FROM_NODE = 0x5B00_0000
 
 #: `ip rule` preference and table of answers that go back to the node they came through.
 RULE_PREFERENCE = 520

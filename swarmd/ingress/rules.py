@@ -28,6 +28,7 @@ from msgspec.structs import replace
 
 from swarmd.ingress.balance import IPV4, ipv4, to_ports
 from swarmd.ingress.entering import entry_chains, unserved
+from swarmd.ingress.guards import from_nodes, ipv4_guards, ipv6_guards
 from swarmd.ingress.marks import (
     COUNTER_PREFIX,
     MARK,
@@ -111,6 +112,8 @@ class HostRules:
         self._left: frozenset[int] = frozenset()
         self._frame = _frame(self._plane, self._inside, self._left)
         self._led = _Led(self._frame[0])
+        #: the IPv6 guards that go with the last tables
+        self.ipv6 = ipv6_guards(self._plane, ())
 
     def of(
         self, ports: Published, taken: Taken = NONE_TAKEN, left: frozenset[int] = frozenset()
@@ -122,10 +125,10 @@ class HostRules:
         plane, frame, table = ports.plane, self._frame, self._led.table
         is_same = (taken.inside, left) == (self._inside, self._left)
         if not (is_same and is_same_but_tasks(self._plane, plane)):
-            frame = _frame(plane, taken.inside, left)
+            frame, self.ipv6 = _frame(plane, taken.inside, left), ipv6_guards(plane, sorted(left))
             table = table.having(frame[0].parts, instead_of=self._frame[0].parts)
         here, (routed, bridged) = tasks_here(self._here, self._plane, plane), frame
-        if plane.ingress is None or bridged.is_empty:  # the node is not in the ingress network
+        if plane.ingress is None or not bridged.sets:  # the node is not in the ingress network
             self._led = _Led(routed)
         else:
             if frame is not self._frame or here is not self._here:
@@ -190,7 +193,8 @@ def _frame(
     """All that depends neither on services nor on tasks."""
     routed, bridged = Table(f"ip {TABLE}"), Table(f"bridge {TABLE}")
     if plane.networks or left:
-        routed = routed.having([*_guards(plane, sorted(left)), *_questions(plane)])
+        routed = routed.having([*ipv4_guards(plane, sorted(left)), *_questions(plane)])
+        bridged = bridged.having([from_nodes()])
     ingress = plane.ingress
     if ingress is None or not ipv4(ingress.node_addresses(plane.node_id)):
         return routed, bridged
@@ -202,71 +206,6 @@ def _frame(
     first = routed.chains["guard_loopback"]
     mesh.append(replace(first, rules=(*first.rules, _zoning(ingress))))
     return routed.having(mesh), bridged.having(_last_step(plane, ingress))
-
-
-def _guards(plane: DataPlane, left: Collection[int]) -> Iterator[Chain | Set]:
-    """What a network between nodes must not open.
-
-    Every packet passes these chains, and each base chain costs as much as several rules.  So there
-    is one for each hook.  Cheap matches come first; interface names are costly.
-    """
-    overlay = f'"{BRIDGE_PREFIX}*"'
-    # route_localnet would let containers reach services that listen on the host's loopback.
-    arriving = [f"ip daddr 127.0.0.0/8 iifname {overlay} drop"]
-    forwarded = []
-    # Frames of our networks come from nodes only.
-    if nodes := ", ".join(ipv4(node.data_path for node in plane.nodes)):
-        frames, strangers = f"udp dport {plane.vxlan_port}", f"ip saddr != {{ {nodes} }}"
-        vnis = ", ".join(map(str, (*(network.vni for network in plane.networks), *left)))
-        # The VNI is 24 bits after 8 bytes of UDP and 4.
-        received = f"{frames} {strangers} @th,96,24 {{ {vnis} }} drop"
-        yield Chain("guard_tunnel", (received,), hook("filter", "input", 0))
-        # A container's, which would come from this node's address.
-        forwarded.append(f"ip protocol udp {frames} ip daddr {{ {nodes} }} {strangers} drop")
-    yield from _by_bridge(plane)
-    forwarded.append("oifname vmap @bridges")
-    # From elsewhere only what somebody published.
-    inward = f"iifname != {overlay} oifname {overlay}"
-    forwarded.append("ct state established accept")
-    # A neighbour can route packets for 127.0.0.1 here.  NAT, the engine's too, would hide that.
-    # Under WSL, `loopback0` is the loopback of Windows.
-    forwarded.append('ct original ip daddr 127.0.0.0/8 iifname != "loopback0" drop')
-    forwarded.append(f"{inward} ct status dnat accept")
-    forwarded.append(f"{inward} ct state new drop")
-    # The engine may leave these open to all, other networks of the swarm too (`overlay.quirks`).
-    yield Chain("guard_open", ("ct state related accept", "ct status dnat accept", "drop"))
-    opened = (n.vni for n in plane.networks if n.is_ingress or not (n.is_internal or n.segments))
-    for vni in (*opened, *left):
-        bridge = f'"{bridge_name(vni)}"'
-        forwarded.append(f"oifname {bridge} iifname != {bridge} goto guard_open")
-    # Some engines are told nothing of that (`overlay.quirks`).
-    for network in plane.networks:
-        if network.is_internal and (subnets := ipv4(network.subnets)):
-            inside = f'"{bridge_name(network.vni)}"'
-            subnets = [segment.subnets[0] for segment in network.segments] or subnets
-            arriving.append(f"iifname {inside} ip daddr != {{ {', '.join(subnets)} }} drop")
-            if not network.segments:  # `overlay.routing` guards those
-                forwarded.append(f"iifname != {inside} oifname {inside} drop")
-    yield Chain("guard_loopback", tuple(arriving), hook("filter", "prerouting", -300))
-    yield Chain("guard_forward", tuple(forwarded), hook("filter", "forward", -10))
-
-
-def _by_bridge(plane: DataPlane) -> Iterator[Chain | Set]:
-    """A chain for what is forwarded into each network, and the map to them.
-
-    It accepts traffic inside the network, so that costs the same with any number of networks.  It
-    drops packets from elsewhere that claim to belong to such a connection: with br_netfilter the host
-    tracks these, and would accept them as established.  Only answers of the mesh may do that.
-    """
-    jumps = []
-    for network in plane.networks:
-        if not network.segments:
-            bridge = bridge_name(network.vni)
-            subnets = () if network.is_ingress else ipv4(network.subnets)
-            forged = (f"ct original ip saddr {one} ct reply ip saddr {one} drop" for one in subnets)
-            yield Chain(f"into_{bridge}", (f'iifname "{bridge}" accept', *forged))
-            jumps.append(f'"{bridge}" : jump into_{bridge}')
-    yield Set("bridges", "type ifname : verdict", frozenset(jumps))
 
 
 def _questions(plane: DataPlane) -> Iterator[Chain]:

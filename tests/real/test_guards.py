@@ -13,7 +13,7 @@ from tests.planes import HostTables, plane
 pytestmark = pytest.mark.real
 
 #: Lets a script open sockets in further namespaces, which end with it.
-_PRELUDE = """
+PRELUDE = """
 import ctypes, os, socket, struct, subprocess, sys
 libc, NET = ctypes.CDLL(None), 0x40000000
 os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])  # keeps the packets in order
@@ -75,7 +75,7 @@ print(int.from_bytes(vxlan.recv(99)[4:7], "big"))
 def first_received(script, table):
     """Runs a script on an empty host that has `table`.  It prints the first packet that arrived."""
     # The shell stays in the host's namespace.
-    python = [sys.executable, "-c", _PRELUDE + script, changes(None, table)]
+    python = [sys.executable, "-c", PRELUDE + script, changes(None, table)]
     argv = ["unshare", "--net", "sh", "-c", '"$@"; exit $?', "sh", *python]
     return subprocess.run(argv, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 

@@ -5,6 +5,7 @@ import re
 import msgspec
 import pytest
 
+from swarmd.ingress.guards import ipv6_guards
 from swarmd.ingress.published import NONE_TAKEN, Taken
 from swarmd.ingress.vip import ContainerRules
 from swarmd.lib.ruleset import changes
@@ -200,19 +201,11 @@ def test_every_address_of_a_node_is_hidden() -> None:
 
 
 def test_only_nodes_may_send_frames_of_our_networks() -> None:
-    assert lines(host_rules(plane()), "guard_tunnel", "drop") == [
-        (
-            "add rule ip swarmd guard_tunnel udp dport 4789 "
-            "ip saddr != { 192.0.2.1, 192.0.2.2, 192.0.2.3 } @th,96,24 { 4096, 4097 } drop"
-        )
-    ]
-
-
-def test_a_container_sends_no_frames_in_the_name_of_its_node() -> None:
-    """On the way out it gets the node's address, and the others would believe it."""
-    nodes = "{ 192.0.2.1, 192.0.2.2, 192.0.2.3 }"
-    first = lines(host_rules(plane()), "add rule", "guard_forward")[0]
-    assert first.endswith(f"udp dport 4789 ip daddr {nodes} ip saddr != {nodes} drop")
+    """`real/test_walls.py` sends them.  The other family's table takes none at all."""
+    text = host_rules(plane())
+    assert lines(text, "udp dport 4789 @th,96,24 { 4096, 4097 } goto guard_sender")
+    assert lines(text, "guard_sender ip saddr != { 192.0.2.1, 192.0.2.2, 192.0.2.3 } drop")
+    assert ipv6_guards(plane(), ()).chains["guard_sender"].rules[-1] == "drop"
 
 
 def test_no_two_base_chains_share_a_hook_and_priority() -> None:

@@ -113,7 +113,7 @@ async def test_a_removed_network_is_guarded_until_its_bridge_is_gone(kept, is_re
         await mesh.write(plane(), 0)
     await mesh.write(fewer, 1)
     assert GUARD in host.tables[0]
-    assert "4097 } drop" in host.tables[0], "frames of strangers are dropped"
+    assert "4097 } goto guard_sender" in host.tables[0], "frames of strangers are dropped"
     host.bridges = ()
     mesh.forget(rules_too=False)
     await mesh.write(fewer, 2)

@@ -1,0 +1,166 @@
+"""The host's rules that keep its networks apart: from one another, from the hosts and from strangers.
+
+Every packet passes the base chains, and each costs as much as several rules.  So a table has one
+for each hook.  Cheap matches come first; interface names are costly.
+
+IPv4's rules are part of `table ip swarmd`.  IPv6's have a table of their own, because some kernels
+refuse it and must still get the other.
+"""
+
+from collections.abc import Collection, Iterator
+
+from swarmd.ingress.balance import IPV4, IPV6, Family, ipv4
+from swarmd.ingress.marks import FROM_NODE, TABLE
+from swarmd.lib.ruleset import Chain, Set, Table, hook
+from swarmd.model.dataplane import DataPlane
+from swarmd.model.devices import (
+    BRIDGE_PREFIX,
+    RESOLVER_PORT,
+    TUNNEL,
+    VXLAN_PREFIX,
+    bridge_name,
+)
+from swarmd.model.network import VNIS
+
+_OVERLAY = f'"{BRIDGE_PREFIX}*"'
+_OF_CONTAINERS = (_OVERLAY, '"docker0"', '"docker_gwbridge"', '"br-*"')
+#: The VXLAN id: 24 bits, after 8 bytes of UDP header and 4 of flags.
+_VNI = "@th,96,24"
+
+
+def ipv4_guards(plane: DataPlane, left: Collection[int]) -> Iterator[Chain | Set]:
+    """The guards for IPv4.  `left` has the VXLAN ids of removed networks that still have a bridge."""
+    yield from _input(plane, left, IPV4)
+    yield from _by_bridge(plane)
+    # From elsewhere only what somebody published.
+    inward = f"iifname != {_OVERLAY} oifname {_OVERLAY}"
+    # The engine may leave these open to all, other networks of the swarm too (`overlay.quirks`).
+    opened = [n.vni for n in plane.networks if n.is_ingress or not (n.is_internal or n.segments)]
+    rules = (
+        "oifname vmap @bridges",
+        "ct state established accept",
+        # A neighbour can route packets for 127.0.0.1 here.  NAT, the engine's too, would hide that.
+        # Under WSL, `loopback0` is the loopback of Windows.
+        'ct original ip daddr 127.0.0.0/8 iifname != "loopback0" drop',
+        *_internal(plane),
+        f"{inward} ct status dnat accept",
+        f"{inward} ct state new drop",
+        *map(_only_answers, (*opened, *left)),
+    )
+    yield from _forward(plane, left, IPV4, rules)
+    # route_localnet would let containers reach services that listen on the host's loopback.
+    arriving = [f"ip daddr 127.0.0.0/8 iifname {_OVERLAY} drop"]
+    for network in plane.networks:
+        if network.is_internal and (subnets := ipv4(network.subnets)):
+            subnets = [segment.subnets[0] for segment in network.segments] or subnets
+            inside = f'"{bridge_name(network.vni)}"'
+            arriving.append(f"iifname {inside} ip daddr != {{ {', '.join(subnets)} }} drop")
+    yield Chain("guard_loopback", tuple(arriving), hook("filter", "prerouting", -300))
+
+
+def ipv6_guards(plane: DataPlane, left: Collection[int]) -> Table:
+    """The guards for IPv6.  Networks without IPv6 need them too: a container can make such packets."""
+    table = Table(f"ip6 {TABLE}_guards")
+    if not (plane.networks or left):
+        return table
+    closed = (*(network.vni for network in plane.networks if not network.segments), *left)
+    rules = ("ct state established accept", *_internal(plane), *map(_only_answers, closed))
+    return table.having([*_input(plane, left, IPV6), *_forward(plane, left, IPV6, rules)])
+
+
+def from_nodes() -> Chain:
+    """The bridge table's chain that marks what other nodes send to this host.
+
+    Later hooks see only the bridge, and a source address is no proof.
+    """
+    rule = f'iifname "{VXLAN_PREFIX}*" meta mark set {FROM_NODE:#x}'
+    return Chain("from_nodes", (rule,), hook("filter", "input", 0))
+
+
+def _input(plane: DataPlane, left: Collection[int], family: Family) -> Iterator[Chain]:
+    """What may reach the host itself."""
+    frames = f"udp dport {plane.vxlan_port} {_VNI} {_vnis(plane, left)} goto guard_sender"
+    rules = (frames, f"iifname {_OVERLAY} goto guard_host")
+    yield Chain("guard_tunnel", rules, hook("filter", "input", 0))
+
+    # Frames of our networks come from other nodes only.  A container can forge a node's address, but
+    # the route to that node does not lead to its bridge.  WireGuard has verified its own senders.
+    senders = [f'iifname "{TUNNEL}" accept'] if family is IPV6 else []
+    senders += ['iifname "lo" drop', 'meta iifkind "bridge" fib saddr . iif oif missing drop']
+    nodes = _nodes(plane, family)
+    strangers = f"{family.keyword} saddr != {nodes} drop" if nodes else "drop"
+    yield Chain("guard_sender", (*senders, *([strangers] if plane.nodes else [])))
+
+    # A task reaches its own host, as in Docker, unless its network is internal.
+    internal = [bridge_name(network.vni) for network in plane.networks if network.is_internal]
+    rules_of_host = (
+        "ct state established,related accept",
+        f"meta l4proto {{ tcp, udp }} th dport {RESOLVER_PORT} accept",
+        f"meta l4proto {'ipv6-icmp' if family is IPV6 else 'icmp'} accept",
+        *(f'iifname "{bridge}" drop' for bridge in internal),
+        f"meta mark {FROM_NODE:#x} ct status dnat accept",
+        f"meta mark {FROM_NODE:#x} drop",
+    )
+    yield Chain("guard_host", rules_of_host)
+
+
+def _forward(
+    plane: DataPlane, left: Collection[int], family: Family, rules: Collection[str]
+) -> Iterator[Chain]:
+    """What the host may pass on: no frames of containers, and the rest by `rules`."""
+    frames = f"udp dport {plane.vxlan_port} jump guard_frames"
+    yield Chain("guard_forward", (frames, *rules), hook("filter", "forward", -10))
+    yield Chain("guard_open", ("ct state related accept", "ct status dnat accept", "drop"))
+
+    # They would get this node's address, and any address of another node takes them.  That node may
+    # have networks of which this one knows nothing.
+    ip, nodes = family.keyword, _nodes(plane, family)
+    guards = (
+        *([f"{ip} daddr {nodes} {ip} saddr != {nodes} drop"] if nodes else []),
+        f"{_VNI} < {VNIS.start} {_VNI} != {_vnis(plane, left)} return",
+        *(f"oifname {bridge} return" for bridge in _OF_CONTAINERS),
+        *(f"iifname {bridge} drop" for bridge in _OF_CONTAINERS),
+    )
+    yield Chain("guard_frames", guards)
+
+
+def _internal(plane: DataPlane) -> Iterator[str]:
+    """Some engines are not told that a network is internal.  `overlay.routing` guards segments."""
+    for network in plane.networks:
+        if network.is_internal and not network.segments:
+            bridge = f'"{bridge_name(network.vni)}"'
+            yield f"iifname {bridge} oifname != {bridge} drop"
+            yield f"iifname != {bridge} oifname {bridge} drop"
+
+
+def _only_answers(vni: int) -> str:
+    bridge = f'"{bridge_name(vni)}"'
+    return f"oifname {bridge} iifname != {bridge} goto guard_open"
+
+
+def _by_bridge(plane: DataPlane) -> Iterator[Chain | Set]:
+    """A chain for what is forwarded into each network, and the map to them.
+
+    It accepts traffic inside the network, so that costs the same with any number of networks.  It
+    drops packets from elsewhere that claim to belong to such a connection: with br_netfilter the host
+    tracks these, and would accept them as established.  Only answers of the mesh may do that.
+    """
+    jumps = []
+    for network in plane.networks:
+        if not network.segments:
+            bridge = bridge_name(network.vni)
+            subnets = () if network.is_ingress else ipv4(network.subnets)
+            forged = (f"ct original ip saddr {one} ct reply ip saddr {one} drop" for one in subnets)
+            yield Chain(f"into_{bridge}", (f'iifname "{bridge}" accept', *forged))
+            jumps.append(f'"{bridge}" : jump into_{bridge}')
+    yield Set("bridges", "type ifname : verdict", frozenset(jumps))
+
+
+def _vnis(plane: DataPlane, left: Collection[int]) -> str:
+    return f"{{ {', '.join(map(str, (*(network.vni for network in plane.networks), *left)))} }}"
+
+
+def _nodes(plane: DataPlane, family: Family) -> str:
+    """The data paths of this family as a set; empty text if there is none."""
+    addresses = family.among(node.data_path for node in plane.nodes)
+    return f"{{ {', '.join(addresses)} }}" if addresses else ""
