@@ -43,9 +43,7 @@ def _reachable(servers: tuple[str, ...]) -> tuple[str, ...]:
     """Cluster networks have no IPv6."""
     addresses = ((server, ipaddress.ip_address(server)) for server in servers)
     return tuple(
-        server
-        for server, address in addresses
-        if address.version == 4 and not (address.is_loopback or address.is_link_local)
+        server for server, address in addresses if address.version == 4 and not address.is_loopback
     )
 
 

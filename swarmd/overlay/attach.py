@@ -35,6 +35,7 @@ def task_networks(plane: DataPlane, task_id: TaskID) -> TaskNetworks:
             )
             for rank, (network, endpoint) in enumerate(places)
         ),
+        has_ingress=any(network.is_ingress for network, _ in places),
         resolver=places[0][0].node_addresses(plane.node_id)[0],
         names=_service_names(
             plane,

@@ -85,6 +85,8 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
     for network in work.networks:
         try:
             await _make(engine, network)
+            for name, value in network.sysctls:  # those of the bridge, before its address changes
+                await kernel.sysctl(name, value)
             await _link(kernel, network)
         except EngineError as error:
             if error.is_unreachable:

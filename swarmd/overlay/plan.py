@@ -365,8 +365,11 @@ class _Device:
 def _sysctls(network: PlaneNetwork, bridge: str) -> Iterator[tuple[str, str]]:
     # A task of two networks answers by its default route, whatever way the question came.
     yield f"net/ipv4/conf/{bridge}/rp_filter", "2"
+    # Containers that the engine started at boot know the MAC address that it drew for the bridge.
+    yield f"net/ipv4/conf/{bridge}/arp_notify", "1"
     if network.is_ingress:
         # The node's own 127.0.0.1 is translated too.
         yield f"net/ipv4/conf/{bridge}/route_localnet", "1"
     if network.has_ipv6:
+        yield f"net/ipv6/conf/{bridge}/ndisc_notify", "1"
         yield f"net/ipv6/conf/{vxlan_name(network.vni)}/disable_ipv6", "0"

@@ -56,6 +56,7 @@ from swarmd.wire.container_networks import (
     endpoint_settings,
     name_servers,
     with_engine_networks,
+    with_loose_filter,
 )
 from swarmd.wire.container_options import with_options
 from swarmd.wire.mounts import check_known
@@ -314,7 +315,7 @@ def _host_config(
         nano_cpus=limits.nano_cpus,
         pids_limit=limits.pids,
         ulimits=tuple({"Name": u.name, "Soft": u.soft, "Hard": u.hard} for u in container.ulimits),
-        sysctls=container.sysctls,
+        sysctls=with_loose_filter(container.sysctls, networks),
         cap_add=container.capability_add,
         cap_drop=container.capability_drop,
         group_add=container.groups,

@@ -6,6 +6,7 @@ import re
 import msgspec
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.base import Labels
 from swarmd.model.devices import engine_name
 from swarmd.model.ids import NetworkID
 from swarmd.model.names import PREDEFINED_NETWORKS
@@ -74,6 +75,16 @@ def _local_endpoint(task: Task, spec: ServiceSpec, config: NetworkAttachmentConf
         gateway_priority=_LOCAL_PRIORITY,
         aliases=(spec.name, *config.aliases),
     )
+
+
+def with_loose_filter(wished: Labels, networks: TaskNetworks) -> Labels:
+    """The container's sysctls.  Its default route may lead through another network than ingress.
+
+    It inherits the host's reverse-path filter, and a strict one would drop the requests of clients.
+    """
+    if not networks.has_ingress or len(networks.endpoints) == 1:
+        return wished
+    return {"net.ipv4.conf.all.rp_filter": "2", **wished}
 
 
 def name_servers(wished: tuple[str, ...], networks: TaskNetworks) -> tuple[str, ...]:

@@ -33,3 +33,5 @@ class TaskNetworks(Record, frozen=True, kw_only=True):
     names: tuple[str, ...] = ()
     #: those of the node, outside cluster networks
     host_addresses: tuple[str, ...] = ()
+    #: one of the endpoints is in the ingress network
+    has_ingress: bool = False

@@ -17,7 +17,7 @@ RESOLVED = "# made by dhcp\nsearch lan\nnameserver 127.0.0.53\noptions edns0 tru
         (RESOLVED, "", Upstreams(("127.0.0.53",), ("edns0", "trust-ad")), ()),
         ("nameserver ::1\nnameserver 192.0.2.53\n", "", Upstreams(("::1", "192.0.2.53")), ("192.0.2.53",)),
         ("nameserver fe80::1%eth0\nnameserver 2001:db8::1", "{}", Upstreams(("fe80::1%eth0", "2001:db8::1")), ()),
-        ("nameserver 169.254.169.253\n", "", Upstreams(("169.254.169.253",)), ()),
+        ("nameserver 169.254.169.253\n", "", Upstreams(("169.254.169.253",)), ("169.254.169.253",)),
         ("nameserver\nnameserver lan\nnameserver 192.0.2.1 # one", "", Upstreams(("192.0.2.1",)), ("192.0.2.1",)),
         # As the host's own programs do.
         ("options\n", "", Upstreams(("127.0.0.1",)), ()),

@@ -312,6 +312,18 @@ def test_all_networks_are_given_at_create_with_the_addresses_that_the_cluster_ch
     }
 
 
+@pytest.mark.parametrize(
+    ("own", "expected"), [({}, "2"), ({"net.ipv4.conf.all.rp_filter": "0"}, "0")]
+)
+def test_a_published_task_that_may_answer_by_another_network_filters_loosely(
+    own: dict[str, str], expected: str
+) -> None:
+    networks = TaskNetworks(endpoints=(BACK, FRONT), has_ingress=True)
+    made = request(ContainerSpec(image="busybox", sysctls=own), networks)
+    sysctls = msgspec.json.decode(made.body)["HostConfig"]["Sysctls"]
+    assert sysctls == {"net.ipv4.conf.all.rp_filter": expected}
+
+
 def test_older_engines_get_one_network_at_create_and_the_rest_afterwards() -> None:
     """Docker 20.10 to 24: more than one endpoint at create is refused."""
     place = msgspec.structs.replace(PLACE, api_version=(1, 43))
