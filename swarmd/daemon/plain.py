@@ -31,8 +31,9 @@ from swarmd.model.plain import (
     PlainContainers,
     Reserved,
 )
-from swarmd.model.segments import engine_names, without_segment
+from swarmd.model.segments import engine_names, split, without_segment
 from swarmd.net.table_writer import TableWriter
+from swarmd.overlay.attach import task_networks
 from swarmd.overlay.plain import attachable, local_tasks, mac_rules, told, with_own_servers
 from swarmd.ports import Container, Engine, Kernel, Random, Seconds
 from swarmd.wire.node_local import NodeLocal
@@ -105,6 +106,8 @@ class PlainLoop:
         self._reserved: dict[Reserved, None] = {}
         #: node-local networks of containers that are being made
         self._joining: dict[TaskID, list[NodeLocal]] = {}
+        #: containers that are being made → network → the container whose address they ask for
+        self._sharing: dict[TaskID, dict[NetworkID, TaskID]] = {}
         #: held by whoever tells the leader: what is told must not be older than a reservation
         self._telling = asyncio.Lock()
         self._bell = Bell()
@@ -307,17 +310,27 @@ class PlainLoop:
                 self._ports.local.hold([network])
                 self._joining.setdefault(attached.id, []).append(network)
                 return attached
-            self._reserved[Reserved(id=attached.id, network_id=attached.network_id)] = None
+            if attached.holder:
+                self._sharing.setdefault(attached.id, {})[attached.network_id] = attached.holder
+            else:
+                self._reserved[Reserved(id=attached.id, network_id=attached.network_id)] = None
             return attached
 
     async def endpoints(self, identity: TaskID, network_ids: Sequence[NetworkID]) -> TaskNetworks:
         """Wait for the container's networks here and return its endpoints.  Raises SwarmError."""
         local = self._joining.get(identity, [])
-        overlays = [i for i in network_ids if i not in {network.id for network in local}]
+        shared = self._sharing.get(identity, {})
+        overlays = [i for i in network_ids if i not in {*shared, *(one.id for one in local)}]
         try:
             async with asyncio.timeout(ATTACH_S):
                 await self._ports.local.make(local)
                 found = await self._ports.attach(identity, overlays) if overlays else TaskNetworks()
+                for network_id, holder in shared.items():
+                    theirs = await self._endpoint_of(holder, network_id)
+                    both = (*found.endpoints, *theirs.endpoints)
+                    found = msgspec.structs.replace(
+                        found if found.resolver else theirs, endpoints=both
+                    )
         except TimeoutError:
             raise UnavailableError(
                 f"{_FAILED}: the network could not be set up on this node; run `swarmd doctor`"
@@ -325,10 +338,20 @@ class PlainLoop:
         own = tuple(TaskEndpoint(network=network.name) for network in local)
         return msgspec.structs.replace(found, endpoints=(*found.endpoints, *own))
 
+    async def _endpoint_of(self, holder: TaskID, network_id: NetworkID) -> TaskNetworks:
+        """The settings of a container that is only in this network, with the holder's address."""
+        found = await self._ports.attach(holder, [network_id])
+        networks = tuple(one for one in self._plane.networks if one.id == network_id)
+        alone = task_networks(
+            split(msgspec.structs.replace(self._plane, networks=networks)), holder
+        )
+        return msgspec.structs.replace(found, endpoints=alone.endpoints, resolver=alone.resolver)
+
     def release(self, identity: TaskID) -> None:
         """End the reservation from `attach`.  From now on the engine's endpoints count."""
         for reserved in [one for one in self._reserved if one.id == identity]:
             del self._reserved[reserved]
+        self._sharing.pop(identity, None)
         self._ports.local.release(self._joining.pop(identity, []))
         self._bell.ring()
 

@@ -25,7 +25,12 @@ from swarmd.errors import (
     PreconditionError,
     UnsupportedError,
 )
-from swarmd.model.features import ENCRYPTION_LEVEL, PLAIN_CONTAINERS_LEVEL, SEGMENTS_LEVEL
+from swarmd.model.features import (
+    ENCRYPTION_LEVEL,
+    PLAIN_CONTAINERS_LEVEL,
+    SEGMENTS_LEVEL,
+    SHARED_ADDRESSES_LEVEL,
+)
 from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID, id_from
 from swarmd.model.network import Network
 from swarmd.model.plain import AttachRequest, Misplaced, PlainContainer, PlainContainers
@@ -83,6 +88,22 @@ def attached(
     if node is None or node.address_in(network.id) is None:
         raise PreconditionError(no_address(view, network))
     return draft.changes()
+
+
+def holder_here(view: View, node_id: NodeID, request: AttachRequest) -> TaskID:
+    """The node's own container that has the address which a new one asks for; empty if none has.
+
+    Compose creates a container's successor before it removes that.  The engine allows it, and
+    refuses to start the second while the first runs.
+    """
+    node, network = view.node(node_id), find_network(view, request.network)
+    is_able = node is not None and node.feature_level >= SHARED_ADDRESSES_LEVEL
+    if request.container_id or not (request.address and is_able):
+        return TaskID("")
+    holder = view.container(
+        view.holders(network.id).get(str(_wished(network, request.address)), "")
+    )
+    return holder.id if holder and holder.node_id == node_id and holder.container_id else TaskID("")
 
 
 def _is_free(view: View, identity: str) -> bool:
@@ -145,12 +166,7 @@ def _chosen(view: View, network: Network, address: str) -> str:
     """The address that a user chose, if he did.  Raises if it cannot be had."""
     if not address:
         return ""
-    try:
-        wished = ipaddress.ip_address(address)
-    except ValueError:
-        raise InvalidArgumentError(f"invalid address {address}") from None
-    if isinstance(wished, ipaddress.IPv6Address):
-        wished = _ipv4_of(network, wished)
+    wished = _wished(network, address)
     subnets = [ipaddress.ip_network(config.subnet) for config in network.used]
     if not any(wished in subnet for subnet in subnets):
         shown = ", ".join(map(str, subnets))
@@ -165,6 +181,14 @@ def _chosen(view: View, network: Network, address: str) -> str:
             "leave --ip out"
         )
     return str(wished)
+
+
+def _wished(network: Network, address: str) -> ipaddress.IPv4Address:
+    try:
+        wished = ipaddress.ip_address(address)
+    except ValueError:
+        raise InvalidArgumentError(f"invalid address {address}") from None
+    return _ipv4_of(network, wished) if isinstance(wished, ipaddress.IPv6Address) else wished
 
 
 def _ipv4_of(network: Network, address: ipaddress.IPv6Address) -> ipaddress.IPv4Address:
@@ -215,7 +239,9 @@ class _Follower:
         for identity, seen in self._seen():
             for attachment in seen.attachments:
                 network = self._view.network(attachment.network_id)
-                if network is not None and not self._may_have(identity, attachment):
+                other = self._known.get(self._holder(attachment))
+                is_twice = seen.is_running and other and other.is_running and other.id != identity
+                if network is not None and (is_twice or not self._may_have(identity, attachment)):
                     yield seen.container_id, attachment.network_id
 
     def _seen(self) -> Iterator[tuple[TaskID, PlainContainer]]:
@@ -233,9 +259,15 @@ class _Follower:
         return TaskID(id_from("container", self._node_id, seen.container_id))
 
     def _recorded(self) -> Iterator[PlainContainer]:
-        """Each address goes to its first claim, and a container has one in each network."""
+        """An address goes to a claimant that runs, else to its holder, else to the first.
+
+        A container has one address in each network.
+        """
         granted: set[Attachment] = set()
-        for identity, seen in self._seen():
+        claims = sorted(
+            self._seen(), key=lambda one: (not one[1].is_running, one[0] not in self._known)
+        )
+        for identity, seen in claims:
             own: dict[NetworkID, Attachment] = {}
             for attachment in seen.attachments:
                 if attachment not in granted and self._may_have(identity, attachment):
@@ -245,17 +277,13 @@ class _Follower:
             )
 
     def _may_have(self, identity: TaskID, attachment: Attachment) -> bool:
-        """Whether the network takes containers, and nobody else has the address."""
+        """Whether the network takes containers, and the address is free or this node's to give."""
         network = self._view.network(attachment.network_id)
         if network is None or not network.spec.attachable or not _is_in(network, attachment):
             return False
         holder = self._holder(attachment)
-        known = self._known.get(holder)
-        # What was reserved for a container that never came, or for this one under another record.
-        is_void = known is not None and not known.container_id
-        return holder in ("", identity) or (
-            is_void and (holder, attachment.network_id) not in self._reserved
-        )
+        is_ours = holder in self._known and (holder, attachment.network_id) not in self._reserved
+        return holder in ("", identity) or is_ours
 
     def _holder(self, attachment: Attachment) -> TaskID:
         holders = self._view.holders(attachment.network_id)

@@ -90,6 +90,8 @@ ATTEMPTS_LEVEL = 8
 ACCESS_LEVEL = 8
 #: Adds atomic deployments, and messages of revisions.
 DEPLOYMENTS_LEVEL = 8
+#: A node creates a plain container with an address that another one of its containers has.
+SHARED_ADDRESSES_LEVEL = 8
 
 
 def feature_level_needed(spec: ServiceSpec) -> int:

@@ -55,6 +55,8 @@ class Attached(Record, frozen=True, kw_only=True):
     network_id: NetworkID
     #: the network, if the node has to make it by itself: its engine gives the address then
     node_local: NetworkSpec | None = None
+    #: another container of the node that has the address; the engine starts only one of the two
+    holder: TaskID = TaskID("")
 
 
 class Reserved(Record, frozen=True, kw_only=True):

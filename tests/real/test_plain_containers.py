@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.model.devices import mac_of
 from tests.real.swarm import BRIEFLY, COMMAND_S, SLEEP, WEB, DockerError, RealSwarm
 
 pytestmark = pytest.mark.real
@@ -193,6 +194,24 @@ def test_a_container_with_another_s_address_gets_one_of_its_own_and_keeps_its_na
     assert address(net, 1, "first") == taken
 
 
+def test_a_container_with_a_fixed_address_is_replaced_in_the_order_of_compose(
+    net: RealSwarm,
+) -> None:
+    fixed = run(net, 3, "old", "--ip", "10.91.0.78", image=PAGE)
+    run(net, 2, "shell")
+    options = ("--label", "plain", "--network", NET, "--ip", fixed, "--name", "new")
+    with pytest.raises(DockerError, match="Address already in use"):
+        net.docker(1, "create", *options, *PAGE)
+    net.docker(3, "create", *options, *PAGE)
+    with pytest.raises(DockerError, match="Address already in use"):
+        net.docker(3, "start", "new")
+    net.docker(3, "rm", "-f", "old")
+    net.docker(3, "start", "new")
+    assert address(net, 3, "new") == fixed
+    reaches(net, 2, "shell", "new", fixed)
+    reaches(net, 3, "new", "new")
+
+
 def test_a_container_joins_and_leaves_while_it_runs(net: RealSwarm) -> None:
     """It resolves names as well, though its engine was not told of our resolver when it was made."""
     net.docker(1, "service", "create", BRIEFLY, "--name", "web", "--network", NET, *PAGE)
@@ -273,8 +292,13 @@ def test_a_host_that_lost_its_power_comes_back_with_its_containers(net: RealSwar
     net.lab.poweroff(net.host(3))
     net.eventually("its name leads nowhere", partial(_is_unknown, net, "proxy"))
     net.lab.poweron(net.host(3))
+    gateway = "ping -c1 -W5 $(ip route | awk '/^default/ {print $3}')"
+    net.awaited("it runs", lambda: net.engine_docker(3, "exec", "proxy", "sh", "-c", gateway))
     net.start(3)
     reaches(net, 2, "shell", "proxy", before)
+    # It has learned the MAC address that the engine drew for the bridge, which swarmd has replaced.
+    neighbours = net.docker(3, "exec", "proxy", "cat", "/proc/net/arp").splitlines()[1:]
+    assert all(row.split()[3] == mac_of(row.split()) for row in neighbours), neighbours
 
 
 def test_no_request_of_a_container_is_lost_while_swarmd_restarts(net: RealSwarm) -> None:

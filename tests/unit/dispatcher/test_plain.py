@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from swarmd.dispatcher.plain import attached, followed, forgotten, misplaced, record_of
+from swarmd.dispatcher.plain import attached, followed, forgotten, holder_here, misplaced, record_of
 from swarmd.errors import (
     ConflictError,
     InvalidArgumentError,
@@ -345,3 +345,24 @@ def test_a_container_has_one_address_in_a_network(cluster: Cluster) -> None:
     tell(cluster, seen("c", (NET, "10.9.0.7"), (NET, "10.9.0.8")))
     (container,) = cluster.tables.containers().values()
     assert [one.addresses for one in container.attachments] == [("10.9.0.7",)]
+
+
+def test_a_successor_may_be_created_with_the_address_and_has_it_once_it_runs(
+    cluster: Cluster,
+) -> None:
+    place = (NET, "10.9.0.9")
+
+    def holder(*containers: PlainContainer) -> str:
+        told = PlainContainers(session_id="s", containers=containers, reserved=())
+        cluster.commit(*followed(cluster.tables.view(), N1, told))
+        assert misplaced(cluster.tables.view(), N1, told).places == ()
+        view = cluster.tables.view()
+        return view.container(view.holders(NET)[place[1]]).container_id
+
+    old, new = (seen(name, place, is_running=False) for name in ("old", "new"))
+    assert holder(old) == "old"
+    asked = AttachRequest(id=TaskID("p2"), network=NET, address=place[1])
+    assert [bool(holder_here(cluster.tables.view(), n, asked)) for n in (N1, N2)] == [True, False]
+    assert holder(new, old) == "old"
+    assert holder(old, msgspec.structs.replace(new, is_running=True)) == "new"
+    assert holder(old) == "old"
