@@ -121,3 +121,8 @@ def _not_lowered(before: Task | None, task: Task) -> Task:
     if before is not None and task.desired_state.rank < before.desired_state.rank:
         return msgspec.structs.replace(task, desired_state=before.desired_state)
     return task
+
+
+def version_of(task: Task) -> SpecKey:
+    """The key of the spec that the task was made from."""
+    return task.service_id, task.spec_version

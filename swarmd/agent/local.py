@@ -26,6 +26,8 @@ class Stopping(Record, frozen=True, kw_only=True):
     is_signalled: bool = False
     #: the container failed its check; the task will be FAILED, not SHUTDOWN
     is_unhealthy: bool = False
+    #: it is stopped because its engine or host is about to stop
+    is_interrupted: bool = False
 
 
 class Memory(Record, frozen=True, kw_only=True):

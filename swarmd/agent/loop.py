@@ -6,6 +6,7 @@ the state writer run beside it.  All share the worker, on one thread and never a
 """
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable
 from functools import partial
@@ -24,7 +25,7 @@ from swarmd.agent.presence import LocalContainer
 from swarmd.agent.pulls import FetchImage, Pulls
 from swarmd.agent.session import Connect, NodeView, SessionLoop
 from swarmd.agent.state import Writer, erase, load
-from swarmd.agent.task import Rules
+from swarmd.agent.task import Rules, vacated
 from swarmd.agent.waiting import SteadyClock
 from swarmd.agent.worker import Worker
 from swarmd.config import AgentConfig
@@ -46,6 +47,11 @@ _NANO = 1_000_000_000
 _SWEEP_AGAIN_S = 30.0
 #: Pause before the disk is tried again after it refused.
 _DISK_AGAIN_S = 1.0
+#: The longest waits of `vacate`, for the tasks and then for the leader.  Together they fit into the
+#: `TimeoutStopSec` of swarmd's unit.
+_VACATE_S, _REPORTED_S = 15.0, 2.0
+#: A vacated node takes tasks again after this time, if its engine has not restarted.
+_VACANT_S = 60.0
 
 
 class AgentPorts(msgspec.Struct, frozen=True, kw_only=True):
@@ -109,7 +115,10 @@ class Agent:
         self._was_reachable = False
         #: how often the engine was found when it was last told
         self._finds = 0
-        self._worker: Worker | None = None
+        #: after `vacate`: how often the engine had been found, and when it counts as a false alarm
+        self._vacant = 0, 0
+        #: while `run` does
+        self._running: tuple[Worker, Rules, SteadyClock] | None = None
 
     @property
     def is_engine_reachable(self) -> bool:
@@ -127,12 +136,12 @@ class Agent:
             signal_delay=int(config.signal_delay_s * _NANO),
         )
         worker = Worker(rules, patience=int(config.report_s * _NANO), saved=saved)
-        self._worker = worker
         files = TaskFiles(ports.memory_files, self._fetch, lambda: self._watch.info)
         session = self._session = self._session_loop(worker)
+        self._running = worker, rules, clock
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._watch.run(worker, self._heard))
+                group.create_task(self._watch.run(worker, self._heard, clock))
                 group.create_task(self._keep_session(session, clock))
                 group.create_task(self._save(worker, clock))
                 group.create_task(self._sweep(worker, files))
@@ -142,7 +151,7 @@ class Agent:
                 )
                 await self._drive(worker, executor, clock, group)
         finally:
-            self._session = None
+            self._session = self._running = None
 
     @property
     def is_removed(self) -> bool:
@@ -151,7 +160,7 @@ class Agent:
 
     def spec_of(self, task_id: TaskID) -> ServiceSpec | None:
         """The spec of a task; None unless it is assigned to this node."""
-        return self._worker.spec_of(task_id) if self._worker else None
+        return self._running[0].spec_of(task_id) if self._running else None
 
     def manager_heard(self) -> None:
         """Notify the session that an unreachable manager is reachable again."""
@@ -162,6 +171,36 @@ class Agent:
         """Try to announce a graceful stop, so that the leader gives the node time to return."""
         if self._session is not None:
             await self._session.goodbye()
+
+    async def vacate(self, *, is_engine_only: bool) -> tuple[int, int]:
+        """Stop all tasks in order, and take no new ones until the engine has restarted.
+
+        Returns how many were asked to stop, and how many of them still run after `_VACATE_S`.
+        """
+        is_spared = is_engine_only and self._watch.info and self._watch.info.has_live_restore
+        if not (self._running and self._session and self._watch.is_reachable) or is_spared:
+            return 0, 0
+        worker, rules, clock = self._running
+        self._vacant = self._watch.finds, clock.now() + int(_VACANT_S * _NANO)
+        self._session.health.ring()
+        asked, now = set(worker.working()), clock.now()
+        for task_id in sorted(asked):
+            worker.change(task_id, partial(vacated, now=now, rules=rules), now)
+        self._bell.ring()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_VACATE_S):
+                while asked.intersection(worker.working()):
+                    await self._news.wait()
+            async with asyncio.timeout(_REPORTED_S):
+                while worker.outbox.due_at is not None:  # noqa: ASYNC110 - nothing announces it
+                    await asyncio.sleep(_REPORTED_S / 20)
+        return len(asked), len(asked.intersection(worker.working()))
+
+    def _takes_tasks(self) -> bool:
+        """What the leader is told as the engine's health."""
+        finds, until = self._vacant
+        is_vacant = self._running and finds == self._watch.finds and self._running[2].now() < until
+        return self._watch.is_reachable and not is_vacant
 
     # -- loops
 
@@ -274,9 +313,7 @@ class Agent:
                 await self._news.wait()
             return worker.container_of(task_id)
 
-        node = NodeView(
-            describe=self._describe, is_engine_reachable=lambda: self._watch.is_reachable
-        )
+        node = NodeView(describe=self._describe, is_engine_reachable=self._takes_tasks)
         logs = LogServer(self._ports.engine, self._ports.clock, self._config, find_container)
         return SessionLoop(worker, self._hooks.connect, node, logs, self._config)
 

@@ -10,7 +10,8 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from swarmd.agent.waiting import closing, first_end
+from swarmd.agent.task import signalled
+from swarmd.agent.waiting import SteadyClock, closing, first_end
 from swarmd.agent.worker import Worker
 from swarmd.config import AgentConfig
 from swarmd.errors import EngineError
@@ -18,7 +19,7 @@ from swarmd.lib.backoff import Backoff
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import ClusterID, TaskID
 from swarmd.model.labels import TASK_ID_LABEL
-from swarmd.ports import Engine, EngineEvent, EngineInfo, Random
+from swarmd.ports import Engine, EngineEvent, EngineInfo, Random, Timestamp
 from swarmd.wire.container import CLUSTER_LABEL
 
 log = logging.getLogger(__name__)
@@ -30,8 +31,7 @@ _SETTLE_S = 1.0
 _RETRY_MOST_S = 1.0
 
 #: What may change a task's status; health is "health_status: healthy" and the like.
-_TELLING = ("start", "die", "destroy", "oom", "pause", "unpause", "health_status", "rename")
-
+_TELLING = ("start", "kill", "die", "destroy", "oom", "pause", "unpause", "health_status", "rename")
 
 #: What changes who is in a network, or under which name.
 _PLAIN = ("create", "start", "die", "destroy", "rename")
@@ -65,7 +65,7 @@ class EngineWatch:
         """Schedule a health check of the engine, because a call got no response."""
         self._suspicion.ring()
 
-    async def run(self, worker: Worker, changed: Callable[[], None]) -> None:
+    async def run(self, worker: Worker, changed: Callable[[], None], clock: SteadyClock) -> None:
         """Watch the engine until cancelled.  Calls `changed` after notifying the worker.
 
         An engine that shuts down refuses calls first, then stops the containers, and ends its event
@@ -78,7 +78,7 @@ class EngineWatch:
             await self._await_answer(worker, changed)
             began = loop.time()
             failure = await first_end(
-                self._follow_events(worker, changed),
+                self._follow_events(worker, changed, clock),
                 self._follow_health(worker, changed),
                 expected=(EngineError,),
             )
@@ -144,12 +144,14 @@ class EngineWatch:
             if not await self._ask():
                 return
 
-    async def _follow_events(self, worker: Worker, changed: Callable[[], None]) -> None:
+    async def _follow_events(
+        self, worker: Worker, changed: Callable[[], None], clock: SteadyClock
+    ) -> None:
         """Ends when the stream breaks."""
         async with closing(self._engine.events()) as events:
             async for event in events:
                 if self._is_telling(event):
-                    _pass_on(event, worker)
+                    _pass_on(event, worker, clock.now())
                     changed()
                 elif event.action in _PLAIN and TASK_ID_LABEL not in event.labels:
                     self._on_plain()
@@ -183,10 +185,13 @@ class EngineWatch:
                 changed()
 
 
-def _pass_on(event: EngineEvent, worker: Worker) -> None:
+def _pass_on(event: EngineEvent, worker: Worker, now: Timestamp) -> None:
     task_id, exit_code = TaskID(event.labels[TASK_ID_LABEL]), event.labels.get("exitCode", "")
     if event.action == "start":
         worker.started(task_id)
+    elif event.action == "kill":
+        number = event.labels.get("signal", "")
+        worker.change(task_id, lambda local: signalled(local, number, now), now)
     elif event.action == "die" and exit_code.isdecimal():
         worker.died(task_id, event.id, int(exit_code))
     else:

@@ -75,5 +75,5 @@ class Presence:
 
 
 def _is_serving(local: Local) -> bool:
-    is_running = local.state is TaskState.RUNNING
+    is_running = local.state is TaskState.RUNNING and local.exit_code is None
     return is_running and local.is_wanted and local.memory.stopping is None

@@ -47,9 +47,14 @@ KILL_AGAIN = SECOND
 UNHEALTHY = "dockerexec: unhealthy container"
 DESTROYED = "dockerexec: container destroyed"
 STOPPED = "the engine shut down and stopped the task before it finished"
+VACATED = "swarmd stopped the task because its engine or host was about to stop"
 REBOOTED = "the host rebooted or lost power, which stopped the task"
 
 _BY_TAG = "runs this node's image of the tag, because {:.19} is not available"
+#: Events name signals by their numbers.  These are the ones that images use as stop signals.
+_SIGNALS = {"1": "HUP", "2": "INT", "3": "QUIT", "10": "USR1", "12": "USR2", "15": "TERM"}
+_SIGNALS |= {"28": "WINCH", "30": "PWR", "37": "RTMIN+3"}
+_KILL = "9"
 _ALIVE = ("running", "paused", "restarting")
 #: Somebody removes it, or could not to the end; its name is taken until it is gone.
 _GOING = ("removing", "dead")
@@ -242,6 +247,8 @@ def _removed(local: Local) -> Local:
 
 def _exited(local: Local, container: Container) -> Local:
     """The process ended by itself, or because its check failed."""
+    if local.memory.stopping and local.memory.stopping.is_interrupted:
+        return _interrupted(local, VACATED)
     if local.is_cut_off:
         return _interrupted(local, STOPPED)
     code = container.exit_code
@@ -303,19 +310,8 @@ def _remove(local: Local) -> Step:
 
 def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> Step:
     """Signal, deadline, kill; what is next of it."""
-    grace = container_spec(local.spec).stop_grace_period
-    grace = STOP_GRACE if grace is None else grace
-    stopping = local.memory.stopping
-    if stopping is None:
-        is_serving = local.state is TaskState.RUNNING and bool(local.task.attachments)
-        signal_at = now + (rules.signal_delay if is_serving else 0)
-        is_unhealthy = local.is_wanted and container.health == "unhealthy"
-        stopping = Stopping(
-            signal_at=signal_at,
-            kill_at=signal_at + grace,
-            is_led_away=not is_serving,
-            is_unhealthy=is_unhealthy,
-        )
+    grace, is_unhealthy = _grace(local), local.is_wanted and container.health == "unhealthy"
+    stopping = local.memory.stopping or _stopping(local, now, rules, is_unhealthy=is_unhealthy)
     # A clock that was set back while swarmd was down must not stretch the grace.
     latest = now + rules.signal_delay + grace + KILL_AGAIN
     stopping = msgspec.structs.replace(
@@ -332,6 +328,43 @@ def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> S
         signal = container.stop_signal or "SIGTERM"
         return _step(local, Signal(container_id=container.id, signal=signal))
     return Step(memory=local.memory, wake_at=stopping.kill_at)
+
+
+def _grace(local: Local) -> int:
+    grace = container_spec(local.spec).stop_grace_period
+    return STOP_GRACE if grace is None else grace
+
+
+def _stopping(local: Local, now: Timestamp, rules: Rules, **why: bool) -> Stopping:
+    is_serving = local.state is TaskState.RUNNING and bool(local.task.attachments)
+    signal_at = now + (rules.signal_delay if is_serving else 0)
+    kill_at = signal_at + _grace(local)
+    return Stopping(signal_at=signal_at, kill_at=kill_at, is_led_away=not is_serving, **why)
+
+
+def is_working(local: Local) -> bool:
+    """Whether its container was started and has not been seen to end."""
+    return local.state in (TaskState.STARTING, TaskState.RUNNING) and not local.is_unstarted
+
+
+def vacated(local: Local, now: Timestamp, rules: Rules) -> Local:
+    """The task with an orderly stop begun, because its engine or host is about to stop."""
+    if local.memory.stopping or not is_working(local):
+        return local
+    return _with_memory(local, stopping=_stopping(local, now, rules, is_interrupted=True))
+
+
+def signalled(local: Local, number: str, now: Timestamp) -> Local:
+    """The task after somebody sent its container a signal, as an engine does that shuts down.
+
+    After its stop signal it gets no more traffic.  That is final, so it is killed if it stays.
+    """
+    own = (local.container or container_spec(local.spec)).stop_signal or "TERM"
+    is_stop = number == _KILL or own.upper().removeprefix("SIG") in (number, _SIGNALS.get(number))
+    if local.memory.stopping or not (is_stop and is_working(local)):
+        return local
+    stopping = Stopping(signal_at=now, kill_at=now + _grace(local), is_signalled=True)
+    return _with_memory(local, stopping=stopping)
 
 
 def is_alive(container: Container | None) -> bool:

@@ -13,7 +13,7 @@ exception is a disk that refuses (`Worker.not_saved`).
 """
 
 import heapq
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 import msgspec
 
@@ -27,7 +27,7 @@ from swarmd.agent.actions import (
     Remove,
     Start,
 )
-from swarmd.agent.assigned import AssignedSet, SpecKey, Taken
+from swarmd.agent.assigned import AssignedSet, SpecKey, Taken, version_of
 from swarmd.agent.local import Image, Local, Memory, Sighting
 from swarmd.agent.orders import Order, Work
 from swarmd.agent.outbox import Outbox
@@ -36,7 +36,7 @@ from swarmd.agent.payloads import RegistryCredentials
 from swarmd.agent.presence import LocalContainer, Presence
 from swarmd.agent.records import Saved
 from swarmd.agent.saving import restored, to_save
-from swarmd.agent.task import Rules, is_alive, next_step, not_behind, stamped
+from swarmd.agent.task import Rules, is_alive, is_working, next_step, not_behind, stamped
 from swarmd.model.assignment import Assignments, StatusUpdate
 from swarmd.model.ids import TaskID
 from swarmd.model.labels import TASK_ID_LABEL
@@ -216,7 +216,17 @@ class Worker:
         local = self._tasks.get(task_id)
         if local is not None and local.memory.container_id == container_id:
             self._tasks[task_id] = msgspec.structs.replace(local, exit_code=exit_code)
+            self._presence.show(self._tasks[task_id])  # an engine that shuts down allows no look
         self.look(task_id)
+
+    def change(self, task_id: TaskID, how: Callable[[Local], Local], now: Timestamp) -> None:
+        """Apply a function of `agent.task` to a task.  Unknown tasks are ignored."""
+        if (local := self._tasks.get(task_id)) is not None:
+            self._replace(local, how(local), now)
+
+    def working(self) -> list[TaskID]:
+        """The tasks whose containers were started and have not been seen to end."""
+        return [task_id for task_id, local in self._tasks.items() if is_working(local)]
 
     def started(self, task_id: TaskID) -> None:
         """Note that a task's container started.
@@ -309,7 +319,7 @@ class Worker:
     def _advance(self, local: Local, now: Timestamp) -> list[Order]:
         """Take a task as far as it goes without waiting."""
         task_id = local.task.id
-        if local.image is Image.UNASKED and _version_of(local.task) in self._asked:
+        if local.image is Image.UNASKED and version_of(local.task) in self._asked:
             local = msgspec.structs.replace(local, image=Image.ASSUMED)
         step = next_step(local, now, self._rules)
         if step.is_forgotten:
@@ -378,7 +388,7 @@ class Worker:
         """A name without a digest may be given to another image, and a rollback needs this one."""
         is_open = is_mutable(local.image_name) and not local.local_image
         if is_open and local.container and local.container.image_id:
-            self.outbox.found(_version_of(local.task), image_id=local.container.image_id)
+            self.outbox.found(version_of(local.task), image_id=local.container.image_id)
 
     def _is_starting_any(self) -> bool:
         return any(isinstance(action, Create | Start) for action in self._in_flight.values())
@@ -436,7 +446,7 @@ class Worker:
             task = local.task
             self._tasks[task.id] = local
             if local.memory.container_id:
-                self._asked.add(_version_of(task))
+                self._asked.add(version_of(task))
             self._watch_for(local)
             if local.memory.status.is_interrupted and task.is_wanted:  # the session begins with it
                 self._report_again(task.id, 0)
@@ -487,7 +497,3 @@ class Worker:
         seen = local.sighting.container if local.sighting else None
         is_seen = seen is not None and seen.status != "created"
         return is_seen or local.state.rank >= TaskState.RUNNING.rank
-
-
-def _version_of(task: Task) -> SpecKey:
-    return task.service_id, task.spec_version

@@ -34,6 +34,7 @@ is their interface to the daemon, and `levels` refuses what older managers canno
 
 Endpoints beyond Docker's:
 
+    vacating              stops this node's tasks before its engine or host stops
     doctor                diagnoses hosts, also outside a swarm
     explaining            explains why a service does not run
     job_runs              runs a job with other arguments

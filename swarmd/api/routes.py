@@ -78,6 +78,7 @@ _OURS = """
     DELETE /configs/{id}              config_remove
     POST   /configs/{id}/update       config_update
     GET    /swarmd/doctor             doctor
+    POST   /swarmd/node/vacate        node_vacate
     GET    /swarmd/usage              usage
     GET    /swarmd/services/{id}/usage  service_usage
     GET    /swarmd/logs               any_logs

@@ -5,7 +5,7 @@
     client      HTTP/1.1 over a unix or TCP socket; plain JSON in and out
 
     config · network · network_members · node · secret · service · service_create · service_logs · stack ·
-    stack_deploy · stack_config · swarm · swarm_ca · swarm_lock · daemon · relay
+    stack_deploy · stack_config · swarm · swarm_ca · swarm_lock · daemon · background
                 a module for each noun, or for a large subcommand
     doctor      diagnoses a host or the swarm
     front front_units    make the docker command see the swarm without -H

@@ -48,7 +48,8 @@ _GROUPS = {
     ),
     "completion": ("swarmd.cli.completion:completion", "Print a shell completion script"),
     "daemon": ("swarmd.cli.daemon:daemon", "Run the daemon beside this machine's engine"),
-    "relay": ("swarmd.cli.relay:relay", ""),
+    "relay": ("swarmd.cli.background:relay", ""),
+    "resolver": ("swarmd.cli.background:resolver", ""),
 }
 
 #: Entries without help are aliases.
@@ -89,6 +90,7 @@ node = LazyGroup(
         "remove": ("swarmd.cli.node:rm", ""),
         "rm": ("swarmd.cli.node:rm", "Remove one or more nodes from the swarm"),
         "update": ("swarmd.cli.node:update", "Update a node"),
+        "vacate": ("swarmd.cli.node:vacate", "Stop this node's tasks before its host stops"),
     },
     "Manage Swarm nodes",
 )

@@ -1,5 +1,6 @@
 """`swarmd node`: the machines of the swarm, and what they may do."""
 
+import json
 from collections.abc import Callable, Sequence
 
 import click
@@ -195,6 +196,17 @@ def rm(session: Session, args: list[str], *, force: bool) -> None:
     """Remove one or more nodes from the swarm."""
     query = {"force": "1"} if force else None
     remove_each(args, lambda reference: session.client.delete(path("nodes", reference), query))
+
+
+@command("vacate")
+@switch("--engine", text="Only the engine stops: do nothing if it has live-restore")
+def vacate(session: Session, args: list[str], *, engine: bool) -> None:
+    """Stop this node's tasks in order, before its engine or host stops."""
+    del args
+    query = {"engine": "1"} if engine else {}
+    found = json.loads(session.client.call("POST", "/swarmd/node/vacate", query).read())
+    rest = f", and {found['Stopping']} still stopping" if found["Stopping"] else ""
+    click.echo(f"Tasks of this node: {found['Stopped']} stopped{rest}.")
 
 
 def _change_role(session: Session, references: Sequence[str], role: str, done: str) -> None:

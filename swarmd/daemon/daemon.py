@@ -4,6 +4,7 @@ It implements what the API's handlers need (`api.cluster.Cluster`, `api.leader.L
 HTTP it is the same in production and in the simulator.
 """
 
+import asyncio
 import logging
 from collections.abc import AsyncGenerator, Mapping, Sequence
 
@@ -67,6 +68,8 @@ from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
 
 log = logging.getLogger(__name__)
 
+GOODBYE_S = 3.0
+
 
 class Daemon:
     """One daemon on one machine."""
@@ -129,6 +132,20 @@ class Daemon:
         if self.node is not None:
             await handing_over.hand_over_before_the_end(self._life)
             await self.node.goodbye()
+
+    async def prepare_stop(self) -> None:
+        """Keep the swarm's names resolving on this node, and say goodbye if that is quick."""
+        if self.node is not None:
+            await self.node.planes.hand_over_names()
+        try:
+            async with asyncio.timeout(GOODBYE_S):
+                await self.goodbye()
+        except TimeoutError:
+            log.info("stopping although the other nodes did not confirm it in time")
+
+    async def vacate(self, is_engine_only: bool) -> tuple[int, int]:
+        """See `api.vacating.Vacate`."""
+        return await self.node.agent.vacate(is_engine_only=is_engine_only) if self.node else (0, 0)
 
     # ---- api.cluster.Cluster
 

@@ -91,6 +91,9 @@ class DataPlanes:
             listen=ports.resolver_sockets,
             servers=lambda: upstreams().servers,
         )
+        known = ports.standby.take() if ports.standby else None
+        if known and known.plane.node_id == node_id:
+            self._resolver.resume(known)
         self._ways = WayLoop(ports.probe, self._on_ways)
         self._tunnel_ways = WayLoop(
             ports.probe, partial(self._on_ways, is_encrypted=True), is_encrypted=True
@@ -204,6 +207,15 @@ class DataPlanes:
         """Wait until a container can reach the addresses that the resolver gives it."""
         await self._vips.written(task_id)
         await self._routes.written(task_id)
+
+    async def hand_over_names(self) -> None:
+        """Have another process answer the containers' queries, because the daemon stops."""
+        if self._ports.standby and (known := self._resolver.known):
+            try:
+                await self._ports.standby.start(known)
+            except OSError as error:
+                extra = {"reason": str(error)}
+                log.warning("service names do not resolve here until swarmd is back", extra=extra)
 
     async def remove(self) -> None:
         """Remove the swarm's networks and rules once the node left and its containers are gone."""
@@ -357,6 +369,10 @@ class DataPlanes:
         self._tunnel_ways.live(node_id, is_alive=is_alive)
         self._ways.live(node_id, is_alive=is_alive)
         self._tell()
+
+    def on_left(self, node_id: NodeID, *, has_left: bool) -> None:
+        """Note whether a node's daemon announced its stop.  Call before `on_liveness`."""
+        self._serving.leave(node_id, has_left=has_left)
 
     def _on_ways(self, unreached: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
         self._serving.reach_all_but(unreached, is_encrypted=is_encrypted)

@@ -32,6 +32,7 @@ from swarmd.api.secret_guard import SecretGuard
 from swarmd.api.server import Guards, Server, check_aiohttp
 from swarmd.api.trace import Trace
 from swarmd.api.upstream import Upstream
+from swarmd.api.vacating import vacating
 from swarmd.ca.crypto import X509Crypto
 from swarmd.config import DaemonConfig
 from swarmd.daemon import systemd
@@ -44,6 +45,7 @@ from swarmd.daemon.ports import Ports
 from swarmd.daemon.visits import Visits
 from swarmd.dns.probe import is_answered
 from swarmd.dns.sockets import listen
+from swarmd.dns.standby import Standby
 from swarmd.doctor.limits import limits
 from swarmd.engine.client import DockerEngine
 from swarmd.errors import InvalidArgumentError, StateError, SwarmError
@@ -60,8 +62,6 @@ from swarmd.net.prometheus import HTTPPrometheus
 from swarmd.net.streams import TLSNetwork
 
 log = logging.getLogger(__name__)
-
-GOODBYE_S = 3.0
 
 
 def main(config: DaemonConfig) -> int:
@@ -133,7 +133,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
-    upstream = Upstream(engine_path)
+    upstream, kernel = Upstream(engine_path), LinuxKernel()
     await upstream.open()
     try:
         async with DockerEngine(engine_path) as engine:
@@ -145,12 +145,13 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
                 memory_files=memory_files,
                 network=TLSNetwork(),
                 engine=engine,
-                kernel=LinuxKernel(),
+                kernel=kernel,
                 meters=LinuxMeters(),
                 signers=HTTPSigners(),
                 prometheus=HTTPPrometheus(),
                 resolver_sockets=listen,
                 probe=is_answered,
+                standby=Standby(kernel, Path(f"{root_for(config.state_dir)}-names")),
             )
             daemon = Daemon(
                 ports, settings, default_advertise_address=config.swarm_default_advertise_addr
@@ -195,6 +196,7 @@ async def _serve(
         attaching.handlers(),
         MergedEvents(upstream, daemon.nouns.events, known, SystemClock().wall).handlers(),
         Doctor(daemon).handlers(),
+        vacating(daemon.vacate),
         Backups(daemon).handlers(),
         daemon.usage.handlers(),
         daemon.nouns.handlers(),
@@ -217,11 +219,7 @@ async def _serve(
             log.info("serving", extra={"hosts": ",".join(config.hosts), "engine": config.engine})
             await stop.wait()
             log.info("stopping")
-            try:
-                async with asyncio.timeout(GOODBYE_S):
-                    await daemon.goodbye()
-            except TimeoutError:
-                log.info("stopping although the other nodes did not confirm it in time")
+            await daemon.prepare_stop()
         running.cancel()
 
 

@@ -481,12 +481,13 @@ class Node:
         return [join_address(host, GOSSIP_PORT) for host in hosts if host != self.identity.host]
 
     def _gossip_changed(self, member: GossipMember) -> None:
-        node_id = NodeID(member.node_id)
+        node_id, has_left = NodeID(member.node_id), member.status is Status.LEFT
         self._relocations.hear(member)
+        self.planes.on_left(node_id, has_left=has_left)
         self._liveness.hear(node_id, is_alive=member.is_live)
         manager = self.managing.manager
-        if member.status is Status.DEAD and manager is not None and manager.leading is not None:
-            manager.leading.dispatcher.suspect(node_id)
+        if not member.is_live and manager is not None and manager.leading is not None:
+            manager.leading.dispatcher.suspect(node_id, has_left=has_left)
 
     def _on_liveness(self, node_id: NodeID, is_alive: bool) -> None:
         self.planes.on_liveness(node_id, is_alive=is_alive)
@@ -494,5 +495,4 @@ class Node:
             self.agent.manager_heard()
 
     def _dead(self) -> list[NodeID]:
-        members = self.gossip.members()
-        return [NodeID(m.node_id) for m in members if m.status is Status.DEAD]
+        return [NodeID(m.node_id) for m in self.gossip.members() if m.status is Status.DEAD]

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 import msgspec
 
 from swarmd.dns.sockets import Listen
+from swarmd.dns.standby import Standby
 from swarmd.lib.tasks import Crashes, supervise
 from swarmd.overlay.probing import Probe
 from swarmd.ports import (
@@ -41,6 +42,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     resolver_sockets: Listen
     #: whether anything comes back from a node's address in a cluster network
     probe: Probe
+    #: answers containers' queries while no daemon does; None where the daemon is no process
+    standby: Standby | None = None
     crashes: Crashes = msgspec.field(default_factory=Crashes)
 
     async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:

@@ -5,7 +5,8 @@ the local agent sees a container exit.  Only the leader adds backends.  So if a 
 lost, the leader's next plane corrects the result.
 
 Backends on nodes that are unreachable over the overlay are skipped if others exist.  A service
-never loses all backends that way, because a probe may be wrong.
+never loses all backends that way, because a probe may be wrong.  The same holds for a node whose daemon
+announced its stop: its containers run on, but it could not withdraw one that exits.
 """
 
 from collections.abc import Collection, Iterable
@@ -27,6 +28,8 @@ class Serving:
         #: as the leader sent it; None before the first
         self.told: DataPlane | None = None
         self._dead: set[NodeID] = set()
+        #: those whose daemon announced its stop
+        self._left: set[NodeID] = set()
         #: by `overlay.ways`: for encrypted networks (True), and for the others
         self._unreached: dict[bool, frozenset[NodeID]] = {False: frozenset(), True: frozenset()}
         self._encrypted: set[NetworkID] = set()
@@ -81,6 +84,12 @@ class Serving:
             self._dead ^= {node_id}
             self._sifting.judge()
 
+    def leave(self, node_id: NodeID, *, has_left: bool) -> None:
+        """Record whether gossip reports that a node's daemon announced its stop."""
+        if has_left is not (node_id in self._left):
+            self._left ^= {node_id}
+            self._sifting.judge()
+
     def reach_all_but(self, node_ids: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
         """Set the nodes with which this node cannot exchange traffic in networks of this kind."""
         self._unreached[is_encrypted] = node_ids
@@ -109,10 +118,10 @@ class Serving:
         if self._is_gone(backend):
             return Fault.GONE
         is_unreached = backend.node_id in self._unreached[network_id in self._encrypted]
-        return Fault.UNREACHED if is_unreached else None
+        return Fault.UNREACHED if is_unreached or backend.node_id in self._left else None
 
     def _is_gone(self, backend: Backend) -> bool:
         if backend.node_id == self._node_id and not backend.is_plain:
             return self._here is not None and backend.task_id not in self._here
         is_withdrawn = (backend.node_id, backend.task_id) in self._withdrawn
-        return is_withdrawn or backend.node_id in self._dead
+        return is_withdrawn or (backend.node_id in self._dead and backend.node_id not in self._left)

@@ -42,3 +42,14 @@ class NodeWitness:
         connection.close()
         # Another node may have its address by now.
         return Answer.ALIVE if connection.peer.node_id == node.id else Answer.SILENT
+
+    async def is_host_up(self, node: Node) -> bool:
+        """See `Witness`."""
+        if not node.status.addr:
+            return False
+        port = port_of(node, self._identity().advertise_address)
+        try:
+            async with asyncio.timeout(CONFIRM_S):
+                return await self._network.knock(join_address(node.status.addr, port))
+        except TimeoutError:
+            return False

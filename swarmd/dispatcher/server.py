@@ -30,6 +30,7 @@ from swarmd.dispatcher.plain import (
     check_attachable,
     followed,
     forgotten,
+    holder_here,
     misplaced,
     record_of,
 )
@@ -59,7 +60,7 @@ from swarmd.model.assignment import (
     StatusReport,
 )
 from swarmd.model.ids import NodeID, RequestID, id_of
-from swarmd.model.node import NodeDescription, NodeState
+from swarmd.model.node import Node, NodeDescription, NodeState
 from swarmd.model.plain import Attached, AttachRequest, PlainContainers
 from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
@@ -115,7 +116,7 @@ class Dispatcher:
         #: nodes that are to be told something, news or not, so that they answer with a beat
         self._probed: set[NodeID] = set()
         self._is_over = False
-        self._suspected: asyncio.Queue[NodeID] = asyncio.Queue()
+        self._suspected: asyncio.Queue[tuple[NodeID, bool]] = asyncio.Queue()
 
     # ---- the loop
 
@@ -135,7 +136,7 @@ class Dispatcher:
                 group.create_task(self._learn())
                 group.create_task(self._digests.run(self._has_learned, self._wake_planes))
                 while True:
-                    group.create_task(self._confirm(await self._suspected.get()))
+                    group.create_task(self._confirm(*await self._suspected.get()))
         finally:
             unwatch()
 
@@ -145,15 +146,33 @@ class Dispatcher:
         self._has_learned.set()
         self._wake_everybody()
 
-    def suspect(self, node_id: NodeID) -> None:
-        """Queue a check of a node that gossip reports dead."""
-        self._suspected.put_nowait(node_id)
+    def suspect(self, node_id: NodeID, *, has_left: bool = False) -> None:
+        """Queue a check of a node that gossip reports dead, or whose daemon announced its stop."""
+        self._suspected.put_nowait((node_id, has_left))
 
-    async def _confirm(self, node_id: NodeID) -> None:
+    async def _confirm(self, node_id: NodeID, has_left: bool) -> None:
         node = self._store.view().node(node_id)
         if node is None or node.status.state is NodeState.DOWN:
             return
-        asked_at = self._clock.monotonic()
+        if has_left or await self._probe(node) is Answer.REFUSED:
+            await self._watch_host(node)
+
+    async def _watch_host(self, node: Node) -> None:
+        """While a daemon has time to return, notice if its host goes too, as in a reboot.
+
+        A host that has never answered may be behind a firewall.  One lost packet proves nothing.
+        """
+        since, answers = self._clock.monotonic(), []
+        while self._sessions.is_awaited(node.id, since):
+            asked_at = self._clock.monotonic()
+            answers.append(await self._witness.is_host_up(node))
+            if any(answers) and not any(answers[-2:]):
+                self._sessions.confirmed_dead(node.id, since, self._clock.monotonic())
+                return
+            await asyncio.sleep(max(0.0, asked_at + TICK_S - self._clock.monotonic()))
+
+    async def _probe(self, node: Node) -> Answer:
+        node_id, asked_at = node.id, self._clock.monotonic()
         self._probed.add(node_id)
         self._wake(node_id)
         answer = await self._witness.ask(node)
@@ -165,6 +184,7 @@ class Dispatcher:
         )
         if answer is Answer.SILENT:
             self._sessions.confirmed_dead(node_id, asked_at, self._clock.monotonic())
+        return answer
 
     async def _expire(self) -> None:
         was_in_doubt = False
@@ -346,6 +366,8 @@ class Dispatcher:
             check_attachable(network, request)
             made = Attached(id=request.id, network_id=network.id, node_local=network.spec)
             return pack(made)
+        if holder := holder_here(self._store.view(), node_id, request):
+            return pack(Attached(id=request.id, network_id=network.id, holder=holder))
         await self._write(lambda view, now: attached(view, node_id, request, now))
         view = self._store.view()
         container = record_of(view, node_id, request)

@@ -3,7 +3,7 @@
 A node that sends no heartbeat for three periods is DOWN.  Gossip speeds this up: a node that it
 reports dead is probed at once, over its session and at its port.  If neither answers within
 `CONFIRM_S`, it is DOWN.  If its host refuses the connection, only the daemon is gone: that counts
-as a restart, and the node keeps its deadline.
+as a restart, and the node keeps its deadline as long as its host answers.
 
 What must not look like a death:
 - a leader that stalled: `expire` runs after pending input was read, and a call that comes late
@@ -129,6 +129,11 @@ class Sessions:
         if session is None or not session.is_recorded or session.cause is not Cause.SILENT:
             return True
         return self._last_tick is not None and session.deadline <= self._last_tick
+
+    def is_awaited(self, node_id: NodeID, since: Seconds) -> bool:
+        """Whether the node is not down yet, and has not been heard from since then."""
+        session = self._sessions.get(node_id)
+        return session is not None and session.last_beat <= since
 
     def leave(self, node_id: NodeID, session_id: str, now: Seconds) -> None:
         """Record an agent's orderly stop; it has `DISCONNECTED_S` to return."""

@@ -27,3 +27,7 @@ class Witness(Protocol):
     async def ask(self, node: Node) -> Answer:
         """Probe the node's port; takes CONFIRM_S at most."""
         ...
+
+    async def is_host_up(self, node: Node) -> bool:
+        """Whether the node's kernel accepts or refuses a connection; takes CONFIRM_S at most."""
+        ...

@@ -8,4 +8,5 @@ forward    forwards queries to them
 probe      tests whether another node's resolver is reachable
 sockets    UDP and TCP on one address
 server     the resolver, which follows the newest data plane
+standby    a process that answers while the daemon is away
 """

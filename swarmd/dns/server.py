@@ -26,6 +26,7 @@ from swarmd.dns.packets import (
 from swarmd.dns.sockets import Listen, Listening, Send, listen
 from swarmd.dns.zone import NO_ZONE, Found, Zones, resolve, reverse, turned
 from swarmd.lib.bell import Bell
+from swarmd.model.base import Record
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import RESOLVER_PORT
 from swarmd.model.ids import TaskID
@@ -59,6 +60,21 @@ class _Question(msgspec.Struct, frozen=True):
         """The message that answers it."""
         longest = LONGEST_TCP_BYTES if self.is_tcp else self.query.longest
         return write(self.query, found.rcode, found.answer, ttl_s=TTL_S, longest=longest)
+
+
+class Known(Record, frozen=True, kw_only=True):
+    """All that a resolver's answers depend on."""
+
+    plane: DataPlane
+    servers: tuple[str, ...] = ()
+    #: see `Resolver.leave_to_users`
+    left: tuple[TaskID, ...] = ()
+
+
+def own_addresses(plane: DataPlane) -> tuple[str, ...]:
+    """Where the node's resolver listens: one address for each bridge and family."""
+    bridges = (one for network in plane.networks for one in gateways(network, plane.node_id))
+    return tuple(address for addresses in bridges for address in addresses)
 
 
 class Resolver:
@@ -105,13 +121,22 @@ class Resolver:
         self._plane = plane
         self._zone = self._zones.of(plane)
         self._greeted &= {asker.task_id for asker in self._zone.askers.values()}
-        self._addresses = tuple(
-            address
-            for network in plane.networks
-            for addresses in gateways(network, plane.node_id)
-            for address in addresses
-        )
+        self._addresses = own_addresses(plane)
         self._bell.ring()
+
+    @property
+    def known(self) -> Known | None:
+        """What a successor needs; None if no container could ask."""
+        if self._plane is None or not self._zone.askers:
+            return None
+        left = tuple(sorted(self._left))
+        return Known(plane=self._plane, servers=tuple(self._servers()), left=left)
+
+    def resume(self, known: Known) -> None:
+        """Answer as a predecessor did, until there is a newer data plane."""
+        self.follow(known.plane)
+        self.leave_to_users(known.left)
+        self._greeted = {asker.task_id for asker in self._zone.askers.values()}
 
     def leave_to_users(self, task_ids: Iterable[TaskID]) -> None:
         """Set the tasks with their own name servers, which the engine asks after a REFUSED."""

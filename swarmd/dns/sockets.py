@@ -20,6 +20,7 @@ _MOST_PENDING_BYTES = 256 * 1024
 _LENGTH = struct.Struct("!H")
 
 Send = Callable[[bytes], None]
+Pair = tuple[socket.socket, socket.socket]
 
 
 class Answer(Protocol):
@@ -56,18 +57,25 @@ class _Listening:
 
 async def listen(address: str, port: int, answer: Answer) -> Listening:
     """Serve queries over UDP and TCP.  Raises OSError if the port is in use."""
-    loop = asyncio.get_running_loop()
-    streams = await loop.create_server(
-        lambda: _Stream(answer, connections), sock=_bound(address, port, socket.SOCK_STREAM)
-    )
-    connections: set[_Stream] = set()
+    return await serve(bound_pair(address, port), answer)
+
+
+def bound_pair(address: str, port: int) -> Pair:
+    """The TCP and the UDP socket.  Raises OSError if the port is in use."""
+    stream = _bound(address, port, socket.SOCK_STREAM)
     try:
-        datagrams, _ = await loop.create_datagram_endpoint(
-            lambda: _Datagrams(answer), sock=_bound(address, port, socket.SOCK_DGRAM)
-        )
+        return stream, _bound(address, port, socket.SOCK_DGRAM)
     except OSError:
-        streams.close()
+        stream.close()
         raise
+
+
+async def serve(pair: Pair, answer: Answer) -> Listening:
+    """Serve queries on sockets that are bound."""
+    loop = asyncio.get_running_loop()
+    connections: set[_Stream] = set()
+    streams = await loop.create_server(lambda: _Stream(answer, connections), sock=pair[0])
+    datagrams, _ = await loop.create_datagram_endpoint(lambda: _Datagrams(answer), sock=pair[1])
     return _Listening(datagrams, streams)
 
 
@@ -77,6 +85,8 @@ def _bound(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
     try:
         bound.setblocking(False)
         bound.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
+        # Shared with `standby`.  The kernel allows that only to sockets of the same user.
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         if kind is socket.SOCK_STREAM:
             bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         bound.bind((address, port))

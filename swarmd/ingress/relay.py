@@ -11,8 +11,6 @@ sockets so that no client is refused.  The old one exits after its last connecti
 
 import asyncio
 import errno
-import os
-import resource
 import socket
 import struct
 from contextlib import suppress
@@ -22,11 +20,10 @@ import uvloop
 
 from swarmd.ingress.marks import RELAY_PORT
 from swarmd.ingress.relayed import Datagrams, Streams
+from swarmd.net.background import detach
 
 #: Of Linux's abstract ones: it is of a network namespace, and is gone with its process.
 _CONTROL = "\0swarmd-relay"
-#: uid and gid of `nobody`; a relay needs no rights once it has its sockets.
-_NOBODY = 65534
 _ROOT = 0
 _BACKLOG = 4096
 #: linux/in6.h
@@ -61,9 +58,7 @@ def start() -> None:
     control = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     control.bind(_CONTROL)
     control.listen()
-    if os.fork():
-        os._exit(0)
-    _become_nobody()
+    detach()
     uvloop.run(_serve(sockets, control))
 
 
@@ -104,21 +99,6 @@ def _user(peer: socket.socket) -> int:
     """Whose process is, or was when it began to listen, at the other end."""
     of_peer = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
     return cast(int, struct.unpack("3i", of_peer)[1])
-
-
-def _become_nobody() -> None:
-    """In the background, with as many sockets as the system allows and no rights."""
-    os.setsid()
-    os.chdir("/")
-    nothing = os.open(os.devnull, os.O_RDWR)
-    # Errors go into systemd's journal, if it has started us.
-    for number in (0, 1) if "JOURNAL_STREAM" in os.environ else (0, 1, 2):
-        os.dup2(nothing, number)
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    os.setgroups([])
-    os.setgid(_NOBODY)
-    os.setuid(_NOBODY)
 
 
 async def _serve(sockets: Sockets, control: socket.socket) -> None:

@@ -5,25 +5,17 @@ never waits for a process to start: other nodes wait for that mesh when a task s
 """
 
 import logging
-import sys
 
 from swarmd.ingress import six
 from swarmd.ingress.marks import RELAY_PORT
 from swarmd.ingress.published import Published, Taken
 from swarmd.ingress.reserve import Reservations
 from swarmd.lib.bell import Bell
+from swarmd.net.background import own_command, start_apart
 from swarmd.net.table_writer import TableWriter
 from swarmd.ports import Kernel
 
 log = logging.getLogger(__name__)
-
-#: Where systemd runs, it would end what swarmd has started when that is restarted.
-_APART = (
-    *("systemd-run", "--quiet", "--collect", "--service-type=forking"),
-    *("--description", "Published ports of the swarm for IPv6 clients"),
-    *("--property=Restart=on-failure", "--property=LimitNOFILE=1048576"),
-    *("--property=OOMScoreAdjust=-500", "--"),
-)
 
 
 class RelayLoop:
@@ -117,7 +109,7 @@ class RelayLoop:
             await self._writer.write([six.NO_TABLE])
             await self._open_firewall(is_wanted=False)
             if await self._is_listening():
-                await self._kernel.output(*_program(), "--end")
+                await self._kernel.output(*own_command("relay", "--end"))
             await self._kernel.run(*six.NO_WAY)
         self._is_up, self._has_started, self._rules = False, False, six.SixRules()
 
@@ -125,8 +117,8 @@ class RelayLoop:
         """The first of this swarmd takes the place of one that may be of another version."""
         if self._has_started and await self._is_listening():
             return
-        is_systemd = not await self._kernel.run("test", "-d", "/run/systemd/system")
-        await self._kernel.output(*(_APART if is_systemd else ()), *_program())
+        description = "Published ports of the swarm for IPv6 clients"
+        await start_apart(self._kernel, "relay", description=description, restart="on-failure")
         self._has_started = True
 
     async def _is_listening(self) -> bool:
@@ -146,9 +138,3 @@ class RelayLoop:
 
 def _concern(ports: Published, taken: Taken) -> tuple[object, ...]:
     return taken, ports.is_served, ports.addresses
-
-
-def _program() -> tuple[str, ...]:
-    """The command that starts a relay of this version."""
-    is_packaged = getattr(sys, "frozen", False)
-    return (sys.executable, *(() if is_packaged else ("-P", "-m", "swarmd")), "relay")

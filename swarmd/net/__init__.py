@@ -15,6 +15,7 @@
     thread      the thread in which the disk or the kernel blocks
     clock       the Clock and Random ports
     cores       no core dumps
+    background  helper processes that outlive the daemon
     kernel      the Kernel port: ip and bridge as processes, nftables
     nftables    libnftables, in the place of an nft process
     nft_batch   a change of backends as netlink messages, without the library (pure)

@@ -106,6 +106,16 @@ class TLSNetwork:
                 protocol.abort()
         return connection
 
+    async def knock(self, address: Address) -> bool:
+        """As `Network.knock`."""
+        loop = asyncio.get_running_loop()
+        try:
+            transport, _ = await loop.create_connection(asyncio.Protocol, *split_address(address))
+        except OSError as error:
+            return isinstance(error, ConnectionRefusedError)
+        transport.close()
+        return True
+
     async def open_datagrams(
         self, address: Address, receive: Callable[[bytes, Address], None]
     ) -> "UDPDatagrams":

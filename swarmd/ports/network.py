@@ -109,6 +109,10 @@ class Network(Protocol):
         """Raises ConnectionError (refused, no answer, handshake) naming the address."""
         ...
 
+    async def knock(self, address: Address) -> bool:
+        """Whether a host accepts or refuses a TCP connection.  No program there has to answer."""
+        ...
+
     async def open_datagrams(
         self, address: Address, receive: Callable[[bytes, Address], None]
     ) -> Datagrams:

@@ -1,9 +1,10 @@
 """Injects faults: crashes, partitions, packet loss, failing engines and disks, wrong clocks."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from random import Random
 
+from swarmd.daemon.daemon import Daemon
 from swarmd.sim.world import Machine, World
 
 #: Durations of faults: from barely noticeable to long enough that a node is marked down.
@@ -56,6 +57,17 @@ class Faults:
         for machine in self._world.machines:
             await asyncio.sleep(self._chance.uniform(0.1, 1.0))
             self._world.revive(machine)
+
+    async def _restart(self, machine: Machine) -> None:
+        """The daemon stops in order, as for an upgrade."""
+        await _in_daemon(machine, Daemon.prepare_stop)
+        await self._kill(machine)
+
+    async def _reboot(self, machine: Machine) -> None:
+        """In the order of systemd."""
+        await _in_daemon(machine, lambda daemon: daemon.vacate(is_engine_only=False))
+        await _in_daemon(machine, Daemon.prepare_stop)
+        await self._power(machine)
 
     async def _drift(self, machine: Machine) -> None:
         machine.host.clock.drift(self._chance.uniform(0.98, 1.02))
@@ -136,6 +148,10 @@ class Faults:
         if machine.host.has_power:
             machine.engine.start()
 
+    async def _engine_upgraded(self, machine: Machine) -> None:
+        await _in_daemon(machine, lambda daemon: daemon.vacate(is_engine_only=True))
+        await self._engine_away(machine)
+
     async def _engine_hangs(self, machine: Machine) -> None:
         machine.engine.is_hanging = True
         await self._spell()
@@ -196,4 +212,13 @@ class Faults:
         ("drift", _drift, 1),
         ("wall", _wall, 1),
         ("stall", _stall, 2),
+        ("restart", _restart, 1),
+        ("reboot", _reboot, 1),
+        ("engine-upgraded", _engine_upgraded, 1),
     )
+
+
+async def _in_daemon(machine: Machine, work: Callable[[Daemon], Awaitable[object]]) -> None:
+    """Returns early if the daemon does not run, or is killed meanwhile."""
+    if machine.daemon is not None and machine.host.process is not None:
+        await asyncio.wait([machine.host.process.spawn(work(machine.daemon))])

@@ -85,18 +85,29 @@ class SimNetwork:
 
     async def connect(self, address: Address, credentials: Credentials) -> Connection:
         """As `Network.connect`."""
-        fabric, source = self._fabric, self._process.host
         host, port = address.rsplit(":", 1)
-        await asyncio.sleep(fabric.latency() * 2)
-        target = fabric.listeners.get((host, int(port)))
-        there = self._process.host.world_host(host)
-        can = fabric.passes(source.name, there.name) and fabric.passes(there.name, source.name)
-        if not can or not there.has_power:
+        await asyncio.sleep(self._fabric.latency() * 2)
+        if not self._reaches(host):
             await asyncio.sleep(CONNECT_S)
             raise TimeoutError(f"{address}: no answer")
+        target = self._fabric.listeners.get((host, int(port)))
         if target is None:
             raise ConnectionRefusedError(f"{address}: connection refused")
         return target.accepted(self._process, credentials, address)
+
+    async def knock(self, address: Address) -> bool:
+        """As `Network.knock`."""
+        is_up = self._reaches(address.rsplit(":", 1)[0])
+        await asyncio.sleep(0 if is_up else CONNECT_S)
+        return is_up
+
+    def _reaches(self, host: str) -> bool:
+        here, there, passes = (
+            self._process.host,
+            self._process.host.world_host(host),
+            self._fabric.passes,
+        )
+        return there.has_power and passes(here.name, there.name) and passes(there.name, here.name)
 
     async def open_datagrams(
         self, address: Address, receive: Callable[[bytes, Address], None]

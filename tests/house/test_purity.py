@@ -68,6 +68,7 @@ IO = {
     "swarmd.dns.probe",
     "swarmd.dns.server",
     "swarmd.dns.sockets",
+    "swarmd.dns.standby",
     "swarmd.doctor.echo",
     "swarmd.doctor.limits",
     "swarmd.doctor.look",

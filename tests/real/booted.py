@@ -127,6 +127,13 @@ class Booted:
             self._process.wait()
         cgroups.remove(self._cgroup)
 
+    def power_off(self) -> None:
+        """In order; it may boot again."""
+        assert self._process is not None
+        self.tried("systemctl", "poweroff")
+        self._process.wait(120)
+        self.fail()
+
     def end(self) -> None:
         """Nothing is left on this machine."""
         self.fail()

@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.agent.task import VACATED
 from tests.real.booted import ADDRESS, Booted, FailedError, booted
 from tests.real.packages import newest
-from tests.real.swarm import WEB
+from tests.real.swarm import BRIEFLY, WEB
 from tests.real.versions import FIRST, SOURCE, unpacked
 
 pytestmark = pytest.mark.real
@@ -415,3 +416,28 @@ def test_the_archive_runs_a_swarm_on_the_loopback_with_a_small_pool_and_few_open
     # The swarmd on Docker's socket is not taken for an engine in swarm mode.
     status, said = host.tried("swarmd", "--host=unix:///run/typo.sock", "doctor")
     assert (status, said.startswith("Cannot connect")) == (1, True)
+
+
+def test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the_host(
+    host: Booted,
+) -> None:
+    def vacated() -> int:
+        return host.tried("swarmd", "service", "ps", "--no-trunc", "web")[1].count(VACATED)
+
+    install(host)
+    form_swarm(host)
+    host.run("swarmd", "network", "create", "own")
+    host.run("swarmd", "service", "create", "--name=web", "--network=own", BRIEFLY, *SLEEP)
+    first = running(host, "web")
+    host.run("systemctl", "stop", "swarmd")
+    assert "Name:" in host.run("docker", "exec", first.split()[0], "nslookup", "-type=a", "web")
+    host.run("systemctl", "start", "swarmd")
+    assert nodes(host)
+    assert (container(host, "web"), vacated()) == (first, 0)
+    host.run("systemctl", "restart", "docker")
+    running(host, "web")
+    host.eventually("it is reported", lambda: vacated() == 1)
+    host.power_off()
+    host.boot()
+    running(host, "web")
+    host.eventually("it is reported", lambda: vacated() == 2)

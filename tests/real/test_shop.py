@@ -4,12 +4,13 @@ The tests are the steps of one story, in this order.
 """
 
 import re
+import signal
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from swarmd.agent.task import REBOOTED, STOPPED
+from swarmd.agent.task import REBOOTED, STOPPED, VACATED
 from tests.real.shop import Shop, opened
 from tests.real.swarm import RealSwarm
 
@@ -141,6 +142,47 @@ def test_a_drain_fails_no_request(shop: Shop) -> None:
 def errors(shop: Shop, *services: str) -> set[str]:
     argv = ("service", "ps", "--no-trunc", "--format", "{{.Error}}", *services)
     return {line.strip('"') for line in shop.swarm.docker(1, *argv).splitlines()}
+
+
+def test_a_restart_of_each_swarmd_fails_no_request(shop: Shop) -> None:
+    """The app looks its database up for each request, and that has one replica."""
+    swarm, since = shop.swarm, shop.load.mark()
+    containers = swarm.containers("shop_web"), swarm.containers("shop_db")
+    for number in swarm.numbers:
+        swarm.daemons[number].end(signal.SIGTERM)
+        shop.load.next()
+        swarm.start(number)
+        swarm.settled("shop_web", 3, by=number)
+    serves_without_a_failure(shop, since, "2")
+    assert (swarm.containers("shop_web"), swarm.containers("shop_db")) == containers
+
+
+def test_an_upgrade_of_an_engine_fails_no_request(shop: Shop) -> None:
+    """The command is that of the package's drop-in for docker.service."""
+    swarm, since, place = shop.swarm, shop.load.mark(), without_the_database(shop)
+    vacated = shop.swarmd("node", "vacate", "--engine", by=place).stdout
+    assert re.fullmatch(r"Tasks of this node: [1-4] stopped.\n", vacated)
+    swarm.lab.stop_engine(swarm.host(place))
+    shop.load.next()
+    swarm.lab.start_engine(swarm.host(place))
+    serves_without_a_failure(shop, since, "2")
+    assert VACATED in errors(shop, "shop_web")
+
+
+def test_a_reboot_fails_no_request_to_the_other_hosts(shop: Shop) -> None:
+    """In the order in which systemd stops things."""
+    swarm, since, place = shop.swarm, shop.load.mark(), without_the_database(shop)
+    other = next(number for number in swarm.numbers if number != place)
+    assert shop.swarmd("node", "vacate", by=place).returncode == 0
+    swarm.daemons[place].end(signal.SIGTERM)
+    swarm.lab.stop_engine(swarm.host(place))
+    swarm.lab.poweroff(swarm.host(place))
+    assert place not in {task.place for task in swarm.settled("shop_web", 3, by=other)}
+    swarm.lab.poweron(swarm.host(place))
+    swarm.start(place)
+    swarm.eventually("no order fails", lambda: all(one.order for one in shop.load.next()))
+    assert {one.place for one in shop.load.failed(since)} <= {place}
+    assert shop.lost() == []
 
 
 def takes_orders_again(shop: Shop) -> None:

@@ -111,6 +111,13 @@ class Machine:
         self.containers[container_id] = changed
         self._tell(changed, event)
 
+    def signal(self, container_id: str, number: int) -> None:
+        """Somebody else sends one, and the container stays for now."""
+        labels = {**self._get(container_id).labels, "signal": str(number)}
+        self.on_event(
+            EngineEvent(type="container", action="kill", id=container_id, labels=labels, at=0)
+        )
+
     def find(self, reference: str) -> Container | None:
         found = self.containers.get(reference)
         return found or next((c for c in self.containers.values() if c.name == reference), None)

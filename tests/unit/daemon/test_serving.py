@@ -40,6 +40,15 @@ def test_a_dead_nodes_tasks_serve_no_more_and_do_again_when_it_lives() -> None:
     assert backends(known) == {WEB_1, WEB_2}
 
 
+def test_tasks_of_a_node_whose_daemon_restarts_serve_if_no_others_do() -> None:
+    known = serving(THREE)
+    known.leave(TWO, has_left=True)
+    known.live(TWO, is_alive=False)
+    assert backends(known) == {WEB_1}
+    known.withdraw(ONE, [WEB_1])
+    assert backends(known) == {WEB_2}
+
+
 def test_a_node_withdraws_tasks_of_its_own_and_nobody_elses() -> None:
     known = serving(THREE)
     known.withdraw(TWO, [WEB_1])

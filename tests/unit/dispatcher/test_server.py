@@ -1,7 +1,8 @@
 """The dispatcher's streams: who is woken, and when they end."""
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+import itertools
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager
 
 import msgspec
@@ -25,7 +26,7 @@ from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.wire.packed import pack, unpack
 from tests.unit.dispatcher.cluster import Cluster
-from tests.virtual import LoopClock, told
+from tests.virtual import LoopClock, in_virtual_time, told
 
 N1, N2 = NodeID("n1"), NodeID("n2")
 
@@ -52,6 +53,8 @@ class Gossip:
 
     def __init__(self, dead: Iterable[NodeID] = ()) -> None:
         self._dead = list(dead)
+        #: what the next knocks find
+        self.hosts: Iterator[bool] = iter(())
         self.asked: asyncio.Queue[NodeID] = asyncio.Queue()
 
     def dead(self) -> Iterable[NodeID]:
@@ -60,6 +63,9 @@ class Gossip:
     async def ask(self, node: Node) -> Answer:
         self.asked.put_nowait(node.id)
         return Answer.SILENT
+
+    async def is_host_up(self, _node: Node) -> bool:
+        return next(self.hosts)
 
 
 class Scene:
@@ -244,3 +250,25 @@ def test_nodes_that_die_together_are_marked_down_in_one_batch() -> None:
             assert min(counts) >= 2
 
     told(story(), seed=0)
+
+
+@pytest.mark.parametrize(
+    ("first", "then", "state"),
+    [
+        ((True, True), False, NodeState.DOWN),
+        ((True, False), True, NodeState.READY),
+        ((), False, NodeState.READY),
+    ],
+    ids=["a reboot", "a lost packet", "a firewall"],
+)
+@in_virtual_time
+async def test_a_node_that_said_goodbye_is_down_as_soon_as_its_host_stops_answering(
+    first: tuple[bool, ...], then: bool, state: NodeState
+) -> None:
+    gossip, node_id = Gossip(), NodeID("n2")
+    gossip.hosts = itertools.chain(first, itertools.repeat(then))
+    async with leading(gossip, LoopClock(0)) as scene:
+        await asyncio.sleep(1)
+        scene.dispatcher.suspect(node_id, has_left=True)
+        await asyncio.sleep(3)
+        assert scene.store.view().node(node_id).status.state is state

@@ -1,4 +1,6 @@
-"""`swarmd relay`: an internal command that the daemon starts for IPv6 clients."""
+"""`swarmd relay` and `swarmd resolver`: internal commands whose processes outlive the daemon."""
+
+from pathlib import Path
 
 import click
 
@@ -15,3 +17,12 @@ def relay(session: Session, args: list[str], *, end: bool) -> None:
     from swarmd.ingress import relay as process  # noqa: PLC0415 - imports asyncio
 
     (process.end if end else process.start)()
+
+
+@command("resolver", "FILE", count=(1, 1))
+def resolver(session: Session, args: list[str]) -> None:
+    """Resolve the swarm's names in the background, until the daemon is back."""
+    del session
+    from swarmd.dns import standby  # noqa: PLC0415 - imports asyncio
+
+    standby.start(Path(args[0]))

@@ -1,0 +1,19 @@
+"""`POST /swarmd/node/vacate`: stop this node's tasks in order, before its engine or host stops."""
+
+from collections.abc import Awaitable, Callable, Mapping
+
+from swarmd.api import respond
+from swarmd.api.message import Handler, Request, Response
+
+#: Takes whether only the engine stops.  Returns how many tasks were asked to stop, and still run.
+Vacate = Callable[[bool], Awaitable[tuple[int, int]]]
+
+
+def vacating(vacate: Vacate) -> Mapping[str, Handler]:
+    """The handler by its route's name."""
+
+    async def handle(request: Request) -> Response:
+        asked, left = await vacate(request.flag("engine"))
+        return respond.json({"Stopped": asked - left, "Stopping": left})
+
+    return {"node_vacate": handle}
