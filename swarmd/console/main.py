@@ -16,8 +16,8 @@ from swarmd.console.access import Authenticator
 from swarmd.console.client import Client
 from swarmd.console.feed import Feed
 from swarmd.console.server import Console
-from swarmd.console.sessions import client_of
 from swarmd.errors import InvalidArgumentError, StateError
+from swarmd.lib.clients import network_of
 from swarmd.lib.http_log import server_logger
 
 #: Each may need one more to the daemon, and a process usually may open 1,024 files.
@@ -40,7 +40,7 @@ class Listener(socket.socket):
         """Called by the event loop, which owns and closes the connection."""
         connection, address = super().accept()
         self._open = {one: host for one, host in self._open.items() if one.fileno() >= 0}
-        self._open[connection] = client_of(address[0])
+        self._open[connection] = network_of(address[0])
         if len(self._open) > MAX_CONNECTIONS:
             ((busiest, _),) = Counter(self._open.values()).most_common(1)
             oldest = next(one for one, host in self._open.items() if host == busiest)

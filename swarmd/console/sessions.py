@@ -1,8 +1,8 @@
 """Cores for logins: tokens that expire, and a limit on attempts.  Times are in seconds."""
 
 import hashlib
-import ipaddress
 
+from swarmd.lib.clients import network_of
 from swarmd.model.user import User
 
 LINK_S = 5 * 60
@@ -43,7 +43,7 @@ class Attempts:
     def admit(self, address: str, now: float) -> bool:
         """Count an attempt before it is checked.  False if the address has had too many."""
         self._recent = [one for one in self._recent if one[1] > now - ATTEMPTS_S]
-        client = client_of(address)
+        client = network_of(address)
         if sum(other == client for other, _ in self._recent) >= MAX_ATTEMPTS:
             return False
         self._recent.append((client, now))
@@ -51,15 +51,8 @@ class Attempts:
 
     def withdraw(self, address: str, admitted_at: float) -> None:
         """Do not count that attempt.  Earlier failures still count."""
-        if (attempt := (client_of(address), admitted_at)) in self._recent:
+        if (attempt := (network_of(address), admitted_at)) in self._recent:
             self._recent.remove(attempt)
-
-
-def client_of(address: str) -> str:
-    """What limits count by: the address, or the whole /64 that one IPv6 client has."""
-    if ":" not in address:
-        return address
-    return str(ipaddress.ip_network((address.partition("%")[0], 64), strict=False))
 
 
 def _digest(token: str) -> bytes:

@@ -8,6 +8,7 @@ decoding     the exceptions that malformed input raises
 reading      reads a body that arrives in chunks
 discreet     hides secret fields in a record's repr
 printable    makes untrusted text safe to print
+clients      what limits count as one client
 http_log     keeps malformed requests out of the log
 upkeep       records a node's recent repairs and unrepaired faults
 remembered   caches results computed from immutable objects

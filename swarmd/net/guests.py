@@ -4,11 +4,17 @@ A connection counts against its source address during the handshake, and afterwa
 certificate.  Otherwise it counts against its node.  The limit per address is high, because many
 nodes may share one and connect at once.  A node has up to four connections (calls, withdrawals,
 Raft, a liveness probe), and briefly twice that while it renews its certificate or reconnects.
+
+Refusing newcomers at a limit would let idle connections shut the nodes out.  So the oldest
+connection of the busiest address makes room.
 """
 
 from collections import Counter
+from collections.abc import Callable
 
 import msgspec
+
+from swarmd.lib.clients import network_of
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
@@ -27,45 +33,75 @@ DEFAULTS = Limits()
 class Quota:
     """Counts and limits connections of one kind, in total and per peer."""
 
-    def __init__(self, what: str, most_of_one: int, most: int | None = None) -> None:
+    def __init__(
+        self, what: str, most_of_one: int, most: int | None = None, *, takes_all: bool = False
+    ) -> None:
+        """With `most`, peers are addresses.  `takes_all` makes room even for the busiest one."""
         #: in the plural, for the log
         self.what = what
-        self._most_of_one, self._most = most_of_one, most
-        self._counts: Counter[str] = Counter()
+        self._most_of_one, self._most, self._takes_all = most_of_one, most, takes_all
+        #: peer → its connections, oldest first
+        self._entries: dict[str, list[QuotaEntry]] = {}
+        self._network: dict[str, str] = {}
+        self._of_network: Counter[str] = Counter()
         self._total = 0
 
-    def enter(self, who: str) -> bool:
-        """Count a connection of `who`; False, without counting it, if a limit is reached."""
-        is_full = self._most is not None and self._total >= self._most
-        if is_full or self._counts[who] >= self._most_of_one:
-            return False
-        self._counts[who] += 1
+    def is_full(self, who: str) -> bool:
+        """Whether one more connection of `who` would exceed a limit."""
+        return self._total == self._most or len(self._entries.get(who, ())) >= self._most_of_one
+
+    def enter(self, who: str, entry: "QuotaEntry") -> bool:
+        """Count a connection of `who`, perhaps in place of another; False if there is no room."""
+        network = who if self._most is None else network_of(who)
+        own = len(self._entries.get(who, ()))
+        if own >= self._most_of_one:
+            if not self._takes_all:
+                return False
+            self._entries[who][0].evict()
+        elif self._total == self._most:
+            busiest = max(self._entries, key=self._load)
+            alike = self._of_network[network] + (network != self._network[busiest])
+            if not self._takes_all and self._load(busiest) <= (alike, own + 1):
+                return False
+            self._entries[busiest][0].evict()
+        self._entries.setdefault(who, []).append(entry)
+        self._network[who] = network
+        self._of_network[network] += 1
         self._total += 1
         return True
 
-    def leave(self, who: str) -> None:
-        """Release one connection of `who`.  Call once for each successful `enter`."""
+    def _load(self, who: str) -> tuple[int, int]:
+        return self._of_network[self._network[who]], len(self._entries[who])
+
+    def leave(self, who: str, entry: "QuotaEntry") -> None:
+        """Release a connection of `who`.  Call once for each successful `enter`."""
+        network = self._network[who]
         self._total -= 1
-        self._counts[who] -= 1
-        if not self._counts[who]:
-            del self._counts[who]
+        self._entries[who].remove(entry)
+        self._of_network[network] -= 1
+        if not self._entries[who]:
+            del self._entries[who], self._network[who]
+        if not self._of_network[network]:
+            del self._of_network[network]
 
     def check(self) -> None:
         """Assert the invariant."""
-        assert self._total == self._counts.total()
-        assert all(self._counts.values())
+        assert self._total == self._of_network.total() == sum(map(len, self._entries.values()))
+        assert self._most is None or self._total <= self._most
+        assert all(0 < len(entries) <= self._most_of_one for entries in self._entries.values())
 
 
 class QuotaEntry:
-    """Where one connection is counted: in one quota at a time."""
+    """Where one connection is counted: in one quota at a time.  `close` ends the connection."""
 
-    def __init__(self) -> None:
+    def __init__(self, close: Callable[[], None]) -> None:
+        self._close = close
         self._held: tuple[Quota, str] | None = None
 
     def take(self, quota: Quota, who: str) -> bool:
         """Leave the current quota and enter `quota`; False if that is full."""
         self.leave()
-        if quota.enter(who):
+        if quota.enter(who, self):
             self._held = quota, who
         return self._held is not None
 
@@ -73,5 +109,10 @@ class QuotaEntry:
         """Leave the current quota, if any.  Idempotent."""
         if self._held is not None:
             quota, who = self._held
-            quota.leave(who)
+            quota.leave(who, self)
             self._held = None
+
+    def evict(self) -> None:
+        """End the connection, to make room for another."""
+        self.leave()
+        self._close()

@@ -166,7 +166,9 @@ class StreamListener:
     ) -> None:
         self._credentials = credentials
         self._accept = accept
-        self._handshakes = Quota("handshakes", limits.handshakes_of_address, limits.handshakes)
+        self._handshakes = Quota(
+            "handshakes", limits.handshakes_of_address, limits.handshakes, takes_all=True
+        )
         self._strangers = Quota(
             "connections without a certificate", limits.strangers_of_address, limits.strangers
         )
@@ -195,20 +197,17 @@ class StreamListener:
         """The protocol for a new connection, with the current credentials."""
         return _Arrival(server_context(self._credentials()), self._greet, self._begin)
 
-    def _greet(self, place: QuotaEntry, host: str) -> bool:
-        """Whether a handshake may begin."""
-        return self._has_room(place, self._handshakes, host)
+    def _greet(self, place: QuotaEntry, host: str) -> None:
+        self._has_room(place, self._handshakes, host)
 
     def _has_room(self, place: QuotaEntry, quota: Quota, who: str) -> bool:
-        if place.take(quota, who):
-            return True
         now = asyncio.get_running_loop().time()
-        if now - self._told_at >= TOLD_EVERY_S:
+        if quota.is_full(who) and now - self._told_at >= TOLD_EVERY_S:
             self._told_at = now
             log.warning(
                 "refusing a connection: there are too many", extra={"of": quota.what, "who": who}
             )
-        return False
+        return place.take(quota, who)
 
     def _begin(self, connection: "StreamConnection", place: QuotaEntry) -> None:
         peer = connection.peer
@@ -238,7 +237,7 @@ class _Arrival(TLSProtocol):
     def __init__(
         self,
         context: ssl.SSLContext,
-        greet: Callable[[QuotaEntry, str], bool],
+        greet: Callable[[QuotaEntry, str], None],
         begin: Callable[["StreamConnection", QuotaEntry], None],
     ) -> None:
         super().__init__(
@@ -247,24 +246,23 @@ class _Arrival(TLSProtocol):
             server_side=True,
         )
         self._greet = greet
-        self._place = QuotaEntry()
-        self._is_welcome = False
+        self._place = QuotaEntry(self._make_room)
+
+    def _make_room(self) -> None:
+        self._failed = lambda _: None  # a flood must not fill the log
+        self.abort()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin the handshake, if there is room for one more."""
+        """Begin the handshake; at a limit, an older one ends."""
         # There is no name any more if the peer has already gone.
         host = str((transport.get_extra_info("peername") or ("",))[0])
-        self._is_welcome = self._greet(self._place, host)
-        if self._is_welcome:
-            super().connection_made(transport)
-        else:
-            cast("asyncio.Transport", transport).abort()
+        self._greet(self._place, host)
+        super().connection_made(transport)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Stop counting the connection against the limits."""
         self._place.leave()
-        if self._is_welcome:
-            super().connection_lost(exc)
+        super().connection_lost(exc)
 
 
 class StreamConnection(asyncio.Protocol):

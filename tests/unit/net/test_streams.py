@@ -336,21 +336,17 @@ async def test_who_comes_too_often_is_refused_and_others_get_in(
         await let_in_soon(address, crowd)
 
 
-async def test_whoever_never_ends_the_handshake_takes_no_more_than_his_share() -> None:
-    """127.0.0.2 is another host here."""
-    async with serving(echo, limits=Limits(handshakes_of_address=2)) as address:
+@pytest.mark.parametrize("limits", [Limits(handshakes_of_address=2), Limits(handshakes=2)])
+async def test_idle_handshakes_make_room_for_a_node(limits: Limits) -> None:
+    async with serving(echo, limits=limits) as address:
         host, port = address.split(":")
         silent = [await asyncio.open_connection(host, int(port)) for _ in range(3)]
-        assert await silent[2][0].read() == b""
-        with pytest.raises(ConnectionError):
-            await let_in(address, WORKER)
-        other = await asyncio.open_connection(host, int(port), local_addr=("127.0.0.2", 0))
-        with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.1):
-                await other[0].read()
-        for _, writer in (*silent, other):
+        assert await silent[0][0].read() == b""
+        await let_in(address, WORKER)
+        assert await silent[1][0].read() == b""
+        assert not silent[2][0].at_eof()
+        for _, writer in silent:
             writer.close()
-        await let_in_soon(address, WORKER)
 
 
 async def let_in(address: Address, credentials: Credentials) -> Connection:
