@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import re
+from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Any, TypeAlias
 
@@ -23,6 +24,8 @@ _Stream: TypeAlias = Callable[[web.Request, User, web.WebSocketResponse], Awaita
 _MAX_BODY_BYTES = 8 << 20
 _MAX_LOGIN_BYTES = 4096
 _MAX_MESSAGE_BYTES = 64 << 10
+#: Open log streams of one user.
+MAX_LOG_STREAMS = 16
 #: How long a client may take to send its credentials.
 _LOGIN_S = 10
 #: How often an open stream checks that its session still exists.
@@ -54,6 +57,7 @@ class Console:
     def __init__(self, client: Client, access: Authenticator, feed: Feed) -> None:
         self._client, self._access, self._feed = client, access, feed
         self._headers = assets.security_headers()
+        self._log_streams: Counter[str] = Counter()
 
     def application(self) -> web.Application:
         """All routes behind the guards."""
@@ -211,8 +215,14 @@ class Console:
     async def _state(self, _request: web.Request, _user: User, page: web.WebSocketResponse) -> None:
         await _send_all(self._feed.messages(), page)
 
-    async def _logs(self, request: web.Request, _user: User, page: web.WebSocketResponse) -> None:
-        await _send_all(logs.messages(self._client, request.match_info["id"]), page)
+    async def _logs(self, request: web.Request, user: User, page: web.WebSocketResponse) -> None:
+        if self._log_streams[user.name] >= MAX_LOG_STREAMS:
+            raise HttpError(429, f"You already follow {MAX_LOG_STREAMS} logs. Close one first.")
+        self._log_streams[user.name] += 1
+        try:
+            await _send_all(logs.messages(self._client, request.match_info["id"]), page)
+        finally:
+            self._log_streams -= Counter([user.name])
 
     async def _terminal(
         self, request: web.Request, user: User, page: web.WebSocketResponse

@@ -2,20 +2,27 @@
 
 A reader selects tasks; each agent that runs one of them is told by its stream of subscriptions, and
 publishes batches until the reader leaves.  Lines that a slow reader does not take make the agent's
-call wait, so nothing is buffered without bound.
+call wait.  All readers share one budget of bytes; past it, the one that is furthest behind is dropped.
 """
 
 import asyncio
+import itertools
+from collections import deque
 from collections.abc import AsyncGenerator, Callable, Iterable
 
-from swarmd.errors import NotPermittedError
+from swarmd.errors import NotPermittedError, StateError
 from swarmd.model.assignment import LogBatch, LogOptions, LogSubscription
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.task import Task
 from swarmd.store.view import View
 
-#: Batches that wait for a reader; then the agents wait.
-QUEUE_BATCHES = 64
+#: Bytes that wait for one reader; then the agents wait.
+READER_BYTES = 1 << 20
+#: Bytes that wait for all readers together, with those of the agents that wait.
+TOTAL_BYTES = 64 << 20
+MAX_READERS = 512
+#: The memory of a line or a batch, apart from its text.
+_OVERHEAD_BYTES = 256
 #: Longest time without a batch.
 SILENCE_S = 1.0
 
@@ -28,17 +35,53 @@ class _Reader:
 
     def __init__(self, identity: str, select: Select, options: LogOptions) -> None:
         self.id, self.select, self.options = identity, select, options
-        self.batches: asyncio.Queue[LogBatch] = asyncio.Queue(QUEUE_BATCHES)
+        #: (number of its arrival at the broker, bytes, batch), oldest first
+        self.batches: deque[tuple[int, int, LogBatch]] = deque()
+        self.held_bytes = 0
+        self.is_dropped = False
+        self.has_room = asyncio.Event()
+        self.has_room.set()
+        self._has_news = asyncio.Event()
         #: which node was asked for each task's lines
         self.asked: dict[TaskID, NodeID] = {}
 
     async def next_batch(self) -> LogBatch:
-        """The next one, or an empty one after a second."""
+        """The next one, or an empty one after a second.  Raises StateError once it is dropped."""
         try:
             async with asyncio.timeout(SILENCE_S):
-                return await self.batches.get()
+                await self._has_news.wait()
         except TimeoutError:
             return LogBatch(subscription_id=self.id)
+        if self.is_dropped:
+            raise StateError(
+                f"this reader was the slowest when {TOTAL_BYTES >> 20} MiB of logs waited at the "
+                "leader: read again with --since"
+            )
+        _, size, batch = self.batches.popleft()
+        self.held_bytes -= size
+        if self.held_bytes <= READER_BYTES:
+            self.has_room.set()
+        if not self.batches:
+            self._has_news.clear()
+        return batch
+
+    def add(self, arrival: int, batch: LogBatch) -> None:
+        """Queue a batch."""
+        texts = (len(one.data) + len(one.details) for one in batch.messages)
+        lines = 1 + len(batch.messages) + len(batch.ended)
+        size = sum(texts) + sum(map(len, batch.errors.values())) + lines * _OVERHEAD_BYTES
+        self.batches.append((arrival, size, batch))
+        self.held_bytes += size
+        self._has_news.set()
+        if self.held_bytes > READER_BYTES:
+            self.has_room.clear()
+
+    def drop(self) -> None:
+        """Free its batches, and release the agents that wait."""
+        self.batches.clear()
+        self.held_bytes, self.is_dropped = 0, True
+        self.has_room.set()
+        self._has_news.set()
 
 
 class LogBroker:
@@ -46,6 +89,7 @@ class LogBroker:
 
     def __init__(self, on_change: Callable[[], None]) -> None:
         self._readers: dict[str, _Reader] = {}
+        self._arrivals = itertools.count()
         #: called when a reader came or left, or tasks changed
         self._on_change = on_change
 
@@ -55,7 +99,10 @@ class LogBroker:
         """Yield batches as they arrive, until the caller closes the generator.
 
         An idle second yields an empty batch, so that the reader can check for lost nodes.
+        Raises StateError if there are too many readers, or this one was dropped.
         """
+        if len(self._readers) >= MAX_READERS:
+            raise StateError(f"the swarm already has {MAX_READERS} log readers: close one first")
         reader = self._readers[identity] = _Reader(identity, select, options)
         self._on_change()
         try:
@@ -63,6 +110,7 @@ class LogBroker:
                 yield await reader.next_batch()
         finally:
             del self._readers[identity]
+            reader.drop()
             self._on_change()
 
     async def publish(self, batch: LogBatch, node_id: NodeID) -> bool:
@@ -71,21 +119,37 @@ class LogBroker:
         Raises NotPermittedError if the batch is about tasks that the node was not asked for.
         """
         reader = self._readers.get(batch.subscription_id)
-        if reader is None:
+        if reader is None or reader.is_dropped:
             return False
         named = [*(message.task_id for message in batch.messages), *batch.ended, *batch.errors]
         for task_id in named:
             if reader.asked.get(task_id) != node_id:
                 raise NotPermittedError(f"node {node_id} was not asked for logs of task {task_id}")
-        await reader.batches.put(batch)
-        return True
+        reader.add(next(self._arrivals), batch)
+        self._drop_slowest()
+        await reader.has_room.wait()
+        return not reader.is_dropped
+
+    @property
+    def held_bytes(self) -> int:
+        """What waits for all readers."""
+        return sum(reader.held_bytes for reader in self._readers.values())
+
+    def _drop_slowest(self) -> None:
+        """The last one stays: a single reader of many nodes gets a batch from each at once."""
+        while self.held_bytes > TOTAL_BYTES:
+            behind = [reader for reader in self._readers.values() if reader.batches]
+            if len(behind) == 1:
+                return
+            min(behind, key=lambda reader: reader.batches[0][0]).drop()
+            self._on_change()
 
     def wanted(self, view: View, node_id: NodeID) -> dict[str, LogSubscription]:
         """The subscriptions that concern a node's tasks."""
         wanted = {}
         for reader in self._readers.values():
             tasks = tuple(task.id for task in reader.select(view) if task.node_id == node_id)
-            if tasks:
+            if tasks and not reader.is_dropped:
                 reader.asked.update(dict.fromkeys(tasks, node_id))
                 wanted[reader.id] = LogSubscription(
                     id=reader.id, task_ids=tasks, options=reader.options

@@ -1,9 +1,11 @@
 import asyncio
 import contextlib
+from collections.abc import AsyncIterator
 
 import msgspec
 import pytest
 
+from swarmd.console import logs, server
 from swarmd.console.client import Client
 from swarmd.console.logs import Decoder
 from swarmd.console.mirror import Mirror
@@ -46,6 +48,22 @@ async def test_pages_share_one_listing_of_a_quiet_swarm(daemon: Daemon, page: Pa
             assert "tables" in await stream.receive_json()
             await asyncio.sleep(0.02)
     assert [request.path for request in daemon.requests].count("/services") == 1
+
+
+async def test_a_user_follows_only_so_many_logs(
+    page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def endless(_client: Client, _service: str) -> AsyncIterator[str]:
+        yield '{"reset":true}'
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(logs, "messages", endless)
+    async with contextlib.AsyncExitStack() as stack:
+        firsts = []
+        for _ in range(server.MAX_LOG_STREAMS + 1):
+            stream = await stack.enter_async_context(page.stream("/services/web/logs"))
+            firsts.append(await stream.receive_str())
+    assert ["Close one first" in first for first in firsts] == [*[False] * 16, True]
 
 
 async def test_a_node_that_is_no_manager_says_so_until_it_is(daemon: Daemon, page: Page) -> None:

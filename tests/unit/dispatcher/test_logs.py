@@ -5,8 +5,8 @@ import contextlib
 
 import pytest
 
-from swarmd.dispatcher.logs import SILENCE_S, LogBroker
-from swarmd.errors import NotPermittedError
+from swarmd.dispatcher.logs import MAX_READERS, SILENCE_S, TOTAL_BYTES, LogBroker
+from swarmd.errors import NotPermittedError, StateError
 from swarmd.model.assignment import LogBatch, LogMessage, LogOptions
 from swarmd.model.ids import NodeID, TaskID
 from tests.unit.dispatcher.cluster import Cluster, spec
@@ -52,3 +52,50 @@ async def test_a_node_says_nothing_of_tasks_that_others_run() -> None:
                 await broker.publish(batch, one.node_id)
         assert all([await broker.publish(batch, one.node_id) for batch in told(one.id)])
         assert (await anext(batches)).messages
+
+
+@in_virtual_time
+async def test_stalled_readers_share_one_budget_and_one_that_reads_loses_nothing() -> None:
+    cluster, broker = Cluster(nodes=1), LogBroker(lambda: None)
+    cluster.deploy(spec(1))
+    cluster.settle()
+    (task,) = cluster.running()
+    line = LogMessage(task_id=task.id, stream=1, timestamp=1, data=bytes(128 << 10))
+    readers = [broker.read(str(n), lambda view: view.tasks(), LogOptions()) for n in range(100)]
+    for reader in readers:
+        await anext(reader)
+    broker.wanted(cluster.tables, task.node_id)
+
+    async def send(reader: int) -> None:
+        batch = LogBatch(subscription_id=str(reader), messages=(line,))
+        while await broker.publish(batch, task.node_id):
+            assert broker.held_bytes <= TOTAL_BYTES
+
+    async with asyncio.TaskGroup() as agents:  # ends only if none waits for a reader that has gone
+        for number in range(100):
+            agents.create_task(send(number))
+            await asyncio.sleep(0.01)
+        for _ in range(100):
+            assert (await anext(readers[99])).messages == (line,)
+        assert TOTAL_BYTES // 2 < broker.held_bytes <= TOTAL_BYTES
+        assert "0" not in broker.wanted(cluster.tables, task.node_id)
+        with pytest.raises(StateError, match="was the slowest"):
+            await anext(readers[0])
+        for reader in readers:
+            await reader.aclose()
+
+
+@in_virtual_time
+async def test_one_reader_too_many_is_refused_until_another_leaves() -> None:
+    broker = LogBroker(lambda: None)
+    *readers, refused, later = (
+        broker.read(str(n), lambda _view: (), LogOptions()) for n in range(MAX_READERS + 2)
+    )
+    for reader in readers:
+        await anext(reader)
+    with pytest.raises(StateError, match="already has 512 log readers"):
+        await anext(refused)
+    await readers[0].aclose()
+    assert not (await anext(later)).messages
+    for reader in (*readers, later):
+        await reader.aclose()
