@@ -9,6 +9,8 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model.limits import PAYLOAD_BYTES, payload_problem
 
 STDIN = "-"
+#: A text file may have so many bytes.
+MAX_TEXT_BYTES = 64 << 20
 
 
 def payload_data(name: str, kind: str) -> bytes:
@@ -41,9 +43,13 @@ def text(name: str) -> str:
     """Read a text file and normalise its line endings; "-" is standard input.
 
     It may be UTF-8, or UTF-16 as Windows' shell writes it.  Raises InvalidArgumentError for another
-    encoding, and OSError if the file cannot be read.
+    encoding or an endless file, and OSError if the file cannot be read.
     """
-    data = sys.stdin.buffer.read() if name == STDIN else Path(name).read_bytes()
+    data = _first_bytes(name, MAX_TEXT_BYTES + 1)
+    if len(data) > MAX_TEXT_BYTES:
+        raise InvalidArgumentError(
+            f"{name} has more than {MAX_TEXT_BYTES >> 20} MiB: name a smaller text file"
+        )
     encoding = _encoding(data)
     try:
         found = data.decode(encoding)

@@ -22,7 +22,7 @@ Inside, in the order in which a file goes through them:
     containers networks payloads convert                    the model to the API
     notyet        valid keys that are not supported yet
     stack         the plan                                  render        the model to YAML
-    check         reports how each key is handled
+    check         reports how each key is handled           budget        limits a whole load
 
 The CLI imports this on every `stack deploy`, so it imports PyYAML and the standard library only.
 """

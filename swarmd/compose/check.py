@@ -46,6 +46,10 @@ def checked(loaded: Loaded) -> list[Part]:
 
 
 def _parts(loaded: Loaded) -> Iterator[Part]:
+    notes: dict[tuple[str, str], list[Note]] = {}
+    for note in loaded.notes:
+        for owner in _owners(note):
+            notes.setdefault(owner, []).append(note)
     for section in SECTIONS:
         found: dict[str, dict[str, None]] = {}
         for document in loaded.documents:
@@ -54,17 +58,14 @@ def _parts(loaded: Loaded) -> Iterator[Part]:
                 keys = entry if isinstance(entry, Mapping) else ()
                 found.setdefault(str(name), {}).update(dict.fromkeys(map(str, keys)))
         for name, keys in found.items():
-            yield _part(loaded, section, name, keys)
+            yield _part(loaded, section, name, keys, tuple(notes.get((section, name), ())))
 
 
-def _part(loaded: Loaded, section: str, name: str, keys: Mapping[str, None]) -> Part:
+def _part(
+    loaded: Loaded, section: str, name: str, keys: Mapping[str, None], notes: tuple[Note, ...]
+) -> Part:
     is_service = section == "services"
     above = "" if is_service else f"{section}.{name}."
-    notes = tuple(
-        note
-        for note in loaded.notes
-        if (note.service == name if is_service else _is_below(note, above))
-    )
     title = f"{section[:-1]} {name}"
     if name in loaded.left_out and is_service:
         return Part(title, (), {}, notes)
@@ -77,8 +78,12 @@ def _part(loaded: Loaded, section: str, name: str, keys: Mapping[str, None]) -> 
     return Part(title, tuple(key for key in keys if key not in out | moved.keys()), moved, notes)
 
 
-def _is_below(note: Note, above: str) -> bool:
-    return not note.service and note.key.startswith(above)
+def _owners(note: Note) -> list[tuple[str, str]]:
+    """(section, name) of what the note may be about; a name can have dots."""
+    if note.service:
+        return [("services", note.service)]
+    section, *parts = note.key.split(".")
+    return [(section, ".".join(parts[:count])) for count in range(1, len(parts))]
 
 
 def _kind(note: Note) -> str:

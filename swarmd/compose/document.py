@@ -16,6 +16,7 @@ from typing import TypeAlias
 
 import yaml
 
+from swarmd.compose.budget import DOCUMENT_STEPS, TOO_LARGE, Budget, file_steps, text_steps
 from swarmd.compose.errors import ComposeError
 from swarmd.compose.notes import Note, Severity
 from swarmd.compose.pasted import Mended, mended
@@ -28,12 +29,12 @@ Path: TypeAlias = "tuple[str | int, ...]"
 _TAG = "tag:yaml.org,2002:"
 _KEYS = tuple(_TAG + kind for kind in ("str", "int", "float", "bool"))
 _RESET, _OVERRIDE = "!reset", "!override"
-#: A file that needs more is not a compose file, but an alias bomb.
-_MAX_VALUES = 200_000
 _MAX_DEPTH = 100
 #: Characters; a text is never nested deeper than it is long.
 _SAFE_LENGTH = 10_000
 _EXCESSIVE = "yaml: document contains excessive aliasing or nesting"
+#: (the node that marks the line, the node of the value)
+_Child: TypeAlias = tuple[yaml.Node, yaml.Node]
 
 
 class Loader(yaml.CSafeLoader):
@@ -78,6 +79,11 @@ class Document:
     notes: list[Note] = field(default_factory=list)
     #: service → the one that it extends; filled likewise
     bases: dict[str, "Place"] = field(default_factory=dict, repr=False, compare=False)
+    #: of the whole load
+    budget: Budget = field(default_factory=Budget, repr=False, compare=False)
+    _keys: dict[yaml.Node, dict[str, _Child]] = field(
+        default_factory=dict, repr=False, compare=False
+    )
 
     @property
     def major_version(self) -> str:
@@ -99,7 +105,7 @@ class Document:
         """
         parent: yaml.Node | None = self.root
         for part in path[:-1]:
-            found = parent and _child(parent, part)
+            found = parent and self._child(parent, part)
             parent = found[1] if found else None
         above: str | None = None
         for key, value in parent.value if isinstance(parent, yaml.MappingNode) else ():
@@ -114,12 +120,31 @@ class Document:
     def _walk(self, path: Path) -> tuple[int, int]:
         node, line = self.root, self.root.start_mark.line + 1
         for depth, part in enumerate(path):
-            child = _child(node, part)
+            child = self._child(node, part)
             if child is None:
                 return depth, line
             marked, node = child
             line = marked.start_mark.line + 1
         return len(path), line
+
+    def _child(self, node: yaml.Node, part: str | int) -> _Child | None:
+        if isinstance(part, str):
+            return self._children(node).get(part) if isinstance(node, yaml.MappingNode) else None
+        inside = isinstance(node, yaml.SequenceNode) and part < len(node.value)
+        return (node.value[part], node.value[part]) if inside else None
+
+    def _children(self, node: yaml.MappingNode) -> dict[str, _Child]:
+        """By key, merged ones too.  Indexed once, because every service may get a note."""
+        if node not in self._keys:
+            found = self._keys[node] = {}
+            for key, value in sorted(node.value, key=lambda pair: pair[0].tag == _TAG + "merge"):
+                if key.tag != _TAG + "merge":
+                    found.setdefault(str(key.value), (key, value))
+                    continue
+                for source in value.value if isinstance(value, yaml.SequenceNode) else [value]:
+                    for name, child in self._children(source).items():
+                        found.setdefault(name, child)
+        return self._keys[node]
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +198,11 @@ class Place:
             key=self.key,
         )
 
+    def spend(self, steps: int) -> None:
+        """Count work against the load's budget.  Raises ComposeError if it is used up."""
+        if not self.document.budget.take(steps):
+            raise self.refusal(TOO_LARGE)
+
     def note(self, severity: Severity, text: str) -> None:
         """Record a note that this key has no effect, or an unexpected one."""
         document = self.document
@@ -187,23 +217,30 @@ def named(path: Path) -> tuple[str, str]:
     return service, ".".join(map(str, path[2:] if is_inside else path))
 
 
-def parse(name: str, text: str) -> tuple[Document, ...]:
+def parse(name: str, text: str, budget: Budget | None = None) -> tuple[Document, ...]:
     """Parse one file into its YAML documents, usually one.
 
     Raises ComposeError, with the line, if a document is not valid YAML or not a mapping.
     """
+    budget = budget or Budget()
+    if not budget.take(file_steps(text)):
+        raise ComposeError(TOO_LARGE, file=name, line=1)
     found = mended(text)
     notes = [
         Note(severity, name, line, "", "", said) for line, (severity, said) in found.notes.items()
     ]
     documents: list[Document] = []
-    for root in _roots(name, found):
+    for root in _roots(name, found, budget):
         if not isinstance(root, yaml.MappingNode):
             line = root.start_mark.line + 1
             raise ComposeError("top-level object must be a mapping", file=name, line=line)
-        constructor = _Constructor(name)
+        if not budget.take(DOCUMENT_STEPS):
+            raise ComposeError(TOO_LARGE, file=name, line=root.start_mark.line + 1)
+        constructor = _Constructor(name, budget)
         values = constructor.mapping(root, ())
-        documents.append(Document(name, root, values, constructor.erased, found.causes, notes))
+        documents.append(
+            Document(name, root, values, constructor.erased, found.causes, notes, budget=budget)
+        )
         notes = []
     if not documents:
         problem = "top-level object must be a mapping; the file is empty"
@@ -211,10 +248,10 @@ def parse(name: str, text: str) -> tuple[Document, ...]:
     return tuple(documents)
 
 
-def _roots(name: str, found: Mended) -> list[yaml.Node]:
+def _roots(name: str, found: Mended, budget: Budget) -> list[yaml.Node]:
     """Of all documents that are not empty."""
     try:
-        return _compose(name, found.text)
+        return _compose(name, found.text, budget)
     except yaml.MarkedYAMLError as error:
         line, problem = explained(found.text, error)
         if cause := found.causes.get(line):
@@ -229,9 +266,9 @@ def _with_cause(problem: str, cause: str | None) -> str:
     return f"{problem}; {cause}" if cause else problem
 
 
-def _compose(name: str, text: str) -> list[yaml.Node]:
+def _compose(name: str, text: str, budget: Budget) -> list[yaml.Node]:
     if len(text) > _SAFE_LENGTH:
-        _refuse_deep(name, text)
+        _refuse_excess(name, text, budget)
     loader = Loader(text)
     found: list[yaml.Node] = []
     try:
@@ -244,25 +281,25 @@ def _compose(name: str, text: str) -> list[yaml.Node]:
     return found
 
 
-def _refuse_deep(name: str, text: str) -> None:
+def _refuse_excess(name: str, text: str, budget: Budget) -> None:
     # The parser is a state machine, but what makes nodes of its events calls itself, in C, without
     # a limit: a hundred thousand brackets would end the process.
     depth = 0
-    for event in yaml.parse(text, Loader):
+    for count, event in enumerate(yaml.parse(text, Loader)):
         depth += isinstance(event, yaml.CollectionStartEvent)
         depth -= isinstance(event, yaml.CollectionEndEvent)
-        if depth > _MAX_DEPTH:
-            mark = event.start_mark
-            raise ComposeError(_EXCESSIVE, file=name, line=mark.line + 1 if mark else 1)
+        if depth > _MAX_DEPTH or count > 2 * budget.left:  # a value has a key too
+            mark, problem = event.start_mark, _EXCESSIVE if depth > _MAX_DEPTH else TOO_LARGE
+            raise ComposeError(problem, file=name, line=mark.line + 1 if mark else 1)
 
 
 class _Constructor:
     """Nodes to values."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, budget: Budget) -> None:
         self._name = name
         self.erased: list[Path] = []
-        self._left = _MAX_VALUES
+        self._budget = budget
         self._depth = 0
 
     def mapping(self, node: yaml.MappingNode, path: Path) -> dict[str, Json]:
@@ -274,10 +311,13 @@ class _Constructor:
         for key, value in node.value:
             if key.tag == _TAG + "merge":
                 for source in self._sources(value, path):
-                    for name, inherited in self.mapping(source, path).items():
+                    entries = self.mapping(source, path)
+                    self._spend(len(entries) // 8, source, path)  # each level copies them again
+                    for name, inherited in entries.items():
                         merged.setdefault(name, inherited)
                 continue
             name = self._key(key, path)
+            self._spend(text_steps(name), key, path)
             if name in own or name in reset:
                 raise self._error(key, f'yaml: mapping key "{name}" already defined', (*path, name))
             if value.tag in (_RESET, _OVERRIDE):
@@ -292,8 +332,13 @@ class _Constructor:
     def _enter(self, node: yaml.Node, path: Path) -> None:
         # Aliases are expanded, and may lead back into themselves.
         self._depth += 1
-        if self._left < 0 or self._depth > _MAX_DEPTH:
+        if self._depth > _MAX_DEPTH:
             raise self._error(node, _EXCESSIVE, path[:3])
+        self._spend(len(node.value) if isinstance(node, yaml.SequenceNode) else 1, node, path)
+
+    def _spend(self, steps: int, node: yaml.Node, path: Path) -> None:
+        if not self._budget.take(steps):
+            raise self._error(node, f"{_EXCESSIVE}; {TOO_LARGE}", path[:3])
 
     def _sources(self, node: yaml.Node, path: Path) -> list[yaml.MappingNode]:
         nodes = node.value if isinstance(node, yaml.SequenceNode) else [node]
@@ -314,7 +359,6 @@ class _Constructor:
         raise self._error(node, f"Non-string key {where}: {shown}", path)
 
     def _value(self, node: yaml.Node, path: Path) -> Json:
-        self._left -= 1
         if isinstance(node, yaml.MappingNode):
             return self.mapping(node, path)
         if isinstance(node, yaml.SequenceNode):
@@ -326,6 +370,7 @@ class _Constructor:
             ]
             self._depth -= 1
             return items
+        self._spend(text_steps(node.value) - 1, node, path)
         try:
             return _scalar(node.tag if node.tag != _OVERRIDE else _plain_tag(node), node.value)
         except ValueError as error:
@@ -375,22 +420,3 @@ def _integer(text: str) -> int | str:
 def integer_or_text(value: int, text: str) -> int | str:
     """The value if it fits 64 bits.  In go-yaml a longer one, such as a key in hex, is a string."""
     return value if -(2**63) <= value < 2**64 else text
-
-
-def _child(node: yaml.Node, part: str | int) -> tuple[yaml.Node, yaml.Node] | None:
-    """(the node that marks the line, the node of the value) of a key or index."""
-    if isinstance(node, yaml.SequenceNode):
-        inside = isinstance(part, int) and part < len(node.value)
-        return (node.value[part], node.value[part]) if inside else None
-    if not isinstance(node, yaml.MappingNode):
-        return None
-    for key, value in node.value:
-        if key.value == part and key.tag != _TAG + "merge":
-            return key, value
-    for key, value in node.value:
-        if key.tag == _TAG + "merge":
-            for source in value.value if isinstance(value, yaml.SequenceNode) else [value]:
-                found = _child(source, part)
-                if found is not None:
-                    return found
-    return None

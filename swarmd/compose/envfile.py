@@ -9,8 +9,10 @@ Errors give the line's number and none of its text: any part of a malformed line
 """
 
 import re
+from collections import ChainMap
 from collections.abc import Iterator, Mapping
 
+from swarmd.compose.budget import TOO_LARGE, Budget, file_steps
 from swarmd.compose.interpolate import TemplateError, substitute
 from swarmd.errors import InvalidArgumentError
 
@@ -18,7 +20,7 @@ _ASSIGNMENT = re.compile(r"[ \t]*(?:export[ \t]+)?([^\s=:#]+)[ \t]*([=:][ \t]*)?
 _SINGLE = re.compile(r"'([^']*)'")
 _DOUBLE = re.compile(r'"((?:[^"\\]|\\.)*)"', re.DOTALL)
 _BARE = re.compile(r"[^\n]*")
-_COMMENT = re.compile(r"(?:^|[ \t]+)#.*$")
+_COMMENT = re.compile(r"(?:^|[ \t])#.*$")
 _REST_OF_LINE = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|$)")
 _SKIPPED = re.compile(r"(?:[ \t]*(?:#[^\n]*)?\n)*[ \t]*(?:#[^\n]*$)?")
 #: `export NAME=value`, `NAME = value` or `NAME: value`.
@@ -28,17 +30,27 @@ _ESCAPES = {"n": "\n", "r": "\r", "t": "\t"}
 
 
 def parse_env_file(
-    text: str, environment: Mapping[str, str] | None = None, *, name: str = ".env"
+    text: str,
+    environment: Mapping[str, str] | None = None,
+    *,
+    name: str = ".env",
+    budget: Budget | None = None,
 ) -> dict[str, str]:
     r"""The variables of a `.env` file, in its order.
 
     `KEY=value`, `KEY: value`, `export KEY=value`; `'literal'` and `"with \n escapes"`, over several lines too;
     ` # comment` behind a bare value.  Bare and double-quoted values may use `environment` and the
     variables above them.  A `KEY` alone is left out unless the environment has it.  Raises
-    InvalidArgumentError with the line.
+    InvalidArgumentError with the line.  `budget` is that of a load which has paid for `text`.
     """
+    if budget is None:
+        budget = Budget()
+        if not budget.take(file_steps(text)):
+            raise _error(name, 1, TOO_LARGE)
     known = dict(environment or {})
     found: dict[str, str] = {}
+    both = ChainMap(known, found)
+    budget.take(len(known) // 16)
     for line, key, value in _assignments(text.removeprefix("\ufeff").replace("\r\n", "\n"), name):
         if value is None:
             if key in known:
@@ -47,7 +59,7 @@ def parse_env_file(
         literal, content = value
         try:
             found[key] = (
-                content if literal else substitute(content, {**found, **known}, is_loose=True)
+                content if literal else substitute(content, both, is_loose=True, budget=budget)
             )
         except TemplateError as error:
             problem = "variables are nested too deeply" if str(error) == content else str(error)
@@ -78,13 +90,13 @@ def parse_service_env(text: str, name: str) -> list[tuple[str, str | None]]:
 
 def _assignments(text: str, name: str) -> Iterator[tuple[int, str, tuple[bool, str] | None]]:
     """(line, name, (is literal, value) or None for a name alone)."""
-    at = 0
+    at, line, counted = 0, 1, 0
     while True:
         skipped = _SKIPPED.match(text, at)
         at = skipped.end() if skipped else at
         if at >= len(text):
             return
-        line = text.count("\n", 0, at) + 1
+        line, counted = line + text.count("\n", counted, at), at
         start = _ASSIGNMENT.match(text, at)
         if start is None:
             raise _error(name, line, _NO_NAME)

@@ -4,11 +4,13 @@ import posixpath
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from swarmd.compose.budget import file_steps
 from swarmd.compose.document import Document, Place, parse
 from swarmd.errors import InvalidArgumentError
 
 #: A path from the first file's folder → the text.  Raises OSError, InvalidArgumentError.
 ReadFile = Callable[[str], str]
+_OPEN_STEPS = 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,10 +35,16 @@ class Folder:
         )
 
     def text(self, path: str, at: Place) -> str:
-        """Read the file `path`, which the compose file names at `at`.
+        """Read the file of variables `path`, which the compose file names at `at`.
 
         Raises FileNotFoundError; ComposeError if there is a file that cannot be read.
         """
+        text = self._read(path, at)
+        at.spend(file_steps(text))
+        return text
+
+    def _read(self, path: str, at: Place) -> str:
+        at.spend(_OPEN_STEPS)
         if self.read_file is None:
             raise at.refusal(f"{path} cannot be read from here")
         try:
@@ -49,7 +57,7 @@ class Folder:
     def documents(self, path: str, at: Place) -> tuple[Document, ...]:
         """The documents of another compose file.  Raises ComposeError."""
         try:
-            text = self.text(path, at)
+            text = self._read(path, at)
         except FileNotFoundError as error:
             raise at.refusal(f"{path} not found") from error
-        return parse(posixpath.normpath(posixpath.join(self.shown, path)), text)
+        return parse(posixpath.normpath(posixpath.join(self.shown, path)), text, at.document.budget)

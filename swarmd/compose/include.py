@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from swarmd.compose import shapes
+from swarmd.compose.budget import MAX_CHAIN
 from swarmd.compose.document import Document, Json, Place
 from swarmd.compose.envfile import parse_env_file
 from swarmd.compose.merge import erased, merge
@@ -22,6 +23,7 @@ def without_erased(documents: Sequence[Document]) -> tuple[Document, ...]:
     found: list[Document] = []
     for document in documents:
         for path in document.erased:
+            Place(document, path).spend(sum(1 + _copy_steps(one.values) for one in found))
             found = [
                 replace(earlier, values=shapes.mapped(erased(earlier.values, path), Place(earlier)))
                 for earlier in found
@@ -30,14 +32,19 @@ def without_erased(documents: Sequence[Document]) -> tuple[Document, ...]:
     return tuple(found)
 
 
+def _copy_steps(file: Mapping[str, Json]) -> int:
+    """What it costs to copy a file's sections without their contents."""
+    return sum(len(part) for part in (file, *file.values()) if isinstance(part, dict)) // 64
+
+
 def combined(
-    documents: Sequence[Document], reader: Reader, above: Sequence[str] = ()
+    documents: Sequence[Document], reader: Reader, above: Sequence[Sequence[str]] = ()
 ) -> dict[str, Json]:
     """Merge the documents, in normal form; `above` are the files that include them.
 
     Raises ComposeError.
     """
-    above = (*above, *(document.name for document in documents))
+    above = (*above, [document.name for document in documents])
     files = [reader.read(document) for document in documents]
     wanted = [
         _Include(reader, shapes.mapped(entry, at), at, above)
@@ -45,6 +52,7 @@ def combined(
         for at in [Place(document, ("include",))]
         for entry in shapes.listed(file.pop("include", []), at)
     ]
+    Place(documents[-1]).spend((len(files) - 1) * sum(map(_copy_steps, files)))
     merged = merge(files)
     for include in wanted:
         _add(merged, include.model(), include.at)
@@ -52,6 +60,7 @@ def combined(
 
 
 def _add(file: dict[str, Json], included: Mapping[str, Json], at: Place) -> None:
+    at.spend(_copy_steps(file))
     for kind in SECTIONS:
         own, more = section(file, kind), section(included, kind)
         for name in more:
@@ -61,7 +70,7 @@ def _add(file: dict[str, Json], included: Mapping[str, Json], at: Place) -> None
                     "file: rename one of the two"
                 )
         if more:
-            file[kind] = {name: {**own, **more}[name] for name in sorted({**own, **more})}
+            file[kind] = dict(sorted({**own, **more}.items()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,17 +80,19 @@ class _Include:
     reader: Reader
     entry: Mapping[str, Json]
     at: Place
-    above: Sequence[str]
+    above: Sequence[Sequence[str]]
 
     def model(self) -> dict[str, Json]:
         """What the entry's files declare."""
+        if len(self.above) > MAX_CHAIN:
+            raise self.at.refusal(f"more than {MAX_CHAIN} files are nested: include them directly")
         folder = self.reader.folder
         paths = [str(path) for path in shapes.listed(self.entry["path"], self.at)]
         documents = without_erased(
             [document for path in paths for document in folder.documents(path, self.at)]
         )
         for document in documents:
-            if document.name in self.above:
+            if any(document.name in names for names in self.above):
                 raise self.at.error(f"include: {document.name} includes itself")
         self.reader.others.extend(documents)
         home = str(self.entry.get("project_directory") or posixpath.dirname(paths[0]))
@@ -103,5 +114,6 @@ class _Include:
                 if named:
                     raise self.at.refusal(f"{path} not found") from error
                 return {}
-            found.update(parse_env_file(text, self.reader.environment, name=path))
+            budget = self.at.document.budget
+            found.update(parse_env_file(text, self.reader.environment, name=path, budget=budget))
         return found

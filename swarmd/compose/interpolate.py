@@ -16,6 +16,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from swarmd.compose.budget import TOO_LARGE, Budget, text_steps
 from swarmd.compose.document import Json, Place
 from swarmd.compose.errors import ComposeError
 from swarmd.compose.notes import Severity
@@ -37,6 +38,10 @@ class TemplateError(ValueError):
     """Invalid syntax after a `$`, or a required variable that is missing."""
 
 
+class _TooLargeError(TemplateError):
+    """The load's budget is used up."""
+
+
 def interpolate(value: Json, at: Place, environment: Mapping[str, str]) -> Json:
     """The value with every string in it substituted.  Raises ComposeError."""
     if isinstance(value, str):
@@ -48,12 +53,19 @@ def interpolate(value: Json, at: Place, environment: Mapping[str, str]) -> Json:
     return value
 
 
-def substitute(template: str, environment: Mapping[str, str], *, is_loose: bool = False) -> str:
+def substitute(
+    template: str,
+    environment: Mapping[str, str],
+    *,
+    is_loose: bool = False,
+    budget: Budget | None = None,
+) -> str:
     """Substitute the variables in one string.
 
     With `is_loose`, a `$` that does not start a variable is kept.  Raises TemplateError.
     """
-    return _Template(template, environment).text(template, _MAX_NESTING, is_loose=is_loose)
+    whole = _Template(template, environment, budget or Budget())
+    return whole.text(template, _MAX_NESTING, is_loose=is_loose)
 
 
 def plain(value: Json) -> Json:
@@ -70,9 +82,11 @@ def plain(value: Json) -> Json:
 def _interpolated(value: str, at: Place, environment: Mapping[str, str]) -> str:
     if "$" not in value:
         return value
-    template = _Template(value, environment)
+    template = _Template(value, environment, at.document.budget)
     try:
         text = Substituted(template.text(value, _MAX_NESTING, is_loose=False))
+    except _TooLargeError as error:
+        raise at.refusal(TOO_LARGE) from error
     except TemplateError as error:
         raise _error(at, str(error)) from error
     for name in dict.fromkeys(template.unset):
@@ -94,6 +108,7 @@ class _Template:
 
     whole: str
     environment: Mapping[str, str]
+    budget: Budget
     #: unset variables that have no default
     unset: list[str] = field(default_factory=list)
 
@@ -106,9 +121,14 @@ class _Template:
             if found is None and not is_loose:
                 raise TemplateError(self.whole)
             piece, end = found or ("$", dollar + 1)
+            self._spend(text_steps(piece))
             pieces += part[at:dollar], piece
             at = end
         return "".join([*pieces, part[at:]])
+
+    def _spend(self, steps: int) -> None:
+        if not self.budget.take(steps):
+            raise _TooLargeError(TOO_LARGE)
 
     def _variable(
         self, part: str, dollar: int, nesting: int, *, is_loose: bool
@@ -119,6 +139,8 @@ class _Template:
             return "$", at + 1
         if part.startswith("{", at):
             end = _closing_brace(part, at + 1)
+            searched = part[at : end if end >= 0 else None]
+            self._spend(text_steps(searched) + searched.count("$"))
             braced = _BRACED.fullmatch(part, at + 1, max(end, at + 1))
             if braced is None:
                 return None

@@ -14,6 +14,7 @@ from functools import partial
 from typing import cast
 
 from swarmd.compose import legacy, profiles, shapes
+from swarmd.compose.budget import Budget
 from swarmd.compose.document import Document, Path, Place, parse
 from swarmd.compose.folder import Folder, ReadFile
 from swarmd.compose.host_access import denied_keys, translate_host_access
@@ -74,7 +75,8 @@ def load(
     """
     if not files:
         raise InvalidArgumentError("Specify a Compose file (with --compose-file)")
-    documents = without_erased([found for name, text in files for found in parse(name, text)])
+    budget = Budget()
+    documents = without_erased([one for name, text in files for one in parse(name, text, budget)])
     version = _version(documents)
     is_version_3 = any(document.major_version == "3" for document in documents)
     variables = environment if isinstance(environment, Variables) else Variables(environment)
@@ -84,6 +86,7 @@ def load(
         is_interpolating=interpolate,
         folder=Folder(path=folder or shown, shown=shown, read_file=read_file),
         others=[],
+        extended={},
     )
     merged = combined(documents, reader)
     documents = (*reader.others, *documents)
@@ -181,11 +184,12 @@ def _notes(documents: Sequence[Document], left_out: Sequence[str]) -> tuple[Note
     """By file and line; of a service that is left out, that alone."""
     for name in left_out:
         _place(documents, ("services", name, "profiles")).note(Severity.LEFT_OUT, _PROFILES)
+    gone = set(left_out)
     found = [
         note
         for document in documents
         for note in sorted(document.notes, key=lambda note: (note.line, note.key))
-        if note.service not in left_out or note.severity is Severity.LEFT_OUT
+        if note.service not in gone or note.severity is Severity.LEFT_OUT
     ]
     # What two services extend was read twice.
     return tuple(dict.fromkeys(found))

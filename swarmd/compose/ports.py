@@ -49,11 +49,13 @@ def _expanded(spec: str, at: Place) -> list[dict[str, Json]]:
         raise at.refusal(f"no port specified: {spec}<empty>")
     first, last = _range(match["target"], at, "containerPort")
     targets = range(first, last + 1)
+    at.spend(len(targets) - 1)
     if not published or not published.strip("0"):
         return [_port(target, 0, protocol) for target in targets]
     first, last = _range(published, at, "hostPort")
     wanted = range(first, last + 1)
     if len(targets) == 1:
+        at.spend(len(wanted) - 1)
         return [_port(targets[0], port, protocol) for port in wanted]
     if len(targets) != len(wanted):
         raise at.refusal(

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from swarmd.compose import mounts, shapes
+from swarmd.compose.budget import MAX_CHAIN, value_steps
 from swarmd.compose.document import Document, Json, Path, Place
 from swarmd.compose.envfile import has_compose_syntax, parse_env_file, parse_service_env
 from swarmd.compose.errors import ComposeError
@@ -31,6 +32,8 @@ IN_DEPLOY = {
 }
 #: File and name of a service.
 _Base = tuple[str, str]
+#: What reading a base costs, apart from its content.
+_BASE_STEPS = 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,6 +45,8 @@ class Reader:
     folder: Folder
     #: of other files, which the files extend or include; filled while they are read
     others: list[Document]
+    #: (folder, path) → the documents of a file that services extend; filled likewise
+    extended: dict[tuple[str, str], tuple[Document, ...]]
 
     def read(self, document: Document) -> dict[str, Json]:
         """The file in normal form.  Raises ComposeError."""
@@ -71,6 +76,7 @@ class Reader:
         found = dict(shapes.mapped(service, at))
         environment = self._environment(found, at)
         if environment:
+            at.spend(value_steps(environment) - len(environment))  # the client's values may be long
             found["environment"] = {name: environment[name] for name in sorted(environment)}
         found.pop("env_file", None)
         if labels := self._file_labels(found.pop("label_file", []), at / "label_file"):
@@ -96,10 +102,15 @@ class Reader:
         above = (*above, (at.document.name, at.service))
         if (document.name, name) in above:
             raise where.refusal(f"{name} extends itself, directly or indirectly")
+        if len(above) > MAX_CHAIN:
+            raise where.refusal(
+                f"a chain of more than {MAX_CHAIN} services extends {name}: shorten the chain"
+            )
         services = _services(document)
         if name not in services:
             raise where.refusal(f"{document.name} has no service {name}")
         value = services[name]
+        where.spend(_BASE_STEPS + value_steps(value) + len(at.document.erased) // 16)
         for path in at.document.erased:
             if path[:2] == at.path[:2] and path[2:]:
                 value = erased(value, path[2:])
@@ -109,8 +120,11 @@ class Reader:
 
     def _beside(self, path: str, name: str, at: Place) -> tuple["Reader", Document]:
         """Another file, and who reads it; of its documents the last that has the service."""
-        documents = self.folder.documents(path, at)
-        self.others.extend(documents)
+        key = (self.folder.inner, path)
+        if key not in self.extended:
+            self.extended[key] = self.folder.documents(path, at)
+            self.others.extend(self.extended[key])
+        documents = self.extended[key]
         reader = replace(self, folder=self.folder.below(posixpath.dirname(path)))
         having = [document for document in documents if name in _services(document)]
         return reader, (having or documents)[-1]
@@ -135,7 +149,8 @@ class Reader:
         try:
             text = self.folder.text(path, at)
             if entry.get("format") != "raw" and has_compose_syntax(text):
-                return {**parse_env_file(text, self.environment, name=path)}
+                budget = at.document.budget
+                return {**parse_env_file(text, self.environment, name=path, budget=budget)}
             lines = parse_service_env(text, path)
         except FileNotFoundError as error:
             if entry.get("required") is False:

@@ -10,6 +10,7 @@ import hashlib
 import logging
 import os
 import re
+import resource
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -27,6 +28,8 @@ log = logging.getLogger(__name__)
 #: Uploads may hold secrets, so they stay in memory.
 _MEMORY = "/dev/shm"  # noqa: S108 - only as the parent of a private directory
 _TIMEOUT_S = 300
+#: What planning may allocate: it runs on a manager.
+_MEMORY_BYTES = 1 << 30
 #: The second is the exit status of a plan with changes.
 _SUCCESS = (0, 2)
 
@@ -169,6 +172,8 @@ async def _run_plan(host: str, upload: Upload, folder: str, id_file: str) -> tup
         stderr=asyncio.subprocess.PIPE,
     )
     try:
+        with contextlib.suppress(ProcessLookupError):  # it has already ended
+            resource.prlimit(process.pid, resource.RLIMIT_DATA, (_MEMORY_BYTES, _MEMORY_BYTES))
         async with asyncio.timeout(_TIMEOUT_S):
             output, errors = await process.communicate()
     except TimeoutError:

@@ -2,10 +2,9 @@
 
 import re
 import shlex
-from collections.abc import Sequence
 
 from swarmd.importing.fields import Field
-from swarmd.importing.manifests import Pod
+from swarmd.importing.manifests import Pod, Pods
 from swarmd.model import settings
 
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
@@ -29,7 +28,7 @@ _OPERATORS = {
 }
 
 
-def translate_placement(pod: Pod, pods: Sequence[Pod]) -> None:
+def translate_placement(pod: Pod, pods: Pods) -> None:
     """Set the placement of the pod's main service; `pods` are those in its namespace."""
     for key, value in pod.spec["nodeSelector"].entries().items():
         form = "== {}" if value.text() else _OPERATORS["Exists"]
@@ -43,7 +42,7 @@ def translate_placement(pod: Pod, pods: Sequence[Pod]) -> None:
     for kind, operator in (("podAffinity", "CLUSTER"), ("podAntiAffinity", "UNIQUE")):
         pod.spec[f"affinity.{kind}.{_PREFERRED}"].left_out("tasks spread over nodes by default")
         for term in pod.spec[f"affinity.{kind}.{_REQUIRED}"].each():
-            if [one.main for one in pods if selects(term["labelSelector"], one)] == [pod.main]:
+            if [one.main for one in selected(term["labelSelector"], pods)] == [pod.main]:
                 pod.main.constrain(term, f"{_key(pod, term['topologyKey'].required())} {operator}")
             else:
                 term.left_out("it selects other pods: add NEAR or APART with their full names")
@@ -109,7 +108,12 @@ def _tolerations(pod: Pod) -> None:
             pod.main.setting(one, settings.TOLERATE, "*" if "*" in taints else ",".join(taints))
 
 
-def selects(selector: Field, pod: Pod) -> bool:
+def selected(selector: Field, pods: Pods) -> list[Pod]:
+    """The pods that a label selector matches."""
+    return [pod for pod in pods.candidates(selector["matchLabels"]) if _selects(selector, pod)]
+
+
+def _selects(selector: Field, pod: Pod) -> bool:
     """Whether a label selector matches the pod."""
     labels = pod.template["metadata.labels"].pairs()
     for one in selector["matchExpressions"].each():
@@ -121,7 +125,7 @@ def selects(selector: Field, pod: Pod) -> bool:
 
 
 def _spread(pod: Pod, rule: Field) -> None:
-    if not selects(rule["labelSelector"], pod):
+    if not _selects(rule["labelSelector"], pod):
         rule.left_out("it selects other pods")
         return
     key = _key(pod, rule["topologyKey"].required())

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from swarmd.importing.fields import Field
-from swarmd.importing.manifests import Pod, identity, namespace
+from swarmd.importing.manifests import Pod, Pods, identity, namespace
 from swarmd.importing.stack import Stack, inert, slug
 from swarmd.model.settings import PORT_MAP
 
@@ -11,10 +11,12 @@ from swarmd.model.settings import PORT_MAP
 _POD_NAME, _POD_INDEX = "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"
 
 
-def expose(stack: Stack, service: Field, pods: Sequence[Pod]) -> None:
+def expose(stack: Stack, service: Field, pods: Pods) -> None:
     """Give the selected workloads the Service's names, and publish its ports."""
     spec, name = service["spec"], service["metadata.name"].required()
-    selected = [pod for pod in pods if pod.has_labels(spec["selector"].pairs())]
+    labels = spec["selector"].pairs()
+    candidates = pods.candidates(spec["selector"]) if labels else ()
+    selected = [pod for pod in candidates if pod.has_labels(labels)]
     reachable = [pod for pod in selected if not pod.main.is_on_host_network]
     if not reachable:
         if not _ask_one_task(stack, service, pods):
@@ -23,7 +25,7 @@ def expose(stack: Stack, service: Field, pods: Sequence[Pod]) -> None:
     for pod in reachable:
         for full in (f"{name}.{namespace(one)}" for one in (service, pod.owner)):
             pod.main.alias([name, full, f"{full}.svc", f"{full}.svc.cluster.local"])
-    if name in {pod.main.name for pod in pods} - {pod.main.name for pod in reachable}:
+    if name in pods.names and all(pod.main.name != name for pod in reachable):
         _ask_rename(stack, name, reachable[0])
     service["metadata.name"].to("network aliases")
     spec["selector"].to(", ".join(f"the service {pod.main.name}" for pod in reachable))
@@ -44,6 +46,7 @@ def separate_namespaces(stack: Stack, pods: Sequence[Pod]) -> None:
     for pod in pods:
         for name in dict.fromkeys(alias.partition(".")[0] for alias in _aliases(pod)):
             named.setdefault(name, []).append(pod)
+    own = {pod.main.name: pod.namespace for pod in pods}
     for name, targets in named.items():
         spaces = dict.fromkeys(pod.namespace for pod in targets)
         if len(spaces) > 1:
@@ -54,7 +57,7 @@ def separate_namespaces(stack: Stack, pods: Sequence[Pod]) -> None:
                 f"Point clients of {inert(name)} at {inert(full)}, "
                 "or import each namespace into its own stack."
             )
-        elif any(pod.main.name == name and pod.namespace not in spaces for pod in pods):
+        elif name in own and own[name] not in spaces:
             _ask_rename(stack, name, targets[0])
 
 
@@ -74,15 +77,15 @@ def is_headless(service: Field) -> bool:
     return service["spec.clusterIP"].text() == "None"
 
 
-def _ask_one_task(stack: Stack, service: Field, pods: Sequence[Pod]) -> bool:
+def _ask_one_task(stack: Stack, service: Field, pods: Pods) -> bool:
     """Add a step if the Service selects one pod of a StatefulSet; returns whether it does."""
     labels, name = service["spec.selector"].pairs(), service["metadata.name"].text()
     owner, _, ordinal = labels.pop(_POD_NAME, "").rpartition("-")
     ordinal = labels.pop(_POD_INDEX, ordinal)
-    for pod in pods:
+    for pod in pods if ordinal else ():
         kind, own = identity(pod.owner)
         is_meant = owner in ("", own) and (pod.has_labels(labels) if labels else bool(owner))
-        if ordinal and kind == "StatefulSet" and is_meant:
+        if kind == "StatefulSet" and is_meant:
             service.left_out("it selects one pod, and an alias stands for all tasks")
             task = f"{slug(own)}-{ordinal}"
             stack.steps.append(

@@ -8,7 +8,16 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.importing.affinity import translate_placement
 from swarmd.importing.exposure import expose, is_headless, separate_namespaces
 from swarmd.importing.fields import Field, reasons_by_key
-from swarmd.importing.manifests import Pod, identity, memory, namespace, pod_count, quantity
+from swarmd.importing.manifests import (
+    Neighbours,
+    Pod,
+    Pods,
+    identity,
+    memory,
+    namespace,
+    pod_count,
+    quantity,
+)
 from swarmd.importing.pods import translate_pod
 from swarmd.importing.policies import add_step, translate_budget, translate_priority
 from swarmd.importing.stack import Stack, cores, slug
@@ -75,7 +84,8 @@ def _by_namespace(objects: Sequence[Field]) -> list[Sequence[Field]]:
 def _translate_namespace(
     stack: Stack, objects: Sequence[Field], classes: Sequence[Field]
 ) -> list[Pod]:
-    pods = [pod for one in objects if (pod := _workload(stack, objects, one))]
+    neighbours = Neighbours(objects)
+    pods = Pods([pod for one in objects if (pod := _workload(stack, neighbours, one))])
     for pod in pods:
         translate_placement(pod, pods)
         translate_priority(pod, classes)
@@ -87,15 +97,15 @@ def _translate_namespace(
             translate_budget(one, pods)
         elif one["kind"].text() == "HorizontalPodAutoscaler" and not _autoscaler(one, pods):
             add_step(stack, one)
-    return pods
+    return list(pods)
 
 
-def _reason_to_skip(one: Field, objects: Sequence[Field]) -> str:
+def _reason_to_skip(one: Field, neighbours: Neighbours) -> str:
     """Why deploying must not run this workload; empty if it must."""
     owners = {(o["kind"].text(), o["name"].text()) for o in one["metadata.ownerReferences"].each()}
     # `kubectl get deployments,pods` lacks the ReplicaSets between the two.
     owners |= {("Deployment", n.rpartition("-")[0]) for kind, n in owners if kind == "ReplicaSet"}
-    if owners and any(identity(other) in owners for other in objects):
+    if any(owner in neighbours.named for owner in owners):
         return "its owner is imported"
     hook = one["metadata.annotations"].entries().get("helm.sh/hook")
     if hook and not re.search("install|upgrade", hook.text()):
@@ -105,17 +115,17 @@ def _reason_to_skip(one: Field, objects: Sequence[Field]) -> str:
     return ""
 
 
-def _workload(stack: Stack, objects: Sequence[Field], one: Field) -> Pod | None:
+def _workload(stack: Stack, neighbours: Neighbours, one: Field) -> Pod | None:
     kind, name = identity(one)
     if kind not in _WORKLOADS:
         return None
-    if why := _reason_to_skip(one, objects):
+    if why := _reason_to_skip(one, neighbours):
         one.left_out(why)
         return None
     path, translate_kind = _WORKLOADS[kind]
     main = stack.service(one["metadata.name"], name or one["metadata.name"].required())
     main.copy(one, {"metadata.labels": ("deploy.labels", Field.pairs)})
-    pod = Pod(stack, objects, one, one[path] if path else one, main)
+    pod = Pod(stack, neighbours, one, one[path] if path else one, main)
     translate_kind(pod, one["spec"])
     return pod
 
@@ -243,11 +253,11 @@ _WORKLOADS = {
 }
 
 
-def _autoscaler(one: Field, pods: Sequence[Pod]) -> bool:
+def _autoscaler(one: Field, pods: Pods) -> bool:
     """Translate an autoscaler; false if it is left out."""
     spec = one["spec"]
     target = spec["scaleTargetRef.kind"].text(), spec["scaleTargetRef.name"].text()
-    pod = next((pod for pod in pods if identity(pod.owner) == target), None)
+    pod = pods.owned.get(target)
     if pod is None or pod.sidecars:
         one.left_out("sidecars would not scale along" if pod else "its target is not in the input")
         return False

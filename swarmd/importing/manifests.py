@@ -3,7 +3,7 @@
 import base64
 import math
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
 
@@ -16,13 +16,23 @@ _UNITS = {
 }
 
 
+class Neighbours:
+    """The objects of one namespace, indexed, because each workload looks for others."""
+
+    def __init__(self, objects: Sequence[Field]) -> None:
+        #: by kind and name; the first of several
+        self.named = {identity(one): one for one in reversed(objects)}
+        self.stateful_sets = [one for one in objects if one["kind"].text() == "StatefulSet"]
+        #: empty if none of them names it
+        self.namespace = next(filter(None, (o["metadata.namespace"].text() for o in objects)), "")
+
+
 @dataclass
 class Pod:
     """A workload's pod template, and the services that it becomes."""
 
     stack: Stack
-    #: all objects in the workload's namespace
-    neighbours: Sequence[Field]
+    neighbours: Neighbours
     owner: Field
     template: Field
     #: the service of the first container, which owns the network
@@ -42,12 +52,11 @@ class Pod:
     @property
     def namespace(self) -> str:
         """Its namespace, which perhaps only its neighbours name."""
-        named = (one["metadata.namespace"].text() for one in self.neighbours)
-        return next(filter(None, named), namespace(self.owner))
+        return self.neighbours.namespace or namespace(self.owner)
 
     def find(self, kind: str, name: str) -> Field | None:
         """An object in the pod's namespace."""
-        return next((one for one in self.neighbours if identity(one) == (kind, name)), None)
+        return self.neighbours.named.get((kind, name))
 
     def ask_for(self, kind: str, name: str, source: Field) -> None:
         """Leave out a field that refers to an object that the input lacks."""
@@ -73,6 +82,28 @@ class Pod:
                 if port["name"].text() == reference.value:
                     return port["containerPort"].count()
         return 0
+
+
+class Pods:
+    """The pods of one namespace, indexed by name and by label."""
+
+    def __init__(self, pods: Sequence[Pod]) -> None:
+        self._all = pods
+        self.names = {pod.main.name for pod in pods}
+        #: by the kind and name of their workloads
+        self.owned = {identity(pod.owner): pod for pod in reversed(pods)}
+        self._labelled: dict[tuple[str, str], list[Pod]] = {}
+        for pod in pods:
+            for label in pod.template["metadata.labels"].pairs().items():
+                self._labelled.setdefault(label, []).append(pod)
+
+    def __iter__(self) -> Iterator[Pod]:
+        return iter(self._all)
+
+    def candidates(self, labels: Field) -> Sequence[Pod]:
+        """Those with the rarest of these labels; without labels, all."""
+        found = (self._labelled.get(label, []) for label in labels.pairs().items())
+        return min(found, key=len, default=self._all)
 
 
 def identity(manifest: Field) -> tuple[str, str]:

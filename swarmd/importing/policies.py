@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-from swarmd.importing.affinity import selects
+from swarmd.importing.affinity import selected
 from swarmd.importing.fields import Field
-from swarmd.importing.manifests import Pod, identity, pod_count
+from swarmd.importing.manifests import Pod, Pods, identity, pod_count
 from swarmd.importing.stack import Stack, inert
 from swarmd.model import settings
 
@@ -46,14 +46,14 @@ def translate_priority(pod: Pod, objects: Sequence[Field]) -> None:
         pod.main.at("deploy.labels")[settings.PRIORITY] = str(value)
 
 
-def translate_budget(budget: Field, pods: Sequence[Pod]) -> None:
+def translate_budget(budget: Field, pods: Pods) -> None:
     """Translate a PodDisruptionBudget to the minimum of running tasks."""
     spec = budget["spec"]
-    selected = [pod for pod in pods if selects(spec["selector"], pod)]
-    if [pod.mode for pod in selected] != ["replicated"]:
+    chosen = selected(spec["selector"], pods)
+    if [pod.mode for pod in chosen] != ["replicated"]:
         budget.left_out("it has to select exactly one replicated workload")
         return
-    main = selected[0].main
+    main = chosen[0].main
     spec["selector"].to(f"the service {main.name}")
     replicas = main.at("deploy").get("replicas", 1)
     if least := spec["minAvailable"]:

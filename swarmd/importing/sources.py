@@ -8,6 +8,7 @@ from typing import Any
 
 import yaml
 
+from swarmd.compose.budget import Budget, text_steps
 from swarmd.compose.document import integer_or_text
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing import kubernetes, marathon
@@ -15,8 +16,8 @@ from swarmd.importing.fields import Field, Scalar
 from swarmd.importing.stack import Stack
 
 _SUPPORTED = "import reads Kubernetes manifests and Marathon's app, group and pod files"
-#: Values that aliases may add to a file.
-_MAX_ALIASED = 20_000
+#: An import does more with a value than the load of a stack does.
+_ALIAS_WEIGHT = 4
 #: A top-level key → what the file is, and what to do.
 _OTHERS = {
     "services": "a Compose file: deploy it directly with `swarmd stack deploy -c`",
@@ -71,10 +72,10 @@ for _tag in ("int", "float", "bool"):
 
 def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
     """Translate (name, text) pairs into the stack.  Raises InvalidArgumentError."""
-    manifests, definitions = [], []
+    manifests, definitions, budget = [], [], Budget()
     for name, text in files:
         try:
-            found = list(_objects(_parse(name, text.removeprefix("\ufeff")), name))
+            found = list(_objects(_parse(name, text.removeprefix("\ufeff"), budget), name))
         except RecursionError:
             raise InvalidArgumentError(f"{name} is nested too deeply: {_SUPPORTED}") from None
         for one in found:
@@ -94,14 +95,14 @@ def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
     marathon.translate(stack, definitions)
 
 
-def _parse(name: str, text: str) -> object:
+def _parse(name: str, text: str, budget: Budget) -> object:
     try:
         return json.loads(text, parse_float=lambda spelling: Scalar(float(spelling), spelling))
     except ValueError as error:
         if name.endswith(".json"):
             raise InvalidArgumentError(f"{name} is not valid JSON: {error}") from error
     try:
-        _check_aliases(name, text)
+        _check_aliases(name, text, budget)
         return list(yaml.load_all(text, _Loader))
     except (yaml.YAMLError, ValueError, LookupError, OverflowError) as error:  # as for `!!bool x`
         mark = getattr(error, "problem_mark", None)
@@ -120,19 +121,21 @@ def _parse(name: str, text: str) -> object:
         raise InvalidArgumentError(f"{place}: invalid YAML ({problem}): {advice}") from error
 
 
-def _check_aliases(name: str, text: str) -> None:
-    """Refuse a file whose aliases form a cycle, or expand to too many values."""
+def _check_aliases(name: str, text: str, budget: Budget) -> None:
+    """Refuse a file whose aliases form a cycle, or add more than is left for all files."""
     pending = list(yaml.compose_all(text, _Loader)) if "&" in text and "*" in text else []
-    left = len(text) + _MAX_ALIASED
+    seen: dict[yaml.Node, None] = {}
     while pending:
         node = pending.pop()
-        if isinstance(node, yaml.ScalarNode):
-            continue
-        left -= len(node.value)
-        if left < 0:
+        is_scalar = isinstance(node, yaml.ScalarNode)
+        steps = text_steps(node.value) if is_scalar else 1 + len(node.value) // 8
+        if node in seen and not budget.take(_ALIAS_WEIGHT * steps):
             raise InvalidArgumentError(
                 f"{name} has too many aliases, or they are nested too deeply: write the values out"
             )
+        seen[node] = None
+        if is_scalar:
+            continue
         is_mapping = isinstance(node, yaml.MappingNode)
         pending += itertools.chain.from_iterable(node.value) if is_mapping else node.value
 

@@ -196,7 +196,7 @@ def _keep_with_claim(pod: Pod, claim: Field) -> None:
 
 def _ask_slot_volume(pod: Pod, claim: str, source: str) -> None:
     """Add a step if the claim is one that a StatefulSet makes for a pod, such as `data-db-0`."""
-    for one in (one for one in pod.neighbours if one["kind"].text() == "StatefulSet"):
+    for one in pod.neighbours.stateful_sets:
         owner = identity(one)[1]
         for template in one["spec.volumeClaimTemplates"].each():
             name = template["metadata.name"].text()

@@ -1,0 +1,104 @@
+"""A load has one budget, however its files multiply the work."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import pytest
+
+from swarmd import compose
+from swarmd.cli import files
+from swarmd.compose.budget import MAX_CHAIN, MAX_STEPS
+from swarmd.errors import InvalidArgumentError
+from swarmd.importing.sources import import_files
+from swarmd.importing.stack import Stack
+
+WEB = "services: {web: {image: busybox, %s}}\n"
+DOUBLING = "A0=xxxxxxxx\n" + "".join(f"A{n + 1}=${{A{n}}}${{A{n}}}\n" for n in range(40))
+
+
+def load(texts: Mapping[str, str]) -> compose.Loaded:
+    def read(name: str) -> str:
+        if name not in texts:
+            raise FileNotFoundError(name)
+        return texts[name]
+
+    return compose.load([("0.yml", texts["0.yml"])], {"LONG": "x" * 100_000}, read_file=read)
+
+
+def aliased(first: str, form: str, levels: int) -> str:
+    more = (f"x-{n + 1}: &a{n + 1} {form % ', '.join([f'*a{n}'] * 9)}\n" for n in range(levels))
+    return f"x-0: &a0 {first}\n" + "".join(more)
+
+
+def chain(length: int) -> str:
+    links = "".join(f"  s{n + 1}: {{extends: s{n}}}\n" for n in range(length))
+    return "services:\n  s0: {image: busybox}\n" + links
+
+
+MULTIPLYING = {
+    "merges of nothing": {"0.yml": WEB % "" + aliased("{}", "{<<: [%s]}", 11)},
+    "a long text": {"0.yml": WEB % "" + aliased("$$x" * 30_000, "[%s]", 5)},
+    "a long key": {"0.yml": WEB % "" + aliased("{? %s: 1}" % ("x" * 90_000), "[%s]", 4)},
+    "a text of dollars": {"0.yml": WEB % "" + aliased("$$" * 10_000, "[%s]", 2)},
+    "includes": {
+        **{f"{n}.yml": f"include: [{n + 1}.yml, {n + 1}.yml]\n" for n in range(26)},
+        "26.yml": WEB % "",
+    },
+    "documents": {"0.yml": "---\nx-a: 1\n" * 5000},
+    "a long variable": {"0.yml": WEB % f"command: '{'$LONG' * 10_000}'"},
+    "open braces": {"0.yml": WEB % "env_file: e", "e": "export A=" + "${" * 50_000},
+    "doubling variables": {"0.yml": WEB % "env_file: e", "e": "export " + DOUBLING},
+    "one env file": {"0.yml": WEB % f"env_file: [{'e, ' * 1000}]", "e": "A=1\n" * 1000},
+    "port ranges": {"0.yml": WEB % f"ports: [{'1-65535, ' * 200}]"},
+    "one base": {
+        "0.yml": f"services:\n  s: {{image: busybox, command: [{'a, ' * 5000}]}}\n"
+        + "".join(f"  s{n}: {{extends: s}}\n" for n in range(1000))
+    },
+}
+
+
+@pytest.mark.parametrize("kind", MULTIPLYING)
+def test_small_files_that_expand_without_end_are_refused(kind: str) -> None:
+    with pytest.raises(InvalidArgumentError, match=f"more than {MAX_STEPS} values: split it"):
+        load(MULTIPLYING[kind])
+
+
+def test_a_dotenv_whose_values_double_is_refused_at_a_line() -> None:
+    with pytest.raises(InvalidArgumentError, match=r"^\.env:\d+: the stack expands"):
+        compose.parse_env_file(DOUBLING)
+
+
+def test_long_chains_are_refused_before_python_runs_out_of_stack() -> None:
+    assert len(load({"0.yml": chain(MAX_CHAIN)}).model["services"]) == MAX_CHAIN + 1
+    with pytest.raises(InvalidArgumentError, match="shorten the chain"):
+        load({"0.yml": chain(500)})
+    with pytest.raises(InvalidArgumentError, match="50 files are nested"):
+        load({f"{n}.yml": f"include: [{n + 1}.yml]\n" for n in range(500)})
+
+
+def test_services_that_extend_one_file_pay_for_it_once() -> None:
+    common = WEB % "" + f"x-more: [{'a, ' * 5000}]\n"
+
+    def spent(count: int) -> int:
+        services = (f"  s{n}: {{extends: {{file: c.yml, service: web}}}}\n" for n in range(count))
+        loaded = load({"0.yml": "services:\n" + "".join(services), "c.yml": common})
+        return MAX_STEPS - loaded.documents[-1].budget.left
+
+    assert 0 < spent(200) - spent(100) < 5000 < spent(1)
+
+
+def test_an_endless_file_is_refused(tmp_path: Path) -> None:
+    with (tmp_path / "huge").open("wb") as file:
+        file.truncate(1 << 36)
+    with pytest.raises(InvalidArgumentError, match="more than 64 MiB"):
+        files.text(file.name)
+
+
+def test_an_import_counts_the_aliased_text_of_all_its_files() -> None:
+    def imported(count: int) -> None:
+        text = f"kind: Other\nlong: &a {'x' * 64_000}\nagain: [{'*a, ' * 30}]\n"
+        import_files(Stack("files"), [(f"{n}.yml", text) for n in range(count)])
+
+    imported(2)
+    with pytest.raises(InvalidArgumentError, match=r"2\.yml has too many aliases"):
+        imported(3)
