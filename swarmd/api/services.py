@@ -12,7 +12,7 @@ from swarmd.api.read import Filters, read_filters, read_json, read_object_versio
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.control.versions import last_good, previous
-from swarmd.errors import UnclassifiedError
+from swarmd.errors import InvalidArgumentError, UnclassifiedError
 from swarmd.model.autoscale import policy_of
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.node import NodeState
@@ -22,6 +22,7 @@ from swarmd.model.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import autoscaled_hint
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.spec_size import body_problem, size_problem
 from swarmd.model.task import TaskState
 from swarmd.model.validate import check_service, normalised
 from swarmd.store.find import find_service
@@ -97,7 +98,11 @@ async def update(call: Call) -> Response:
         raise UnclassifiedError("unsupported registryAuthFrom value")
     view = call.view
     service = view.service_named(spec.name)
-    _check(spec, view.spec(service) if service else None)
+    stored = view.spec(service) if service else None
+    if not is_rollback:
+        _check(spec, stored)
+    elif not size_problem(spec):  # the client sends the current spec, which may predate the limits
+        check_service(spec, stored)
     warnings = (
         _untried_previous(view, service)
         if is_rollback
@@ -213,6 +218,8 @@ def _read_spec(request: Request) -> ServiceSpec:
     version = request.version
 
     def read(body: bytes) -> ServiceSpec:
+        if problem := body_problem(body):
+            raise InvalidArgumentError(problem)
         return normalised(decode_spec(body, version))
 
     return read_json(request, read, None) or read(b"{}")

@@ -11,6 +11,7 @@ The other packages share these types.
     spec          what users ask for
     mode          replicated or global, service or job
     validate      checks a spec, with Docker's messages
+    spec_size     the limits of a whole spec
     pitfalls      warnings about valid settings that are probably mistakes
     constraints   parses placement constraints and preferences
     patterns      matches their regular expressions

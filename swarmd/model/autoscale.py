@@ -17,12 +17,14 @@ from swarmd.lib.remembered import Remembered
 from swarmd.model import settings
 from swarmd.model.mode import ModeKind, Replicated, ServiceMode
 from swarmd.model.names import PREDEFINED_NETWORKS
-from swarmd.model.schedule import Schedule, is_known_zone, read_schedule
+from swarmd.model.schedule import Schedule, check_comes_due, is_known_zone, read_schedule
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
 from swarmd.ports import Timestamp
 
 T = TypeVar("T")
+
+MAX_TIMETABLE_ENTRIES, MAX_TIMETABLE_CHARACTERS = 50, 4096
 
 
 class Policy(msgspec.Struct, frozen=True, kw_only=True):
@@ -253,13 +255,28 @@ def _url(text: str) -> str:
     return text.rstrip("/")
 
 
+def timetable_excess(text: str) -> str:
+    """Which limit a timetable exceeds, and what to do; otherwise empty."""
+    entries = text.count("=")
+    if entries <= MAX_TIMETABLE_ENTRIES and len(text) <= MAX_TIMETABLE_CHARACTERS:
+        return ""
+    return (
+        f"the timetable has {entries} entries and {len(text)} characters; the limits are "
+        f"{MAX_TIMETABLE_ENTRIES} and {MAX_TIMETABLE_CHARACTERS}: join entries, as in `0 8 * * 1-5=10`"
+    )
+
+
 def _timetable(text: str, zone: str) -> tuple[tuple[Schedule, int], ...]:
     """The entries, even in a zone that this host lacks: all managers must see the same policy."""
+    if excess := timetable_excess(text):
+        raise ValueError(excess)
     entries = []
     for entry in text.removesuffix(";").split(";") if text else ():
         expression, equals, count = entry.partition("=")
         if not equals:
             raise ValueError(f"write a cron time and replicas, as in `0 8 * * *=10`, not {entry!r}")
         schedule = Schedule(read_schedule(expression.strip(), "").expression, zone or "UTC")
+        if is_known_zone(zone):
+            check_comes_due(schedule)  # or each decision would search fifty years
         entries.append((schedule, _count(count.strip())))
     return tuple(entries)

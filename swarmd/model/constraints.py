@@ -5,7 +5,7 @@ expression that Swarm refuses is read with the other operators.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
 import msgspec
@@ -41,6 +41,12 @@ _TOPOLOGY = frozenset(("UNIQUE", "MAX_PER", "GROUP_BY", "CLUSTER", "NEAR", "APAR
 _PREFERENCE = re.compile(r"\s*(?:(-?[0-9]{1,4})\s*:)?(.*)", re.DOTALL)
 _NOT_IN = re.compile(r"[\w.-]+\s+(not[\s_]*|!\s+)in\b", re.ASCII | re.IGNORECASE)
 _TERM = re.compile(r"([\w.-]+)(?:\s*(=~|!~|[<>]=?)|\s+(!?\w+))(.*)", re.ASCII | re.DOTALL)
+_HAS_PATTERN = re.compile(r"[=!]~|\s(un)?like\b", re.IGNORECASE)
+#: Of one spec: terms, their characters, and the characters of those with a regular expression.
+MAX_TERMS, MAX_CHARACTERS, MAX_PATTERN_CHARACTERS = 200, 32_768, 2048
+#: Each of these is counted over all nodes and tasks.
+MAX_TOPOLOGY_TERMS = 16
+_HAS_TOPOLOGY = re.compile(rf"\s*[\w.-]+\s+({'|'.join(sorted(_TOPOLOGY))})\b", re.IGNORECASE)
 
 
 class Term(msgspec.Struct, frozen=True):
@@ -84,15 +90,58 @@ def parse(expression: str) -> Constraint:
     return Constraint(terms, is_extended=True)
 
 
+def placement_excess(expressions: Sequence[str], spreads: int = 0) -> str:
+    """Which limit these exceed together, and what to do; otherwise empty.  Parses nothing."""
+    if len(expressions) + spreads > MAX_TERMS:
+        return _too_many(len(expressions) + spreads)
+    if (size := sum(map(len, expressions))) > MAX_CHARACTERS:
+        return (
+            f"the constraints and preferences have {size} characters; the limit is "
+            f"{MAX_CHARACTERS}: label the nodes instead"
+        )
+    return _excess(tuple(expressions), spreads)
+
+
+@lru_cache(maxsize=4096)
+def _excess(expressions: tuple[str, ...], spreads: int) -> str:
+    terms = [term for expression in expressions for term in expression.split("||")]
+    if len(terms) + spreads > MAX_TERMS:
+        return _too_many(len(terms) + spreads)
+    if (count := sum(bool(_HAS_TOPOLOGY.match(term)) for term in terms)) > MAX_TOPOLOGY_TERMS:
+        return (
+            f"{count} constraints, such as UNIQUE or APART, depend on other tasks; the limit is "
+            f"{MAX_TOPOLOGY_TERMS}: remove some"
+        )
+    size = sum(len(term) for term in terms if _HAS_PATTERN.search(term))
+    if size <= MAX_PATTERN_CHARACTERS:
+        return ""
+    return (
+        f"the terms with regular expressions have {size} characters; the limit is "
+        f"{MAX_PATTERN_CHARACTERS}: label the nodes instead"
+    )
+
+
+def _too_many(terms: int) -> str:
+    return (
+        f"the constraints and preferences have {terms} terms; the limit is {MAX_TERMS}: "
+        "label the nodes, or list values as in KEY in (a, b)"
+    )
+
+
 def topology_terms(spec: ServiceSpec) -> list[Term]:
-    """The spec's topology constraints."""
+    """The spec's topology constraints; none if an older version stored too many to evaluate."""
+    if placement_excess(spec.constraints):
+        return []
     return [term for one in spec.constraints for term in parse(one).terms if term.is_topology]
 
 
 def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
     """(weight, constraint) of each preference.  Raises InvalidArgumentError."""
     found = []
-    for entry in filter(str.strip, labels.get(PREFER, "").split(";")):
+    entries = list(filter(str.strip, labels.get(PREFER, "").split(";")))
+    if excess := placement_excess(entries):
+        raise InvalidArgumentError(f"label {PREFER}: {excess}")
+    for entry in entries:
         match = _PREFERENCE.fullmatch(entry)
         assert match is not None  # it matches any text
         try:

@@ -148,7 +148,7 @@ class NodeAddress(Record, frozen=True, kw_only=True):
     address: str
 
 
-class Node(Record, frozen=True, kw_only=True):
+class Node(Record, frozen=True, kw_only=True, weakref=True):
     """One node."""
 
     id: NodeID

@@ -1,13 +1,17 @@
 """Matches the regular expressions of constraints without backtracking.
 
 Workers choose their own hostnames and engine labels.  With `re`, a long one would stall the leader
-even for `.*-.*-.*x`.  Here `re` matches only single characters.  Each step then advances a set of
-positions in the text, held as the bits of an integer.
+even for `.*-.*-.*x`.  Here each step advances a set of positions in the text, held as the bits of an
+integer.  `re` only parses: compiling one wide class takes it milliseconds.
 """
 
 import re
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable
 from functools import lru_cache
-from typing import NamedTuple
+from itertools import accumulate
+from re import _parser  # type: ignore[attr-defined]
+from typing import Any, NamedTuple
 
 from swarmd.errors import InvalidArgumentError
 
@@ -23,6 +27,10 @@ _STEP = re.compile(
 _UNSUPPORTED = re.compile(r"\(\?(?!:)|\)[*+{]|\+|\\[0-9NU]")
 _REPEATS = {None: "{1}", "?": "{,1}", "*": "{,}", "+": "{1,}"}
 _ANCHORS = frozenset(("^", "$", r"\A", r"\Z", r"\z", r"\b", r"\B"))
+_CATEGORIES = {
+    str(_parser.parse(escape)[0][1][0][1]): escape
+    for escape in (r"\d", r"\D", r"\s", r"\S", r"\w", r"\W")
+}
 
 
 class _Step(NamedTuple):
@@ -40,7 +48,7 @@ def parse_pattern(pattern: str) -> tuple[_Step, ...]:
             f"a regular expression has at most {MAX_LENGTH} characters: label the nodes instead"
         )
     try:
-        re.compile(pattern)
+        _parser.parse(pattern)
     except (re.error, OverflowError, RecursionError) as error:
         raise InvalidArgumentError(f"regular expression '{pattern}' is invalid: {error}") from error
     steps = []
@@ -65,6 +73,7 @@ def _matches(pattern: str, text: str) -> bool:
     # Where the current group starts, where its earlier alternatives end, and where this one is.
     start, ends, reached = 1, 0, 1
     outer: list[tuple[int, int]] = []
+    positions = _Positions(text)
     for step in parse_pattern(pattern):
         if step.atom in ("(", "(?:"):
             outer.append((start, ends))
@@ -75,17 +84,85 @@ def _matches(pattern: str, text: str) -> bool:
             reached |= ends if step.least else ends | start
             start, ends = outer.pop()
         elif reached:
-            reached = _advanced(reached, step, text)
+            reached = _advanced(reached, step, positions.of(step.atom))
     return bool((ends | reached) >> len(text))
 
 
-def _advanced(reached: int, step: _Step, text: str) -> int:
-    fits = sum(1 << found.start() for found in re.finditer(step.atom, text, re.IGNORECASE))
+def _advanced(reached: int, step: _Step, fits: int) -> int:
     if step.atom in _ANCHORS:
         return reached & fits
-    result = 0
-    for count in range(min(step.most, len(text)) + 1):
-        if count >= step.least:
-            result |= reached
-        reached = (reached & fits) << 1
-    return result
+    reached = _after(reached, fits, step.least)
+    if step.most >= MAX_LENGTH:  # the carry of a sum runs through neighbouring bits
+        return reached | (((reached & fits) + fits) ^ fits)
+    left, count = step.most - step.least, 1
+    while left > 0:  # 1, 2, 4 … and the rest add up to every number of optional repeats
+        reached |= _after(reached, fits, min(count, left))
+        left, count = left - count, count * 2
+    return reached
+
+
+def _after(reached: int, fits: int, count: int) -> int:
+    """The positions after exactly `count` characters that fit."""
+    width = 1
+    while count and reached:
+        if count & 1:
+            reached = (reached & fits) << width
+        fits &= fits >> width
+        count, width = count >> 1, width * 2
+        if count and not fits:
+            return 0
+    return reached
+
+
+@lru_cache(maxsize=4096)
+def _members(atom: str) -> list[tuple[str, Any]]:
+    """An atom as the items of a class."""
+    ((kind, value),) = _parser.parse("[^\n]" if atom == "." else atom)
+    if str(kind) == "NOT_LITERAL":
+        return [("NEGATE", None), ("LITERAL", value)]
+    items = value if str(kind) == "IN" else [(kind, value)]
+    return [(str(kind), value) for kind, value in items]
+
+
+class _Positions:
+    """Where atoms fit in one text, ignoring case."""
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._known: dict[str, int] = {}
+        #: for each case of the text: its codes in order, and the positions of all before each
+        self._cases = []
+        for case in (text, _in_case(text, str.lower), _in_case(text, str.upper)):
+            order = sorted(range(len(case)), key=case.__getitem__)
+            sums = list(accumulate((1 << at for at in order), initial=0))
+            self._cases.append(([ord(case[at]) for at in order], sums))
+
+    def of(self, atom: str) -> int:
+        """The positions of an anchor, or of the characters that an atom matches."""
+        if atom not in self._known:
+            is_simple = atom in _ANCHORS or atom in _CATEGORIES.values()
+            self._known[atom] = self._searched(atom) if is_simple else self._of_class(atom)
+        return self._known[atom]
+
+    def _searched(self, atom: str) -> int:
+        return sum(1 << found.start() for found in re.finditer(atom, self._text))
+
+    def _of_class(self, atom: str) -> int:
+        fits = flipped = 0
+        for kind, value in _members(atom):
+            if kind == "NEGATE":
+                flipped = (1 << len(self._text)) - 1
+            elif kind == "CATEGORY":
+                fits |= self.of(_CATEGORIES[str(value)])
+            else:
+                first, last = value if kind == "RANGE" else (value, value)
+                for codes, sums in self._cases:
+                    fits |= sums[bisect_right(codes, last)] - sums[bisect_left(codes, first)]
+        return fits ^ flipped
+
+
+def _in_case(text: str, convert: Callable[[str], str]) -> str:
+    """Of the same length: `ß` stays as it is."""
+    if text.isascii():
+        return convert(text)
+    return "".join(other if len(other := convert(one)) == 1 else one for one in text)

@@ -28,6 +28,8 @@ _WORDS = {
     "@annually": "0 0 1 1 *",
 }
 _FIELDS = 5
+#: Enough to list every minute, hour and day.
+_MAX_CHARACTERS = 1024
 #: The search ends after this long: daylight saving may skip every time that matches.
 _YEARS = 50
 #: 2026-01-01.  Before a zone had its present rules, a time that it now skips could be due.
@@ -68,7 +70,7 @@ class Schedule(msgspec.Struct, frozen=True):
         # Within a repeated hour, the walk must include the other pass through that hour.
         offsets = [local.replace(fold=fold).utcoffset() or timedelta() for fold in (0, 1)]
         start = local.astimezone(UTC).replace(tzinfo=None) + (max if reverse else min)(offsets)
-        is_fixed = not any(field.startswith("*") for field in self._fields.split()[:2])
+        is_fixed = self.is_fixed
         for wall in CronSim(self._fields, start, reverse=reverse):
             if abs(wall.year - start.year) > _YEARS:
                 return
@@ -89,6 +91,11 @@ class Schedule(msgspec.Struct, frozen=True):
     def told(self, moment: Timestamp) -> str:
         """Format a time in the schedule's time zone."""
         return f"{self._local(moment):%Y-%m-%d %H:%M %Z}"
+
+    @property
+    def is_fixed(self) -> bool:
+        """Whether it names its minutes and hours, so that daylight saving skips none of its runs."""
+        return not any(field.startswith("*") for field in self._fields.split()[:2])
 
     @property
     def _fields(self) -> str:
@@ -112,6 +119,10 @@ def read_schedule(expression: str, zone: str) -> Schedule:
 
     Raises InvalidArgumentError, which says what is wrong.
     """
+    if len(expression) > _MAX_CHARACTERS:
+        raise InvalidArgumentError(
+            f"a schedule has at most {_MAX_CHARACTERS} characters: write ranges, as in 8-17"
+        )
     schedule = Schedule(" ".join(expression.split()), zone or "UTC")
     if len(schedule._fields.split()) != _FIELDS:
         raise InvalidArgumentError(
@@ -196,6 +207,15 @@ def catches_up(labels: Mapping[str, str]) -> bool:
     return labels.get(CATCH_UP) == "yes"
 
 
+def check_comes_due(schedule: Schedule) -> None:
+    """Raise InvalidArgumentError if the zone's present rules skip all its times."""
+    if not schedule.is_fixed and schedule.next_after(_PRESENT_RULES) is None:
+        raise InvalidArgumentError(
+            f"schedule {schedule.expression!r} never comes due: daylight saving time skips all "
+            f"its times in {schedule.zone}. Choose another hour"
+        )
+
+
 def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
     """Raise InvalidArgumentError if a schedule label is invalid."""
     if labels.get(SCHEDULE):
@@ -203,12 +223,7 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
             raise InvalidArgumentError(
                 "a schedule is for jobs: add --mode replicated-job or global-job"
             )
-        schedule = read_schedule(labels[SCHEDULE], labels.get(TIME_ZONE, ""))
-        if schedule.next_after(_PRESENT_RULES) is None:
-            raise InvalidArgumentError(
-                f"schedule {labels[SCHEDULE]!r} never comes due: daylight saving time skips all "
-                f"its times in {schedule.zone}. Choose another hour"
-            )
+        check_comes_due(read_schedule(labels[SCHEDULE], labels.get(TIME_ZONE, "")))
     if labels.get(SCHEDULE) or labels.get(TIMETABLE):
         check_zone(labels.get(TIME_ZONE, ""))
     for name in (TIME_ZONE, CONCURRENCY, CATCH_UP):

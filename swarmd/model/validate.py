@@ -53,6 +53,7 @@ from swarmd.model.spec import (
     UpdateOrder,
     kind_of,
 )
+from swarmd.model.spec_size import size_problem
 
 #: The design size of a whole swarm.  A typo must not fill every manager's memory.
 MAX_REPLICAS = 100_000
@@ -161,6 +162,8 @@ def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     Raises BadRequestError for what Docker's front end refuses, InvalidArgumentError for what its
     control API does, UnsupportedError for what this version does not do yet.
     """
+    if problem := size_problem(spec, stored):
+        raise InvalidArgumentError(problem)
     _check_runtime(spec.task_template)
     _check_mode(spec.mode)
     _check_words(spec)

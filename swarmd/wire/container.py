@@ -64,7 +64,7 @@ from swarmd.wire.node_local import NodeLocal, node_local
 from swarmd.wire.payload_files import payload_mounts
 from swarmd.wire.security import security_options
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
-from swarmd.wire.templates import TemplateError, context, expand
+from swarmd.wire.templates import OF_HOSTNAME, Expander, TemplateError, context
 from swarmd.wire.volumes import wished_driver
 
 #: Label of the cluster a container belongs to: those of another, or of none, are never touched.
@@ -137,7 +137,7 @@ def container_request(
     """
     container = _container_spec(spec)
     check_known(container.mounts, place.api_version)
-    fields = template_fields(task, spec, place)
+    fields = Expander(template_fields(task, spec, place))
     networks = with_engine_networks(task, spec, networks)
     is_modern = place.api_version >= ALL_NETWORKS_AT_CREATE
     joined = tuple(e for e in networks.endpoints if e.network not in _ALONE)
@@ -188,8 +188,8 @@ def check_templates(spec: ServiceSpec) -> None:
         description=NodeDescription(hostname="nodeHostname", platform=platform),
         api_version=(1, 51),
     )
-    fields = template_fields(task, spec, place)
-    _expanded("hostname failed", container.hostname, fields)
+    fields = Expander(template_fields(task, spec, place))
+    _expanded("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
     _env(task, container, fields)
     for mount in container.mounts:
         _mount(mount, fields)
@@ -199,7 +199,7 @@ def template_fields(task: Task, spec: ServiceSpec, place: ContainerHost) -> Stru
     """The values available to the templates in a task's spec."""
     platform = place.description.platform
     return context(
-        service={"ID": task.service_id, "Name": spec.name, "Labels": dict(spec.labels)},
+        service={"ID": task.service_id, "Name": spec.name, "Labels": spec.labels},
         node={"ID": place.node_id, "Hostname": place.description.hostname},
         platform={"Architecture": platform.architecture, "OS": platform.os},
         task={
@@ -217,18 +217,18 @@ def _container_spec(spec: ServiceSpec) -> ContainerSpec:
     return container
 
 
-def _expanded(what: str, text: str, fields: Struct, *, entry: str | None = None) -> str:
+def _expanded(what: str, text: str, fields: Expander, *, entry: str | None = None) -> str:
     """`text` without templates; Docker's complaint says `what` fails, and quotes the entry."""
     try:
-        return expand(text, fields)
+        return fields.expand(text)
     except TemplateError as error:
         quotes = "" if entry is None else quoted(entry)
         raise InvalidArgumentError(f"expanding {what}{quotes}: {error}") from error
 
 
-def _hostname(container: ContainerSpec, fields: Struct) -> str:
+def _hostname(container: ContainerSpec, fields: Expander) -> str:
     """Raises InvalidArgumentError for what is too long: a template may make it so."""
-    name = _expanded("hostname failed", container.hostname, fields)
+    name = _expanded("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
     if len(name.encode()) > MOST_HOSTNAME_BYTES:
         raise InvalidArgumentError(
             f"the hostname {name} has {len(name)} characters; the limit is {MOST_HOSTNAME_BYTES}: "
@@ -239,6 +239,9 @@ def _hostname(container: ContainerSpec, fields: Struct) -> str:
 
 def hostname_of(task: Task, spec: ServiceSpec, node: Node) -> str:
     """The hostname that a task's container is given on a node; empty if the spec gives none."""
+    container = spec.task_template.container_spec
+    if not (container and container.hostname):
+        return ""
     place = ContainerHost(
         cluster_id=ClusterID(""),
         node_id=node.id,
@@ -246,7 +249,7 @@ def hostname_of(task: Task, spec: ServiceSpec, node: Node) -> str:
         api_version=(1, 51),
     )
     try:
-        return _hostname(_container_spec(spec), template_fields(task, spec, place))
+        return _hostname(_container_spec(spec), Expander(template_fields(task, spec, place)))
     except InvalidArgumentError:
         return ""  # then it has no container either
 
@@ -265,7 +268,7 @@ def _labels(task: Task, spec: ServiceSpec, place: ContainerHost) -> Labels:
     }
 
 
-def _env(task: Task, container: ContainerSpec, fields: Struct) -> tuple[str, ...]:
+def _env(task: Task, container: ContainerSpec, fields: Expander) -> tuple[str, ...]:
     """Values are templates, names are not; claimed generic resources come last."""
     env = []
     for entry in container.env:
@@ -294,7 +297,7 @@ def _capped(config: HostConfig, place: ContainerHost) -> HostConfig:
 
 
 def _host_config(
-    task: Task, spec: ServiceSpec, networks: TaskNetworks, fields: Struct, files_at: str
+    task: Task, spec: ServiceSpec, networks: TaskNetworks, fields: Expander, files_at: str
 ) -> HostConfig:
     container = _container_spec(spec)
     resources = spec.task_template.resources
@@ -333,7 +336,7 @@ def _host_config(
     )
 
 
-def _mount(mount: Mount, fields: Struct) -> Mount:
+def _mount(mount: Mount, fields: Expander) -> Mount:
     """A mount with its templates expanded; the record has the engine's own names."""
     options = mount.volume_options
     if options is not None:
@@ -354,7 +357,7 @@ def _mount(mount: Mount, fields: Struct) -> Mount:
     )
 
 
-def _expanded_values(what: str, values: Labels, fields: Struct) -> Labels:
+def _expanded_values(what: str, values: Labels, fields: Expander) -> Labels:
     of_map = f"mounts failed: expanding volume {what}: expanding map entry "
     return {
         name: _expanded(f"{of_map}{quoted(name)}=", text, fields, entry=text)

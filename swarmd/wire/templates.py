@@ -5,8 +5,8 @@ facts of the task: `{{.Service.Name}}`, `{{index .Service.Labels "zone"}}`, `{{j
 .Task.Slot}}`.  A payload whose driver is `golang` may also name what else the task is given:
 `{{secret "target"}}`, `{{config "target"}}`, `{{env "NAME"}}`.
 
-What one may do is limited, since leaders and agents execute them between other work: a spec's text
-ends within some ten milliseconds, a payload's within a second.
+What one may do is limited, since leaders and agents execute them between other work: all texts of
+a spec together end within some ten milliseconds, a payload within a second.
 
 Source: swarmkit template/context.go and template/expand.go; option missingkey=error.
 """
@@ -19,7 +19,7 @@ from types import MappingProxyType
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib import gotemplate
 from swarmd.lib.gotemplate.errors import CallError
-from swarmd.lib.gotemplate.limits import Limits
+from swarmd.lib.gotemplate.limits import Budget, Limits
 from swarmd.lib.gotemplate.literals import from_utf8
 from swarmd.lib.gotemplate.template import Template, parse
 from swarmd.lib.gotemplate.values import Function, Struct
@@ -27,7 +27,12 @@ from swarmd.lib.gotemplate.verbs import printed
 
 #: What Docker calls every template in its complaints.
 _NAME = "expansion"
-_OF_SPEC = Limits(steps=5_000, characters=1_000_000)
+#: For all templates of a spec together.
+OF_SPEC = Limits(steps=10_000, characters=250_000)
+#: The leader expands the hostname for each task.
+OF_HOSTNAME = Limits(steps=200, characters=4096)
+#: What a template costs before its first token.
+_START_STEPS = 10
 _OF_PAYLOAD = Limits(steps=200_000, characters=16_000_000)
 _QUOTED_VALUE = re.compile(r'(expanding (?:env|map entry) "[^="]*)"?=.*', re.DOTALL)
 
@@ -68,14 +73,31 @@ def context(
     )
 
 
-def expand(text: str, of: Struct) -> str:
-    """A spec's text with its templates replaced.  Raises TemplateError in Docker's words."""
-    if "{{" not in text:
-        return text
-    try:
-        return _parsed(text, _SPEC_FUNCTIONS, _OF_SPEC).render(of)
-    except gotemplate.errors.TemplateError as error:
-        raise TemplateError(str(error)) from error
+class Expander:
+    """Replaces the templates in the texts of one spec, within one budget for all of them."""
+
+    def __init__(self, fields: Struct, limits: Limits = OF_SPEC) -> None:
+        self.fields = fields
+        self._limits, self._budget = limits, Budget(limits)
+
+    def expand(self, text: str) -> str:
+        """A text with its templates replaced.  Raises TemplateError in Docker's words."""
+        if "{{" not in text:
+            return text
+        try:
+            self._budget.step(_START_STEPS)
+            self._budget.spend(len(text))
+            return parse(
+                text, name=_NAME, functions=_SPEC_FUNCTIONS, needs_keys=True, budget=self._budget
+            ).render(self.fields)
+        except (CallError, gotemplate.errors.TemplateError) as error:
+            if not self._budget.is_exceeded:
+                raise TemplateError(str(error)) from error
+            steps, characters = self._limits.steps, self._limits.characters
+            raise TemplateError(
+                f"the templates take more than {steps} steps or {characters} characters together: "
+                "use fewer or shorter ones"
+            ) from error
 
 
 def expand_payload(

@@ -3,19 +3,41 @@
 Keys and values are compared ignoring case.
 """
 
+import contextlib
 import ipaddress
 import operator
 from collections.abc import Sequence
+from functools import lru_cache
 
-from swarmd.model.constraints import NUMBER, Term, parse
+from swarmd.lib.remembered import Remembered
+from swarmd.model.constraints import NUMBER, Term, parse, placement_excess
 from swarmd.model.node import Node
 from swarmd.model.patterns import is_like
 
 _ORDERS = {">": operator.gt, ">=": operator.ge, "<": operator.lt, "<=": operator.le}
+#: A round asks about each node many times.  From so many characters on, the last answer is kept.
+_LONG = 200
+_latest: Remembered[Node, dict[tuple[str, ...], bool]] = Remembered(lambda _: {})
 
 
 def matches(expressions: Sequence[str], node: Node) -> bool:
-    """Whether the node satisfies all the constraints; one on topology only needs its key."""
+    """Whether the node satisfies all the constraints; one on topology only needs its key.
+
+    Constraints beyond the limits, which an older version stored, are not evaluated.  They move no
+    running task, and a filter places no new one.
+    """
+    if not expressions or placement_excess(expressions):
+        return True
+    if sum(map(len, expressions)) < _LONG:
+        return _all_hold(expressions, node)
+    latest, key = _latest(node), tuple(expressions)
+    if key not in latest:
+        latest.clear()
+        latest[key] = _all_hold(expressions, node)
+    return latest[key]
+
+
+def _all_hold(expressions: Sequence[str], node: Node) -> bool:
     for expression in expressions:
         for term in parse(expression).terms:
             if _holds(term, node):
@@ -36,8 +58,7 @@ def _holds(term: Term, node: Node) -> bool:
     if term.operator in ("==", "!="):
         return _equals(term.key, term.value, node) is (term.operator == "==")
     if term.operator in ("IN", "!IN"):
-        is_in = any(_equals(term.key, item.strip(), node) for item in term.value[1:-1].split(","))
-        return is_in is (term.operator == "IN")
+        return _is_in(term, node) is (term.operator == "IN")
     value = value_of(term.key, node)
     if term.operator in ("=~", "!~"):
         exists = value or _values(term.key, term.key.lower(), node)  # a label may be empty
@@ -45,6 +66,35 @@ def _holds(term: Term, node: Node) -> bool:
     if order := _ORDERS.get(term.operator):
         return bool(NUMBER.fullmatch(value) and order(float(value), float(term.value)))
     return bool(value)
+
+
+def _is_in(term: Term, node: Node) -> bool:
+    if term.key.lower() != "node.ip":
+        values = _values(term.key, term.key.lower(), node) or ()
+        return any(value.lower() in _items(term.value) for value in values)
+    try:
+        address = ipaddress.ip_address(node.status.addr)
+    except ValueError:
+        return False
+    networks = _networks(term.value).get(address.version, {})
+    return any(int(address) & mask in starts for mask, starts in networks.items())
+
+
+@lru_cache(maxsize=1024)
+def _items(listed: str) -> frozenset[str]:
+    return frozenset(item.strip().lower() for item in listed[1:-1].split(","))
+
+
+@lru_cache(maxsize=1024)
+def _networks(listed: str) -> dict[int, dict[int, set[int]]]:
+    """IP version → mask → first addresses.  An invalid item matches nothing."""
+    found: dict[int, dict[int, set[int]]] = {}
+    for item in _items(listed):
+        with contextlib.suppress(ValueError):
+            network = ipaddress.ip_network(item, strict=False)
+            masks = found.setdefault(network.version, {})
+            masks.setdefault(int(network.netmask), set()).add(int(network.network_address))
+    return found
 
 
 def _equals(key: str, wanted: str, node: Node) -> bool | None:

@@ -16,7 +16,7 @@ from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.dispatcher.scheduler.topology import Tally
-from swarmd.model.constraints import Term, topology_terms
+from swarmd.model.constraints import Term, placement_excess, topology_terms
 from swarmd.model.container_options import options_of
 from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL, feature_level_needed
 from swarmd.model.grants import missing_grants
@@ -317,7 +317,11 @@ def _needed_plugins(spec: ServiceSpec) -> set[tuple[str, str]]:
 
 
 def _constraint(spec: ServiceSpec) -> Filter | None:
-    expressions = spec.constraints
+    expressions, placement = spec.constraints, spec.task_template.placement or Placement()
+    if excess := placement_excess(expressions, len(placement.preferences)):
+        return Filter(
+            passes=lambda _: False, explain=lambda _: excess, tell=lambda _: refusals.excess(excess)
+        )
     if not expressions:
         return None
     return Filter(

@@ -78,6 +78,12 @@ def too_old(node: Node) -> Refusal:
     )
 
 
+def excess(problem: str) -> Refusal:
+    """The refusal of every node for a spec that an older version stored beyond the limits."""
+    gap = Gap("constraints", "within the limits", "too many", "shorten the constraints")
+    return Refusal(text=problem, gaps=(gap,))
+
+
 def no_room(wanted: Reservations, node: Node, usage: NodeUsage, generic: Free) -> Refusal:
     """The refusal for reservations that do not fit, each with the amount that is free."""
     has = node.description.resources if node.description else None

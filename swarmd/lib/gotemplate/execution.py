@@ -56,10 +56,10 @@ class _Arguments:
 class Execution:
     """One execution of a template: its variables, and the current position for errors."""
 
-    def __init__(self, program: Program, parts: list[str]) -> None:
+    def __init__(self, program: Program, parts: list[str], budget: Budget | None = None) -> None:
         self._program = program
         self._parts = parts
-        self._budget = Budget(program.limits)
+        self._budget = budget or Budget(program.limits)
         self._template = program.name
         self._place: tree.Located = tree.Dot(0)
         self._variables: list[tuple[str, object]] = []

@@ -30,9 +30,14 @@ class Budget:
         self._steps = limits.steps
         self._characters = limits.characters
 
-    def step(self) -> None:
-        """Count one step.  Raises CallError if that exceeds the limit."""
-        self._steps -= 1
+    @property
+    def is_exceeded(self) -> bool:
+        """Whether more was used than a limit allows."""
+        return self._steps < 0 or self._characters < 0
+
+    def step(self, count: int = 1) -> None:
+        """Count steps.  Raises CallError if that exceeds the limit."""
+        self._steps -= count
         if self._steps < 0:
             raise CallError(
                 f"the template takes more than {self._limits.steps} steps: make it shorter"

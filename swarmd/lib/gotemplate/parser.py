@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 
 from swarmd.lib.gotemplate import tree
-from swarmd.lib.gotemplate.errors import TemplateError
+from swarmd.lib.gotemplate.errors import CallError, TemplateError
 from swarmd.lib.gotemplate.lexer import Token, tokens
-from swarmd.lib.gotemplate.limits import MAX_DEPTH
+from swarmd.lib.gotemplate.limits import MAX_DEPTH, Budget
 from swarmd.lib.gotemplate.literals import number, quoted, unquoted
 
 _OPERANDS = ("string", "raw", "char", "number", "field", "dot", "variable", "word", "(")
@@ -16,13 +16,13 @@ _INT64 = range(-(2**63), 2**63)
 class Parser:
     """Parses one source; `templates` are those that it defines, the main one by the name given."""
 
-    def __init__(self, name: str, source: str, functions: Collection[str], max_tokens: int) -> None:
+    def __init__(self, name: str, source: str, functions: Collection[str], budget: Budget) -> None:
         self.templates: dict[str, tree.Body] = {}
         self._name = name
         self._source = source
         self._functions = functions
         self._tokens = tokens(source)
-        self._left = max_tokens
+        self._budget = budget
         self._ahead: Token | None = None
         self._variables = ["$"]
         self._opened = Token("open", "{{", 0)
@@ -49,9 +49,10 @@ class Parser:
 
     def _peek(self) -> Token:
         if self._ahead is None:
-            self._left -= 1
-            if self._left < 0:
-                raise TemplateError(self._name, "it has too many parts: make it shorter")
+            try:
+                self._budget.step()
+            except CallError:
+                raise TemplateError(self._name, "it has too many parts: make it shorter") from None
             self._ahead = next(self._tokens)
         return self._ahead
 

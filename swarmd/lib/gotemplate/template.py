@@ -7,7 +7,7 @@ from swarmd.lib.gotemplate import tree
 from swarmd.lib.gotemplate.errors import TemplateError
 from swarmd.lib.gotemplate.execution import Execution, Program
 from swarmd.lib.gotemplate.functions import BUILTINS
-from swarmd.lib.gotemplate.limits import Limits
+from swarmd.lib.gotemplate.limits import Budget, Limits
 from swarmd.lib.gotemplate.literals import from_utf8, utf8
 from swarmd.lib.gotemplate.parser import Parser
 from swarmd.lib.gotemplate.values import Function
@@ -20,8 +20,8 @@ _NONE: Mapping[str, Function] = MappingProxyType({})
 class Template:
     """A parsed template."""
 
-    def __init__(self, program: Program) -> None:
-        self._program = program
+    def __init__(self, program: Program, budget: Budget | None = None) -> None:
+        self._program, self._budget = program, budget
 
     def render(self, data: object) -> str:
         """Render `data` as text; bytes that are not valid UTF-8 are replaced.
@@ -38,7 +38,7 @@ class Template:
 
     def write(self, data: object, parts: list[str]) -> None:
         """Adds the text to `parts`; if it raises, they hold what came before the problem."""
-        Execution(self._program, parts).run(data)
+        Execution(self._program, parts, self._budget).run(data)
 
 
 def parse(
@@ -48,17 +48,19 @@ def parse(
     functions: Mapping[str, Function] = _NONE,
     needs_keys: bool = False,
     limits: Limits = Limits(),  # noqa: B008 - frozen
+    budget: Budget | None = None,
 ) -> Template:
     """Parse a template.
 
     `name` appears in errors.  `functions` are added to the built-in ones.  With `needs_keys`, `.A`
-    of a map without A is an error instead of `<no value>`.
+    of a map without A is an error instead of `<no value>`.  Templates with one `budget` share it
+    for parsing and for all executions.
 
     Raises TemplateError, with Go's message, if the syntax is invalid.
     """
     text = from_utf8(source) if isinstance(source, bytes) else source
     known = {**BUILTINS, **functions}
-    parser = Parser(name, text, known, max_tokens=limits.steps)
+    parser = Parser(name, text, known, budget or Budget(limits))
     parser.parse()
     templates: Mapping[str, tree.Body] = parser.templates
-    return Template(Program(name, text, templates, known, needs_keys, limits))
+    return Template(Program(name, text, templates, known, needs_keys, limits), budget)

@@ -11,19 +11,20 @@ from swarmd.model.patterns import MAX_LENGTH, is_like, parse_pattern
 
 PIECES = (
     r"a a B . . - ( (?: ) ) | * + ? {2} {1,} {,2} {0} {} ^ $ \b \d \. \x61 [^a] []a] [(|*] (a|b)"
+    r" {1,3} {2,5} {3} [A-Z] [^\W1] [\d-] [\u0100-\uffff] ä \S"
 )
 
 
 def test_results_equal_those_of_re() -> None:
     chance, matched = random.Random(0), 0
-    for _ in range(4000):
+    for _ in range(6000):
         pattern = "".join(chance.choices(PIECES.split(), k=chance.randint(1, 6)))
         try:
             parse_pattern(pattern)
         except InvalidArgumentError:
             continue
         for _ in range(20):
-            text = "".join(chance.choices("aaaAbb1-.]", k=chance.randint(1, 4)))
+            text = "".join(chance.choices("aaaaAbb1-.]Ä語", k=chance.randint(1, 5)))
             expected = re.fullmatch(pattern, text, re.IGNORECASE) is not None
             assert is_like(pattern, text) is expected, (pattern, text)
             matched += expected

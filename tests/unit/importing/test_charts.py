@@ -13,7 +13,8 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.importing.output import stack_file
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import EMPTY, Stack
-from swarmd.wire.container import _expanded
+from swarmd.lib.gotemplate.values import Struct
+from swarmd.wire.templates import Expander
 
 
 def manifest(kind: str, name: str = "a", **rest: object) -> dict[str, Any]:
@@ -138,7 +139,9 @@ def container_env(stack: Stack, **shell: str) -> list[str]:
         files, shell, read_file=lambda _: stack.files["a.env"].decode(), folder="/"
     )
     spec = compose.specs(loaded, "s", read_data=bytes).services["s_a"]
-    return [_expanded("", one, None) for one in spec["TaskTemplate"]["ContainerSpec"]["Env"]]
+    return [
+        Expander(Struct("", {})).expand(one) for one in spec["TaskTemplate"]["ContainerSpec"]["Env"]
+    ]
 
 
 def test_a_missing_secret_does_not_take_the_variable_of_its_name() -> None:

@@ -71,13 +71,6 @@ def test_templates_read_as_go_reads_them(text: str, expanded: str) -> None:
         ("{{env `HOME`}}", '1: function "env" not defined'),
         ("{{.Task.Slot", "1: unclosed action"),
         ("{{if .Task.Slot}}x", "1: unexpected EOF"),
-        (
-            "{{range 1000000}}{{end}}",
-            (
-                '1:8: executing "expansion" at <1000000>: '
-                "the template takes more than 5000 steps: make it shorter"
-            ),
-        ),
     ],
 )
 def test_a_bad_template_is_refused_at_create_in_dockers_words(template: str, why: str) -> None:

@@ -1,0 +1,122 @@
+"""What inputs at and beyond the limits cost, in CPU milliseconds.
+
+    python -m benchmarks.limits [specs] [files]
+
+For a spec: the API's decoding and check, and the longest of the leader's rounds and autoscaling decisions.
+Specs that are refused run too, as if an older version had stored them.
+"""
+
+import contextlib
+import sys
+import time
+from collections.abc import Callable
+from functools import partial
+
+import msgspec
+
+from benchmarks.control_speed import Unthinking, rounds
+from swarmd.compose.check import checked
+from swarmd.daemon.main import calm_collector
+from swarmd.errors import InvalidArgumentError
+from swarmd.importing.output import stack_file
+from swarmd.importing.sources import import_files
+from swarmd.importing.stack import Stack
+from swarmd.model.autoscale import policy_of
+from swarmd.model.pitfalls import pitfalls
+from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.wire.service import decode_spec
+from tests.unit.api_nouns.parts import NEWEST_API
+from tests.unit.compose.test_budget import MULTIPLYING, load
+from tests.unit.dispatcher import test_large_specs as large
+from tests.unit.dispatcher.cluster import spec
+
+NOW = 1_800_000_000 * 10**9
+
+
+def timed(work: Callable[[], object]) -> float:
+    """CPU milliseconds until it ends or refuses."""
+    began = time.process_time()
+    with contextlib.suppress(InvalidArgumentError):
+        work()
+    return (time.process_time() - began) * 1e3
+
+
+def largest_specs() -> dict[str, ServiceSpec]:
+    """Each fills one limit with what costs most."""
+    optional = ("".join(f"{chr(start + n)}?" for n in range(500)) for start in (0x100, 0x400))
+    hosts = ",".join(f"10.{n // 250}.{n % 250}.1" for n in range(2700))
+    return {
+        "5,000 variables, 1 MiB": large.variables(5000, "x" * 195),
+        "5,000 labels": spec(labels={f"l{n}": "x" for n in range(5000)}),
+        "5,000 mounts": large.container(mounts=tuple(Mount(target=f"/{n}") for n in range(5000))),
+        "5,000 ports": large.ports(5000),
+        "100 unknown settings": spec(labels={f"swarmd.restart-x{n}": "" for n in range(100)}),
+        "200 terms": large.placed(*(f"node.hostname != x{n}" for n in range(200))),
+        "16 of them on topology": large.placed(
+            *(f"node.id {'MAX_PER' if n < 16 else '!='} {n + 1}" for n in range(200))
+        ),
+        "2,700 addresses": large.placed(f"node.ip !in ({hosts})"),
+        "wide classes": large.placed(large.WIDE, large.WIDE[:-5]),
+        "1,000 optional characters": large.placed(*(f"node.id !~ {one}" for one in optional)),
+        "50 rare times": large.timetable(50, "{} 8 * 2 1#5", "Europe/Berlin"),
+        "550 templates": large.variables(550, "{{.Service.Name}}"),
+        "a long loop": large.variables(1, '{{range 1600}}{{printf "%q" "a"}}{{end}}'),
+        "long quoting": large.variables(1, '{{printf "%60000s" "" | printf "%+q"}}'),
+    }
+
+
+def _admit(body: bytes) -> None:
+    wanted = decode_spec(body, NEWEST_API)
+    large.check(wanted)
+    pitfalls(wanted)
+
+
+def specs() -> None:
+    """Print a row for each spec."""
+    print(f"{'':42} {'check':>7} {'3 nodes':>8} {'100':>8}")
+    refused = {f"refused: {name}": one for name, one in large.TOO_LARGE.items()}
+    for name, wanted in {"a plain spec": spec(), **largest_specs(), **refused}.items():
+        row = f"{name:42} {timed(partial(_admit, msgspec.json.encode(wanted))):7.0f}"
+        for nodes in (3, 100):
+            cluster = Unthinking(nodes=nodes)
+            rounds(cluster)
+            cluster.deploy(wanted)
+            turns = [max(pair) for pair in rounds(cluster)]
+            if policy := policy_of(wanted):
+                turns.append(timed(partial(policy.scheduled, NOW + nodes * 10**9)))
+            row += f" {max(turns):8.0f}"
+        print(row)
+
+
+def _check_stack(count: int) -> None:
+    line = "  s{0}: {{image: busybox, expose: [80], container_name: s{0}}}\n"
+    checked(load({"0.yml": "services:\n" + "".join(map(line.format, range(count)))}))
+
+
+def _import(count: int) -> None:
+    pair = (
+        "---\nkind: Pod\nmetadata: {name: s#, labels: {app: s#}}\n"
+        "spec: {containers: [{name: a, image: busybox}]}\n---\nkind: Service\nmetadata: {name: s#}\n"
+        "spec: {type: NodePort, selector: {app: s#}, ports: [{port: 80, nodePort: 1#}]}\n"
+    )
+    stack = Stack("files")
+    import_files(stack, [("all.yml", "".join(pair.replace("#", str(n)) for n in range(count)))])
+    stack_file(stack)
+
+
+def files() -> None:
+    """Print how long refusals take, and how the time grows."""
+    for name, texts in MULTIPLYING.items():
+        print(f"{'refused: ' + name:42} {timed(partial(load, texts)):7.0f}")
+    for what, work, counts in (
+        ("stack check", _check_stack, (500, 5000)),
+        ("import", _import, (150, 1500)),
+    ):
+        for count in counts:
+            print(f"{f'{what}, {count} services':42} {timed(partial(work, count)):7.0f}")
+
+
+if __name__ == "__main__":
+    calm_collector()
+    for part in sys.argv[1:] or ("specs", "files"):
+        {"specs": specs, "files": files}[part]()

@@ -1,0 +1,71 @@
+"""The limits of one service's spec, each counted over the whole spec.
+
+The leader reads a spec between other work.  So these checks only count, and come before any other.
+Templates are counted while they run (`wire.templates`), and bytes when the spec is stored.
+"""
+
+import msgspec
+
+from swarmd.model import settings
+from swarmd.model.autoscale import timetable_excess
+from swarmd.model.constraints import placement_excess
+from swarmd.model.spec import ServiceSpec
+
+#: Of a request.  Far more than a spec within the limits has, but refused without decoding.
+_MAX_BODY_BYTES, _MAX_BODY_OBJECTS = 4 << 20, 200_000
+#: Variables, labels, mounts, ports, arguments and all other items of lists and mappings.
+MAX_ENTRIES = 5000
+#: Labels that begin with `swarmd.`, which are parsed again and again.
+MAX_SETTINGS, MAX_SETTINGS_CHARACTERS = 100, 16_384
+
+
+def body_problem(body: bytes) -> str:
+    """Why a spec's JSON is not worth decoding; otherwise empty."""
+    if len(body) <= _MAX_BODY_BYTES and body.count(b"{") <= _MAX_BODY_OBJECTS:
+        return ""
+    return (
+        f"the spec has more than {_MAX_BODY_BYTES >> 20} MiB or {_MAX_BODY_OBJECTS} objects: "
+        "move long texts into configs"
+    )
+
+
+def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
+    """Which limit a spec exceeds, and what to do; otherwise empty.
+
+    An update may keep as many entries as `stored` has: an older version accepted wide port ranges.
+    """
+    entries = _entries(spec)
+    if entries > MAX_ENTRIES and not (stored and entries <= _entries(stored)):
+        return (
+            f"the spec has {entries} variables, labels, mounts, ports and other entries; the limit "
+            f"is {MAX_ENTRIES}: use a config for many values, or the host's network for many ports"
+        )
+    placement = spec.task_template.placement
+    spreads = len(placement.preferences) if placement else 0
+    preferred = tuple(filter(None, spec.labels.get(settings.PREFER, "").split(";")))
+    return (
+        placement_excess((*spec.constraints, *preferred), spreads)
+        or timetable_excess(spec.labels.get(settings.TIMETABLE, ""))
+        or _settings_excess(spec)
+    )
+
+
+def _entries(value: object) -> int:
+    if isinstance(value, msgspec.Struct):
+        return sum(_entries(part) for part in msgspec.structs.astuple(value) if part)
+    if isinstance(value, tuple):
+        is_flat = not value or isinstance(value[0], str) or len(value) > MAX_ENTRIES
+        return len(value) + (0 if is_flat else sum(map(_entries, value)))
+    return len(value) if isinstance(value, dict) else 0
+
+
+def _settings_excess(spec: ServiceSpec) -> str:
+    container = spec.task_template.container_spec
+    labels = [*spec.labels.items(), *(container.labels.items() if container else ())]
+    sizes = [len(name) + len(value) for name, value in labels if name.startswith("swarmd.")]
+    if len(sizes) <= MAX_SETTINGS and sum(sizes) <= MAX_SETTINGS_CHARACTERS:
+        return ""
+    return (
+        f"the spec has {len(sizes)} swarmd.* labels with {sum(sizes)} characters; the limits are "
+        f"{MAX_SETTINGS} and {MAX_SETTINGS_CHARACTERS}: remove or shorten some"
+    )
