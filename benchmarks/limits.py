@@ -49,7 +49,7 @@ def largest_specs() -> dict[str, ServiceSpec]:
         "5,000 variables, 1 MiB": large.variables(5000, "x" * 195),
         "5,000 labels": spec(labels={f"l{n}": "x" for n in range(5000)}),
         "5,000 mounts": large.container(mounts=tuple(Mount(target=f"/{n}") for n in range(5000))),
-        "5,000 ports": large.ports(5000),
+        "17,000 ports": large.ports(17_000),
         "100 unknown settings": spec(labels={f"swarmd.restart-x{n}": "" for n in range(100)}),
         "200 terms": large.placed(*(f"node.hostname != x{n}" for n in range(200))),
         "16 of them on topology": large.placed(

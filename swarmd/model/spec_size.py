@@ -9,12 +9,14 @@ import msgspec
 from swarmd.model import settings
 from swarmd.model.autoscale import timetable_excess
 from swarmd.model.constraints import placement_excess
-from swarmd.model.spec import ServiceSpec
+from swarmd.model.spec import EndpointSpec, ServiceSpec
 
 #: Of a request.  Far more than a spec within the limits has, but refused without decoding.
 _MAX_BODY_BYTES, _MAX_BODY_OBJECTS = 4 << 20, 200_000
-#: Variables, labels, mounts, ports, arguments and all other items of lists and mappings.
+#: Variables, labels, mounts, arguments and all other items of lists and mappings.
 MAX_ENTRIES = 5000
+#: Telephony and TURN servers publish ranges of 10,000 to 16,384.
+MAX_PORTS = 17_000
 #: Labels that begin with `swarmd.`, which are parsed again and again.
 MAX_SETTINGS, MAX_SETTINGS_CHARACTERS = 100, 16_384
 
@@ -32,14 +34,16 @@ def body_problem(body: bytes) -> str:
 def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
     """Which limit a spec exceeds, and what to do; otherwise empty.
 
-    An update may keep as many entries as `stored` has: an older version accepted wide port ranges.
+    An update may keep as many entries as `stored` has: an older version accepted more.
     """
-    entries = _entries(spec)
+    entries, ports = _entries(spec), len(spec.ports)
     if entries > MAX_ENTRIES and not (stored and entries <= _entries(stored)):
         return (
-            f"the spec has {entries} variables, labels, mounts, ports and other entries; the limit "
-            f"is {MAX_ENTRIES}: use a config for many values, or the host's network for many ports"
+            f"the spec has {entries} variables, labels, mounts and other entries; the limit is "
+            f"{MAX_ENTRIES}: use a config for many values"
         )
+    if ports > max(MAX_PORTS, len(stored.ports) if stored else 0):
+        return f"the spec has {ports} ports; the limit is {MAX_PORTS}: use the host's network"
     placement = spec.task_template.placement
     spreads = len(placement.preferences) if placement else 0
     preferred = tuple(filter(None, spec.labels.get(settings.PREFER, "").split(";")))
@@ -51,6 +55,8 @@ def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
 
 
 def _entries(value: object) -> int:
+    if isinstance(value, EndpointSpec):
+        return 0
     if isinstance(value, msgspec.Struct):
         return sum(_entries(part) for part in msgspec.structs.astuple(value) if part)
     if isinstance(value, tuple):

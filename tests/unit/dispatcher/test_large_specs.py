@@ -90,9 +90,10 @@ def test_what_people_bring_is_accepted() -> None:
 
 
 def test_an_update_may_keep_a_wide_port_range_but_not_widen_it() -> None:
-    check(ports(6000), ports(6000))
-    with pytest.raises(InvalidArgumentError, match="has 6001 variables"):
-        check(ports(6001), ports(6000))
+    check(ports(16_384))
+    check(ports(18_000), ports(18_000))
+    with pytest.raises(InvalidArgumentError, match="has 18001 ports"):
+        check(ports(18_001), ports(18_000))
 
 
 @pytest.mark.parametrize("replicas", [3, None])
