@@ -20,6 +20,7 @@ import msgspec
 from swarmd.api.cluster import Answered, Call, CallHandler, Cluster
 from swarmd.api.levels import check_port_addresses
 from swarmd.api.message import Handler, Request, Response
+from swarmd.api.read import read_json
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import (
@@ -34,7 +35,9 @@ from swarmd.model.settings import PUBLISH_ON
 from swarmd.ports import Seconds
 from swarmd.raft.interface import Witness
 from swarmd.store.sequencer import Write, nothing
+from swarmd.wire.codec import parse
 from swarmd.wire.packed import pack, unpack
+from swarmd.wire.service import refuse_swap
 
 #: A request is given up after this (swarmkit's swarmRequestTimeout).
 REQUEST_S: Seconds = 20.0
@@ -233,6 +236,8 @@ class Forwarder:
             return await self._here(name, request, request_id)
         if PUBLISH_ON.encode() in request.body:  # an older leader would not refuse it
             check_port_addresses(self._cluster.view())
+        if name.startswith("service_") and b"Swap" in request.body:  # nor this
+            refuse_swap(read_json(request, parse, None))
         try:
             answered = await self._there(name, request, request_id)
         except NotFoundError as error:

@@ -146,7 +146,10 @@ class Server:
         match = routes.find(request.method, path)
         if match.kind is routes.Kind.UNKNOWN:
             return await self._send(request, respond.error(404, "page not found"))
-        if match.kind is not routes.Kind.OURS and not self._upstream.facts.server:
+        facts = self._upstream.facts
+        # The engine may have been upgraded, and a client that keeps its version sends no ping.
+        is_news = asked is not None and not facts.accepts(asked)
+        if is_news or (match.kind is not routes.Kind.OURS and not facts.server):
             await self._upstream.refresh(_GLANCE_S)
         version = agreed(asked, self._upstream.facts)
         there = await self._elsewhere.find(path)

@@ -1,7 +1,8 @@
 """Which API versions are offered, and how a path names one.
 
-The range runs from the engine's oldest version to the newest that both the engine and swarmd know.
-Until the engine has answered once, Docker's widest range is offered.
+Every version that the engine accepts is accepted: a client may have agreed on one with the engine
+itself.  Clients that ask are offered the newest that both the engine and swarmd know.  Until the
+engine has answered once, no version is too new.
 """
 
 import msgspec
@@ -29,8 +30,12 @@ class EngineFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def offered(self) -> ApiVersion:
-        """The newest version that clients may use."""
+        """The version for clients that ask, or that name none."""
         return min(self.newest, NEWEST_API)
+
+    def accepts(self, version: ApiVersion) -> bool:
+        """Whether the engine was seen to accept this version."""
+        return self.oldest <= version <= self.newest
 
     @property
     def headers(self) -> dict[str, str]:
@@ -53,12 +58,12 @@ def split_version(raw_path: str) -> tuple[ApiVersion | None, str]:
 
 
 def agreed(asked: ApiVersion | None, facts: EngineFacts) -> ApiVersion:
-    """The version to answer in.  Raises BadRequestError if it is not offered, in Docker's words."""
+    """The version to answer in, of those accepted.  Raises BadRequestError for another, in Docker's words."""
     if asked is None:
         return facts.offered
-    if asked > facts.offered:
+    if asked > facts.newest and facts.server:
         raise BadRequestError(
-            f"client version {asked} is too new. Maximum supported API version is {facts.offered}"
+            f"client version {asked} is too new. Maximum supported API version is {facts.newest}"
         )
     if asked < facts.oldest:
         raise BadRequestError(

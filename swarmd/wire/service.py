@@ -12,6 +12,7 @@ import msgspec
 from swarmd.defaults import RESTART_DELAY, STOP_GRACE, UPDATE_MONITOR, UPDATE_PARALLELISM
 from swarmd.errors import BadRequestError, UnsupportedError
 from swarmd.lib.remembered import Remembered
+from swarmd.model.container_options import MEMORY_SWAP
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import Network
 from swarmd.model.port_addresses import Addresses, addresses_of, port_addresses
@@ -53,6 +54,17 @@ _UNKNOWN = (
     (_CONTAINER + "Mounts[].ImageOptions.Subpath", "a subpath of an image mount"),
     (_CONTAINER + "Mounts[].ClusterOptions", "a cluster volume"),
 )
+#: Docker's since API 1.52.  Their zero is a value.
+_SWAP = {
+    "SwapBytes": (
+        "a service's swap limit (--memory-swap, SwapBytes) is not supported: set the "
+        f"container label {MEMORY_SWAP} to the bytes of memory and swap together, or to -1"
+    ),
+    "MemorySwappiness": (
+        "a service's swappiness (--memory-swappiness, MemorySwappiness) is not supported: "
+        "leave it out"
+    ),
+}
 #: The endpoint spec that Docker shows of a service without one.
 _BY_VIP = encoded(EndpointSpec(mode="vip"))
 #: Specs in JSON: lists ask for the same ones again and again.
@@ -82,6 +94,15 @@ def _refuse_unknown(value: Any) -> None:
     for path, what in _UNKNOWN:
         if any(holder[key] for holder, key in at_path(value, path)):
             raise UnsupportedError(f"{what} is not supported yet")
+    refuse_swap(value)
+
+
+def refuse_swap(spec: Any) -> None:
+    """Raises UnsupportedError if a spec in JSON has settings of swap, in whichever API version."""
+    for name, message in _SWAP.items():
+        found = at_path(spec, f"TaskTemplate.Resources.{name}")
+        if any(holder[key] is not None for holder, key in found):
+            raise UnsupportedError(message)
 
 
 # ---- writing

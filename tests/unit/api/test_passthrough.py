@@ -44,6 +44,23 @@ async def test_a_path_without_a_version_is_asked_in_the_newest_that_is_offered(
     assert engine.paths() == [f"GET /v{asked}/volumes"]
 
 
+@pytest.mark.parametrize("path", ["/volumes", "/containers/c/json"])
+async def test_a_client_may_keep_any_version_of_an_engine_that_was_upgraded(
+    path: str, client: aiohttp.ClientSession, engine: FakeEngine
+) -> None:
+    """It has agreed on one with the engine itself, or has it in DOCKER_API_VERSION: no ping comes."""
+    engine.on(f"GET {path}", lambda: says("{}"))
+    async with client.get(f"/v1.55{path}") as answer:
+        assert (answer.status, (await answer.json())["message"]) == (
+            400,
+            "client version 1.55 is too new. Maximum supported API version is 1.51",
+        )
+    engine.api = "1.55"
+    async with client.get(f"/v1.55{path}") as answer:
+        assert (answer.status, answer.headers["Api-Version"]) == (200, "1.51")
+    assert engine.paths() == [f"GET /v1.55{path}"]
+
+
 async def test_a_head_request_tells_a_length_and_has_no_body(
     client: aiohttp.ClientSession, engine: FakeEngine
 ) -> None:

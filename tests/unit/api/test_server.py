@@ -79,12 +79,7 @@ async def test_a_handler_gets_the_request_without_its_wrapping(
             "rpc error: code = Unknown desc = update out of sequence",
         ),
         ("GET", "/tasks", 500, "swarmd failed to answer this request; its log says why"),
-        (
-            "GET",
-            "/v1.99/tasks",
-            400,
-            "client version 1.99 is too new. Maximum supported API version is 1.51",
-        ),
+        ("GET", "/v1.55/services/nope", 404, "service nope not found"),
     ],
 )
 async def test_refusals_are_in_dockers_form(

@@ -31,10 +31,12 @@ def test_a_path_names_its_version_first(path: str, version: ApiVersion | None, r
         (None, MODERN, ApiVersion(1, 51)),
         (None, OLD, ApiVersion(1, 41)),
         (ApiVersion(1, 44), MODERN, ApiVersion(1, 44)),
+        (ApiVersion(1, 52), MODERN, ApiVersion(1, 52)),
+        (ApiVersion(1, 55), EngineFacts(), ApiVersion(1, 55)),
         (ApiVersion(1, 9), EngineFacts(oldest=ApiVersion(1, 5)), ApiVersion(1, 9)),
     ],
 )
-def test_what_both_sides_know_is_offered(
+def test_what_the_engine_accepts_is_accepted_and_what_both_know_is_offered(
     asked: ApiVersion | None, facts: EngineFacts, answered: ApiVersion
 ) -> None:
     assert agreed(asked, facts) == answered
@@ -44,9 +46,9 @@ def test_what_both_sides_know_is_offered(
     ("asked", "facts", "message"),
     [
         (
-            ApiVersion(1, 52),
+            ApiVersion(1, 53),
             MODERN,
-            "client version 1.52 is too new. Maximum supported API version is 1.51",
+            "client version 1.53 is too new. Maximum supported API version is 1.52",
         ),
         (
             ApiVersion(1, 43),
