@@ -31,6 +31,7 @@ from swarmd.wire.plain import (
     connect_wishes,
     create_body,
     create_wishes,
+    has_settings,
     wished_address,
 )
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
@@ -82,10 +83,15 @@ class _Settings(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     networks: dict[str, msgspec.Raw] | None = None
 
 
+class _State(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    running: bool = True
+
+
 class _Inspected(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     id: str = ""
     name: str = ""
     config: _Config = _Config()
+    state: _State = _State()
     network_settings: _Settings = _Settings()
 
     @property
@@ -206,9 +212,7 @@ class Attaching:
                     f"{endpoint.addresses[0]}: disconnect it first to give it another address"
                 )
             await self._check_encryption(request, [*container.networks, endpoint.network])
-            target = f"/networks/{endpoint.network}/connect"
-            body = connect_body(container.id, endpoint, wishes.end)
-            answer = await self._upstream.forward(request, target=target, body=body)
+            answer = await self._connect_in_engine(request, container, endpoint, wishes)
         finally:
             node.release(attached.id)
         await node.settle()
@@ -219,6 +223,30 @@ class Attaching:
                 f"{container.name.removeprefix('/')} is already attached to network {name}",
             )
         return _named(answer, node)
+
+    async def _connect_in_engine(
+        self, request: Request, container: _Inspected, endpoint: TaskEndpoint, wishes: ConnectWishes
+    ) -> Response:
+        """A stopped container that is in the network already gets the new settings, as in Docker.
+
+        For a bridge the engine would report success and keep the old ones.
+        """
+
+        async def ask(verb: str, body: bytes) -> Response:
+            target = f"/networks/{endpoint.network}/{verb}"
+            return await self._upstream.forward(request, target=target, body=body)
+
+        body = connect_body(container.id, endpoint, wishes.end)
+        old = (container.network_settings.networks or {}).get(endpoint.network)
+        if old is None or container.state.running or not has_settings(wishes.end):
+            return await ask("connect", body)
+        answer = await ask("disconnect", msgspec.json.encode({"Container": container.id}))
+        if answer.status >= HTTPStatus.BAD_REQUEST:
+            return answer
+        answer = await ask("connect", body)
+        if answer.status >= HTTPStatus.BAD_REQUEST:
+            await ask("connect", connect_body(container.id, endpoint, msgspec.json.decode(old)))
+        return answer
 
     async def _disconnected(
         self, request: Request, node: PlainNode, container: _Inspected, _wishes: ConnectWishes

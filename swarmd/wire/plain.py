@@ -81,6 +81,11 @@ def wished_address(end: Document) -> str:
     return str(ipam.get("IPv4Address") or ipam.get("IPv6Address") or "")
 
 
+def has_settings(end: Document) -> bool:
+    """Whether the user set anything of an endpoint.  Go's clients send all fields, empty."""
+    return any(has_settings(part) if isinstance(part, dict) else part for part in end.values())
+
+
 def create_body(
     wishes: CreateWishes,
     endpoints: Mapping[str, TaskEndpoint],

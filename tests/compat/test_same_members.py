@@ -31,6 +31,19 @@ _STORY = (
     "network connect --alias b open one",
     "container inspect -f '{{json .NetworkSettings.Networks.open.Aliases}}' one",
     "rm -f one",
+    # A container that does not run gets the alias whether or not it is in the network already.
+    f"create --name one {_SLEEP}",
+    "network connect --alias c open one",
+    "container inspect -f '{{json .NetworkSettings.Networks.open.Aliases}}' one",
+    "rm -f one",
+    f"run -d --name other --network open {_SLEEP}",
+    f"create --name one --network open --network-alias a {_SLEEP}",
+    "network connect --alias d open one",
+    "container inspect -f '{{json .NetworkSettings.Networks.open.Aliases}}' one",
+    "start one",
+    "container inspect -f '{{json .NetworkSettings.Networks.open.Aliases}}' one",
+    "exec other sh -c 'for i in 1 2 3 4 5; do ping -qc1 d && exit; sleep 1; done >/dev/null 2>&1; exit 1'",
+    "rm -f one other",
     "network rm open",
     "network rm shut",
 )
@@ -47,5 +60,5 @@ def test_containers_join_and_leave_networks_with_the_same_words(twins: Twins) ->
         assert differing == {}
     finally:
         for twin in twins:
-            twin.docker("rm -f one")
+            twin.docker("rm -f one other")
             twin.docker("network rm -f open shut")

@@ -144,6 +144,24 @@ async def test_a_stopped_container_does_not_silently_keep_its_address(
         assert answer in await said(client, "/networks/web/connect", body)
 
 
+@pytest.mark.usefixtures("node")
+async def test_a_stopped_container_stays_in_its_network_if_new_settings_are_refused(
+    client: aiohttp.ClientSession, engine: FakeEngine
+) -> None:
+    ends = {"Networks": {"swarmd-n1": {"Aliases": ["old"]}}}
+    stopped = {"Id": "c1", "State": {"Running": False}, "NetworkSettings": ends}
+    engine.on("GET /containers/c/json", lambda: says(json.dumps(stopped)))
+    answers = iter([says(""), says('{"message":"no"}', 400), says("")])
+    engine.on("POST /networks/swarmd-n1/connect", lambda: next(answers))
+    engine.on("POST /networks/swarmd-n1/disconnect", lambda: says(""))
+    body: dict[str, object] = {"Container": "c", "EndpointConfig": {"IPAMConfig": {}}}
+    assert await said(client, "/networks/web/connect", body) == "200 "
+    assert not any(path.endswith("/disconnect") for path in engine.paths())
+    body = {"Container": "c", "EndpointConfig": {"Aliases": ["new"]}}
+    assert await said(client, "/networks/web/connect", body) == '400 {"message":"no"}'
+    assert json.loads(sent(engine, "/connect"))["EndpointConfig"]["Aliases"] == ["old"]
+
+
 async def test_a_task_s_container_is_its_service_s_to_change(
     client: aiohttp.ClientSession, engine: FakeEngine, node: Node
 ) -> None:
