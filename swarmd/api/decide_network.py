@@ -27,6 +27,7 @@ from swarmd.errors import (
 from swarmd.model.features import (
     AUXILIARY_LEVEL,
     ENCRYPTION_LEVEL,
+    IPAM_OPTIONS_LEVEL,
     IPV6_LEVEL,
     NODE_LOCAL_LEVEL,
     SEGMENTS_LEVEL,
@@ -160,10 +161,7 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
             check_level(view, IPV6_LEVEL, "IPv6 in networks of the swarm")
             assert view.cluster is not None
             check_ipv6_size(network, view.cluster.subnet_size)
-        if any(config.auxiliary for config in spec.ipam_configs):
-            check_level(view, AUXILIARY_LEVEL, "reserved addresses")
-        if network.spec.is_encrypted:
-            check_level(view, ENCRYPTION_LEVEL, "encrypted networks")
+        _check_levels(view, network.spec)
         if spec.is_node_local:
             check_level(view, NODE_LOCAL_LEVEL, f"networks with the driver {spec.driver}")
             _check_driver(view, spec.driver)
@@ -173,6 +171,15 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
         return [PutNetwork(record=network)]
 
     return decide
+
+
+def _check_levels(view: View, spec: NetworkSpec) -> None:
+    if any(config.auxiliary for config in spec.ipam_configs):
+        check_level(view, AUXILIARY_LEVEL, "reserved addresses")
+    if spec.ipam_options:
+        check_level(view, IPAM_OPTIONS_LEVEL, "IPAM options")
+    if spec.is_encrypted:
+        check_level(view, ENCRYPTION_LEVEL, "encrypted networks")
 
 
 def _record(view: View, request_id: RequestID, spec: NetworkSpec) -> Network:

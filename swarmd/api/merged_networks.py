@@ -118,7 +118,11 @@ class MergedNetworks:
         """Inspect a network.  For a cluster network, add this engine's containers."""
         scope = request.query.get("scope", "")
         local = [] if scope == "swarm" else await self._of_engine(request)
-        found = await self._find(request, [n for n in local if scope in ("", n.seen.scope)])
+        in_scope = [n for n in local if scope in ("", n.seen.scope)]
+        if scope in ("", "swarm"):
+            found = await self._find(request, in_scope)
+        else:
+            found = await self._find_outside_swarm(request, in_scope)
         if found is None or found.seen.scope != "swarm":
             target = request.target
             if found is not None:
@@ -134,12 +138,14 @@ class MergedNetworks:
             return respond.json(found.document)
         members = (read(bridge.get("Containers"), Document) or {} for bridge in here)
         containers = {key: member for some in members for key, member in some.items()}
-        # What the cluster cannot know of a network that each node makes by itself.
-        also = () if found.seen.driver == "overlay" else ("IPAM", "Options")
-        parts = {name: here[0].get(name) for name in also}
-        return respond.json(
-            merged(read(found.document, Document) or {}, Containers=containers, **parts)
-        )
+        document = read(found.document, Document) or {}
+        if found.seen.driver != "overlay":
+            # What the cluster cannot know of a network that each node makes by itself.
+            kept, ipam = (read(one.get("IPAM"), Document) or {} for one in (document, here[0]))
+            if options := read(kept.get("Options"), dict[str, str]):
+                ipam = merged(ipam, Options=options)
+            document = merged(document, IPAM=ipam, Options=here[0].get("Options"))
+        return respond.json(merged(document, Containers=containers))
 
     async def create(self, request: Request) -> Response:
         """Create a cluster or engine network, depending on scope and driver.
@@ -256,6 +262,14 @@ class MergedNetworks:
                 raise
             return found
         return resolve(request.params["id"], [*cluster, *local])
+
+    async def _find_outside_swarm(self, request: Request, local: Sequence[Listed]) -> Listed | None:
+        """In another scope Docker finds a network of the cluster by its id, but not by its name."""
+        reference = request.params["id"]
+        return resolve(reference, local) or resolve(
+            reference,
+            [n for n in await self._of_cluster(request) if n.seen.id.startswith(reference)],
+        )
 
     async def _of_engine(self, request: Request) -> Sequence[Listed]:
         """All networks of the engine, our bridges too."""

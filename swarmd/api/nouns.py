@@ -56,7 +56,6 @@ class Nouns:
     """
 
     def __init__(self, cluster: Cluster, leading: Leadership, crypto: Crypto) -> None:
-        self._membership = swarm.SwarmHandlers(cluster)
         payloads = {
             **Payloads(Kind.SECRET, crypto).handlers(),
             **Payloads(Kind.CONFIG, crypto).handlers(),
@@ -73,6 +72,7 @@ class Nouns:
         }
         parts = {**self._routed, **networks.HANDLERS, **leadership.HANDLERS}
         self.forwarder = Forwarder(cluster, leading, parts)
+        self._membership = swarm.SwarmHandlers(cluster, self.forwarder.handlers()["swarm_update"])
         self._leadership = leadership.LeadershipHandler(cluster, self.forwarder)
         self.networks = ForwardedNetworks(self.forwarder, cluster.networks_here)
         self.events = EventLog()

@@ -11,21 +11,26 @@ from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
 from swarmd.api.subnet_checks import check_ipv6_pool
 from swarmd.ca.locks import parse_unlock_key
+from swarmd.ca.rotate import KEY_ALONE
 from swarmd.errors import (
     BadRequestError,
     ConflictError,
     InvalidArgumentError,
+    SwarmError,
     UnavailableError,
     UnclassifiedError,
+    UnsupportedError,
 )
-from swarmd.model.cluster import ClusterSpec, EncryptionConfig
+from swarmd.model.cluster import ClusterSpec
 from swarmd.wire.codec import decode
 from swarmd.wire.errors import IN_SWARM, message_of
 from swarmd.wire.swarm import (
     InitRequest,
     JoinRequest,
+    SpecChange,
     UnlockRequest,
     decode_init,
+    update_after_recovery,
 )
 
 _NOT_IN_SWARM = "This node is not part of a swarm"
@@ -42,7 +47,13 @@ _RESTORE = (
     "`--force-new-cluster`. Use `--force` to suppress this message."
 )
 _CONSENSUS = "Doing so may lose the consensus of your cluster. " + _RESTORE
-_SETTINGS_STAY = "a recovered swarm keeps its settings: change them afterwards with `swarm update`"
+_EXTERNAL_CA_LATER = (
+    "a new swarm needs the key of its root certificate, and cannot begin with an external CA: "
+    "after `swarm init`, run `swarm ca --rotate --ca-cert FILE --external-ca ...`"
+)
+_SETTINGS_STAY = (
+    "the swarm is recovered, but its settings were not changed: {}. Change them with `swarm update`"
+)
 _PORTS = range(1024, 49152)
 _MAX_SUBNET_SIZE = 29
 
@@ -50,8 +61,10 @@ _MAX_SUBNET_SIZE = 29
 class SwarmHandlers:
     """Handlers for swarm init, join, unlock and leave."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, update: Handler) -> None:
         self._cluster = cluster
+        #: answers `POST /swarm/update`
+        self._update = update
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -64,23 +77,35 @@ class SwarmHandlers:
 
     async def init(self, request: Request) -> Response:
         """Create a swarm, or recover this manager's swarm.  Responds with this node's id."""
-        asked = read_json(request, decode_init, decode_init(b"{}"))
+        asked, change = read_json(request, decode_init, decode_init(b"{}"))
         is_in_swarm = self._cluster.standing().state != "inactive"
         if not asked.force_new_cluster:
             self._require_outside()
         elif self._cluster.standing().state == "locked":
             self._cluster.require_manager()
-        if asked.auto_lock_managers:
-            asked = _locking(asked)
         _check_settings(asked.spec)
         if asked.data_path_port and asked.data_path_port not in _PORTS:
             raise BadRequestError(
                 f"Datapath port number is not in valid range (1024-49151) : {asked.data_path_port}"
             )
         _check_pools(asked.default_addr_pool, asked.subnet_size)
-        if is_in_swarm and asked.spec != decode_init(b"{}").spec:
-            raise BadRequestError(_SETTINGS_STAY)
-        return respond.json(await self._cluster.init(asked))
+        if not is_in_swarm:
+            _check_root(asked)
+        node_id = await self._cluster.init(asked)
+        if is_in_swarm:
+            await self._change_settings(request, change)
+        return respond.json(node_id)
+
+    async def _change_settings(self, request: Request, change: SpecChange) -> None:
+        """Update the recovered swarm with the settings that the request names."""
+        cluster = self._cluster.view().cluster
+        assert cluster is not None
+        if body := update_after_recovery(change, cluster.spec):
+            query = {"version": str(cluster.meta.version)}
+            try:
+                await self._update(msgspec.structs.replace(request, query=query, body=body))
+            except SwarmError as error:
+                raise UnclassifiedError(_SETTINGS_STAY.format(message_of(error))) from error
 
     async def join(self, request: Request) -> Response:
         """Join the swarm of the managers named, in the role that the token is for."""
@@ -135,12 +160,12 @@ class SwarmHandlers:
         return _CONSENSUS
 
 
-def _locking(asked: InitRequest) -> InitRequest:
-    """The request with what it says of locks in the spec as well."""
-    spec = msgspec.structs.replace(
-        asked.spec, encryption_config=EncryptionConfig(auto_lock_managers=True)
-    )
-    return msgspec.structs.replace(asked, spec=spec)
+def _check_root(asked: InitRequest) -> None:
+    """Raise unless a new swarm can sign its first certificate itself."""
+    if asked.spec.ca_config.external_cas or (asked.root_certificate and not asked.root_key):
+        raise UnsupportedError(_EXTERNAL_CA_LATER)
+    if asked.root_key and not asked.root_certificate:
+        raise InvalidArgumentError(KEY_ALONE)
 
 
 def _check_settings(spec: ClusterSpec) -> None:

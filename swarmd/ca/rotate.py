@@ -18,6 +18,7 @@ from swarmd.model.cluster import Cluster, JoinSecrets, RootRotation
 from swarmd.model.node import Node, TLSInfo
 from swarmd.ports import CertificateFacts, Crypto, Timestamp
 
+KEY_ALONE = "if a signing CA key is provided, the signing CA cert must also be provided"
 _replace = msgspec.structs.replace
 
 
@@ -43,9 +44,7 @@ def with_wish(cluster: Cluster, wish: Wish, crypto: Crypto, now: Timestamp) -> C
     Raises InvalidArgumentError with Docker's message.
     """
     if wish.key and not wish.certificate:
-        raise InvalidArgumentError(
-            "if a signing CA key is provided, the signing CA cert must also be provided"
-        )
+        raise InvalidArgumentError(KEY_ALONE)
     if not wish.certificate:
         return (
             _begun(cluster, crypto.new_root(cluster.id, now), crypto, now)

@@ -52,12 +52,18 @@ class Founding(msgspec.Struct, frozen=True, kw_only=True):
     subnet_size: int = 24
 
 
-def found(founding: Founding, ports: Ports) -> tuple[Identity, Cluster]:
-    """The founder's identity and the cluster record; nothing is written yet."""
+def found(
+    founding: Founding, ports: Ports, own_root: tuple[str, str] | None = None
+) -> tuple[Identity, Cluster]:
+    """The founder's identity and the cluster record; nothing is written yet.
+
+    Raises InvalidArgumentError if the user's own root (certificate, key) cannot serve.
+    """
     token = ports.random.token
     cluster_id, node_id = ClusterID(id_of(token(16))), NodeID(id_of(token(16)))
     now = ports.clock.wall()
-    root = ports.crypto.new_root(cluster_id, now)
+    crypto = ports.crypto
+    root = crypto.own_root(*own_root, now) if own_root else crypto.new_root(cluster_id, now)
     cluster = Cluster(
         id=cluster_id,
         spec=founding.spec,
@@ -137,7 +143,7 @@ def genesis(
 async def begin(request: InitRequest, addresses: Addresses, life: Life) -> NodeID:
     """Start the first node of a new swarm, and return once it is the leader.
 
-    Raises UnavailableError, with no node and no files left.
+    Raises InvalidArgumentError or UnavailableError, with no node and no files left.
     """
     ipv4, ipv6 = by_family(request.default_addr_pool)
     pools = ipv4 or DEFAULT_ADDR_POOL
@@ -151,7 +157,8 @@ async def begin(request: InitRequest, addresses: Addresses, life: Life) -> NodeI
         default_addr_pool=(*pools, *ipv6),
         subnet_size=network_length(pools, request.subnet_size or 24),
     )
-    identity, cluster = found(founding, life.ports)
+    own_root = (request.root_certificate, request.root_key) if request.root_certificate else None
+    identity, cluster = found(founding, life.ports, own_root)
     name_servers = life.settings.upstreams().needed
     subnets = host_subnets(await look_at_host(life.ports.kernel, name_servers))
     with life.on_trial():

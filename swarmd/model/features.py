@@ -92,6 +92,8 @@ ACCESS_LEVEL = 8
 DEPLOYMENTS_LEVEL = 8
 #: A node creates a plain container with an address that another one of its containers has.
 SHARED_ADDRESSES_LEVEL = 8
+#: Adds the IPAM options of networks.
+IPAM_OPTIONS_LEVEL = 8
 
 
 def feature_level_needed(spec: ServiceSpec) -> int:

@@ -43,6 +43,8 @@ class NetworkSpec(Record, frozen=True, kw_only=True):
     ingress: bool = False
     enable_ipv6: bool = False
     ipam_configs: tuple[IPAMConfig, ...] = ()
+    #: only kept and shown: Docker's own IPAM driver reads none either
+    ipam_options: Labels = NO_LABELS
     #: the configuration on each node that a node-local network takes its options from
     config_from: str = ""
 

@@ -95,6 +95,7 @@ def decode_create(body: bytes, version: tuple[int, int] = _OPTIONAL_IPV6_SINCE) 
         ingress=asked.ingress,
         enable_ipv6=_has_ipv6(asked, version),
         ipam_configs=ipam_configs(ipam.config or ()),
+        ipam_options=ipam.options or {},
         config_from=config_from,
     )
 
@@ -122,7 +123,6 @@ def _refuse(asked: _Create) -> None:
     has_config = bool((asked.config_from or _From()).network)
     refused = {
         f"the IPAM driver {ipam.driver}": ipam.driver not in (None, "", "default"),
-        "IPAM options": bool(ipam.options),
         "options out of a configuration": has_config and asked.driver in ("", "overlay"),
     }
     if asked.enable_ipv4 is False:
@@ -164,7 +164,7 @@ def encode(
         "EnableIPv6": spec.enable_ipv6,
         "IPAM": {
             "Driver": "" if spec.is_node_local else "default",
-            "Options": None,
+            "Options": spec.ipam_options or None,
             "Config": [*map(_config, _subnets(network))],
         },
         "Internal": spec.internal,
@@ -249,7 +249,7 @@ def attached(network: Network) -> msgspec.Raw:
             **({"Attachable": True} if spec.attachable else {}),
             **({"Ingress": True} if spec.ingress else {}),
             "IPAMOptions": {
-                "Driver": {} if spec.ingress else {"Name": "default"},
+                "Driver": {} if spec.ingress else _ipam_driver(spec),
                 **({"Configs": _in_task(spec.ipam_configs)} if spec.ipam_configs else {}),
             },
             **({"ConfigFrom": {"Network": spec.config_from}} if spec.config_from else {}),
@@ -266,8 +266,15 @@ def _state(network: Network) -> Mapping[str, object]:
         return {"DriverState": {"Name": network.spec.driver}, "IPAMOptions": {"Driver": {}}}
     return {
         "DriverState": {"Name": network.spec.driver, "Options": _options(network)},
-        "IPAMOptions": {"Driver": {"Name": "default"}, "Configs": _in_task(_subnets(network))},
+        "IPAMOptions": {
+            "Driver": _ipam_driver(network.spec),
+            "Configs": _in_task(_subnets(network)),
+        },
     }
+
+
+def _ipam_driver(spec: NetworkSpec) -> Mapping[str, object]:
+    return {"Name": "default", **({"Options": spec.ipam_options} if spec.ipam_options else {})}
 
 
 def _driver(spec: NetworkSpec) -> Mapping[str, object]:

@@ -8,11 +8,11 @@ from typing import Any
 
 import msgspec
 
-from swarmd.errors import BadRequestError, UnsupportedError
+from swarmd.errors import BadRequestError
 from swarmd.lib.discreet import discreet
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.base import Record
-from swarmd.model.cluster import CFSSL, DEFAULT_ADDR_POOL, Cluster, ClusterSpec, Lock
+from swarmd.model.cluster import CFSSL, Cluster, ClusterSpec, EncryptionConfig, Lock
 from swarmd.model.node import Availability, TLSInfo
 from swarmd.ports import CertificateFacts
 from swarmd.wire.codec import at_path, canonical, convert, parse, to_docker
@@ -25,12 +25,6 @@ _TWO_MANAGERS = (
     "https://docs.docker.com/engine/swarm/admin_guide/ to configure the Swarm for fault-tolerance."
 )
 
-
-_OWN_ROOT_LATER = (
-    "a new swarm generates its own root certificate, whose key no external CA has: replace it "
-    "after `swarm init` with `swarm ca --rotate --ca-cert FILE`, and `--ca-key` or "
-    "`--external-ca`"
-)
 
 #: Pointers in Docker's spec: their zero is a value.
 _MAY_BE_ZERO = ("TaskHistoryRetentionLimit", "KeepOldSnapshots")
@@ -52,6 +46,12 @@ class InitRequest(Record, frozen=True, kw_only=True):
     subnet_size: int = 0
     #: what the body says of `Spec` laid over the defaults
     spec: ClusterSpec
+    #: a root of the user's own for a new swarm, PEM; empty = generate one
+    root_certificate: str = ""
+    root_key: str = ""
+
+    def __repr__(self) -> str:
+        return discreet(self, "root_key")
 
 
 class JoinRequest(Record, frozen=True, kw_only=True):
@@ -93,25 +93,53 @@ class SpecChange(msgspec.Struct, frozen=True):
         return convert(_laid_over(to_docker(spec), self.values), ClusterSpec)
 
 
-def decode_init(body: bytes) -> InitRequest:
-    """Decode the body of `POST /swarm/init`.
+def decode_init(body: bytes) -> tuple[InitRequest, SpecChange]:
+    """Decode the body of `POST /swarm/init`: the request, and the settings that it names.
 
-    Raises msgspec.DecodeError, BadRequestError, UnsupportedError.
+    Raises msgspec.DecodeError, BadRequestError.
     """
-    value = parse(body)
+    value, change = parse(body), SpecChange({})
     if isinstance(value, dict):
         change = _change(value.get("Spec"))
-        has_external = any(h[k] for h, k in at_path(value, "Spec.CAConfig.ExternalCAs"))
-        if change.signing_certificate or change.signing_key or has_external:
-            raise UnsupportedError(_OWN_ROOT_LATER)
         value = {**value, "Spec": to_docker(change.over(ClusterSpec(name="default", labels={})))}
-    return convert(value, InitRequest)
+    asked = convert(value, InitRequest)
+    if asked.auto_lock_managers:
+        locked = {**change.values, "EncryptionConfig": {"AutoLockManagers": True}}
+        change = msgspec.structs.replace(change, values=locked)
+    asked = msgspec.structs.replace(
+        asked,
+        spec=change.over(asked.spec),
+        root_certificate=change.signing_certificate,
+        root_key=change.signing_key,
+    )
+    return asked, change
+
+
+def update_after_recovery(change: SpecChange, present: ClusterSpec) -> bytes:
+    """The body of the update that gives a recovered swarm the settings of `init`; empty for none.
+
+    It takes no lock, label or external CA away: clients send `false` and `{}` for "not given".
+    """
+    wanted = change.over(present)
+    is_locked = any(one.encryption_config.auto_lock_managers for one in (present, wanted))
+    external_cas = wanted.ca_config.external_cas or present.ca_config.external_cas
+    wanted = msgspec.structs.replace(
+        wanted,
+        labels={**present.labels, **wanted.labels},
+        encryption_config=EncryptionConfig(auto_lock_managers=is_locked),
+        ca_config=msgspec.structs.replace(wanted.ca_config, external_cas=external_cas),
+    )
+    if wanted == present and not (change.signing_certificate or change.signing_key):
+        return b""
+    body = to_docker(wanted)
+    root = {"SigningCACert": change.signing_certificate, "SigningCAKey": change.signing_key}
+    return msgspec.json.encode({**body, "CAConfig": {**body["CAConfig"], **root}})
 
 
 def decode_update(body: bytes) -> SpecChange:
     """Decode the body of `POST /swarm/update`.
 
-    Raises msgspec.DecodeError, BadRequestError, UnsupportedError.
+    Raises msgspec.DecodeError, BadRequestError.
     """
     return _change(parse(body))
 
@@ -158,7 +186,7 @@ def _laid_over(base: Any, top: Any) -> Any:
 
 def cluster_info(cluster: Cluster, root: CertificateFacts) -> dict[str, Any]:
     """`ClusterInfo`: what `/swarm` and `/info` have in common."""
-    pools, info = cluster.default_addr_pool, TLSInfo.of(cluster.root_certificate, root)
+    info = TLSInfo.of(cluster.root_certificate, root)
     return {
         "ID": cluster.id,
         "Version": {"Index": cluster.meta.version},
@@ -172,8 +200,7 @@ def cluster_info(cluster: Cluster, root: CertificateFacts) -> dict[str, Any]:
         },
         "RootRotationInProgress": cluster.rotation is not None,
         "DataPathPort": cluster.data_path_port,
-        # Docker names only what a user chose.
-        "DefaultAddrPool": None if pools == DEFAULT_ADDR_POOL else list(pools),
+        "DefaultAddrPool": list(cluster.default_addr_pool),
         "SubnetSize": cluster.subnet_size,
     }
 

@@ -81,6 +81,14 @@ async def test_a_cluster_network_is_found_by_scope_without_asking_the_engine(
     assert engine.paths() == []
 
 
+async def test_in_the_local_scope_the_name_of_a_cluster_network_finds_nothing(
+    client: aiohttp.ClientSession,
+) -> None:
+    assert (await refusal(client, "GET /networks/web?scope=local")).startswith("404")
+    async with client.get("/networks/n1?scope=local") as answer:
+        assert (await answer.json())["Name"] == "web"
+
+
 async def test_the_engines_networks_are_inspected_and_removed_by_the_engine(
     client: aiohttp.ClientSession, engine: FakeEngine
 ) -> None:

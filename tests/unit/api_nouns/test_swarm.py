@@ -60,7 +60,7 @@ async def test_the_swarm_is_shown_as_docker_shows_it(api: Api) -> None:
         },
         "RootRotationInProgress": False,
         "DataPathPort": 4789,
-        "DefaultAddrPool": None,
+        "DefaultAddrPool": ["10.0.0.0/8"],
         "SubnetSize": 24,
     }
 
@@ -315,12 +315,6 @@ async def test_a_manager_begins_its_swarm_anew(api: Api) -> None:
     (asked,) = api.cluster.requests
     assert isinstance(asked, InitRequest)
     assert asked.force_new_cluster
-    body = {"ForceNewCluster": True, "Spec": {"Raft": {"SnapshotInterval": 5}}}
-    status, message = await api.refused("swarm_init", body=body)
-    assert (status, message.partition(":")[0]) == (
-        400,
-        "a recovered swarm keeps its settings",
-    )
 
 
 async def test_the_last_manager_leaves_by_force_only(api: Api) -> None:

@@ -28,8 +28,8 @@ from tests.real.versions import LATEST, RECORDED, SAID, STATE, unpacked
 from tests.unit.api_nouns.parts import Api, FakeCluster
 
 Json = Any
-#: Said then where Docker says nothing: of a pool that nobody chose, of an endpoint without addresses.
-AS_DOCKER = (".DefaultAddrPool: ['10.0.0.0/8'] is None", ".Endpoint.Spec.Mode: 'vip' is None")
+#: Docker names a pool that nobody chose, and says nothing of an endpoint without addresses.
+AS_DOCKER = (".DefaultAddrPool: None is ['10.0.0.0/8']", ".Endpoint.Spec.Mode: 'vip' is None")
 
 
 class Reopened(FakeCluster):
