@@ -49,6 +49,11 @@ test: .images/built
 	$(BIN)/python -m tools.images
 	@touch $@
 
+# The current docker command, for tests/compat.
+test: .cli/bin/docker
+.cli/bin/docker:
+	tools/get-cli .cli
+
 .firewalls/fetched: tools/get-firewalls | system
 	tools/get-firewalls .firewalls
 
@@ -62,4 +67,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .engine .firewalls .images dist
+	rm -rf $(VENV) .engine .cli .firewalls .images dist

@@ -35,7 +35,6 @@ _APART = {
     "service update --credential-spec": "Windows only; swarmd refuses it",
     "service logs --follow": "has no end; see tests/real",
     "secret create --driver": "swarmd has no plugins for secrets, and says so",
-    "network create --ipam-opt": "refused, where Docker's own driver ignores it",
 }
 #: Command of a story → why `swarmd` answers it otherwise than `docker`.
 _OURS_APART = {
@@ -152,7 +151,8 @@ _STORIES: dict[str, Sequence[str]] = {
     ),
     "networks": (
         ("network create --driver overlay --attachable --internal --label a=b --opt x=y --scope swarm "
-        "--subnet 10.91.0.0/24 --gateway 10.91.0.9 --ip-range 10.91.0.128/25 --ipam-driver default n-1"),
+        "--subnet 10.91.0.0/24 --gateway 10.91.0.9 --ip-range 10.91.0.128/25 --ipam-driver default "
+        "--ipam-opt k=v n-1"),
         "network inspect --format '{{json .IPAM}} {{json .Labels}} {{.Attachable}} {{.Internal}} {{.ConfigOnly}}' n-1",
         "network create -d overlay --ipv6 --subnet fd00:91::/64 --subnet 10.92.0.0/24 --aux-address a=10.92.0.5 n-7",
         "network inspect --format '{{.EnableIPv6}}' n-7", "network rm n-7",
@@ -225,7 +225,7 @@ def _settle(twin: Twin) -> None:
 def test_what_is_shown_is_shown_alike_by_both_command_lines(stocked: Twins, args: str) -> None:
     ours, docker = stocked.each(lambda twin: twin.docker(args))
     assert ours == docker
-    swarmd = stocked.ours.swarmd(args)
+    swarmd, docker = stocked.ours.swarmd(args), stocked.docker.docker_28(args)
     assert Ran(swarmd.code, swarmd.out, swarmd.err.strip()) == Ran(
         docker.code, docker.out, docker.err.strip()
     )
@@ -243,7 +243,7 @@ def test_a_story_has_the_same_results_with_our_command_line(stocked: Twins, stor
     """Errors may say more than Docker's, so only output and exit status are compared."""
     for args in _STORIES[story]:
         if args not in _OURS_APART and not args.startswith("info "):
-            ours, docker = stocked.ours.swarmd(args), stocked.docker.docker(args)
+            ours, docker = stocked.ours.swarmd(args), stocked.docker.docker_28(args)
             assert (ours.code, ours.out) == (docker.code, docker.out), args
 
 

@@ -22,6 +22,9 @@ from tests.real.single_engine import DOCKER
 from tools.lab.lab import Lab
 from tools.lab.swarmd import HostSwarmd
 
+#: What `tools/get-cli` installs.
+CLI_29 = Path(__file__).parents[2] / ".cli" / "bin" / "docker"
+_CLI = str(CLI_29) if CLI_29.exists() else DOCKER
 _COMMAND_S = 120.0
 _SETTLE_S = 60.0
 T = TypeVar("T")
@@ -38,6 +41,10 @@ _VARYING = (
     (r"10\.77\.0\.\d+", "<address>"),
     # Of a pool that nobody chose: the ingress network is larger here, and the others follow it.
     (r"\b10\.[01]\.\d+\.\d+/(16|24)", "<subnet>"),
+    # Docker leaves that pool out from the CLI's `swarm init` until its next start.
+    (r'\["10\.0\.0\.0/8"\]', "null"),
+    # Docker adds this one to a user's IPAM options.
+    (r'"com\.docker\.network\.ipam\.serial":"true",', ""),
     (r'"Index": ?\d+', '"Index": <index>'),
     (r"\b[0-9a-z]{25}\b", "<id>"),
     (r"\b[0-9a-f]{64}\b", "<engine's id>"),
@@ -72,7 +79,11 @@ class Twin:
 
     def docker(self, args: str, stdin: str | None = None) -> Ran:
         """A command of the unmodified CLI; HOST in it is the node's name."""
-        return self._run([DOCKER, "-H", self.url], args, stdin)
+        return self._run([_CLI, "-H", self.url], args, stdin)
+
+    def docker_28(self, args: str) -> Ran:
+        """A command of the engine's own CLI, whose output `swarmd` follows."""
+        return self._run([DOCKER, "-H", self.url], args, None)
 
     def swarmd(self, args: str, stdin: str | None = None) -> Ran:
         """A command of ours."""
@@ -80,7 +91,7 @@ class Twin:
 
     def ok(self, args: str) -> str:
         """The output of a docker command, which must succeed."""
-        ran = self._finished([DOCKER, "-H", self.url, *shlex.split(args)], None)
+        ran = self._finished([_CLI, "-H", self.url, *shlex.split(args)], None)
         assert ran.returncode == 0, (args, ran.stderr)
         return ran.stdout
 
