@@ -360,7 +360,8 @@ class Api:
             raise AssertionError(request)
 
         # These need a whole daemon.
-        others = {*routes.names(routes.Kind.MERGED), "doctor", "usage", "service_usage"}
+        local = ("doctor", "usage", "service_usage", "node_vacate")
+        others = {*routes.names(routes.Kind.MERGED), *local}
         backups = Backups(cluster).handlers()
         self.front = Front(handlers, backups, dict.fromkeys(others, merged))
 
