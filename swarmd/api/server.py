@@ -141,6 +141,10 @@ class Server:
 
     async def _lead(self, request: web.BaseRequest) -> web.StreamResponse:
         """To whom it is for."""
+        if "#" in request.raw_path:  # the engine would get what precedes it, past the routes
+            return await self._send(
+                request, respond.error(400, "write # as %23 in a request's URL")
+            )
         raw_path, mark, query = request.raw_path.partition("?")
         asked, path = split_version(raw_path)
         match = routes.find(request.method, path)

@@ -263,6 +263,17 @@ async def test_a_web_page_does_not_reach_the_api_over_tcp(
         assert answer.status == status
 
 
+async def test_a_fragment_takes_no_request_past_the_routes(
+    tmp_path: Path, hosts: list[str]
+) -> None:
+    async with serving("/none", hosts, Swarm(), {}):
+        reader, writer = await asyncio.open_unix_connection(tmp_path / "a.sock")
+        writer.write(b"POST /containers/db/exec# HTTP/1.1\r\nHost: d\r\n\r\n")
+        assert (await reader.readline()).split()[1] == b"400"
+        writer.close()
+        await writer.wait_closed()
+
+
 async def _answer(request: Request) -> Response:
     del request
     return respond.empty()
