@@ -23,6 +23,7 @@ from swarmd.model.devices import (
 from swarmd.model.network import VNIS
 
 _OVERLAY = f'"{BRIDGE_PREFIX}*"'
+#: The bridges of containers, unless an administrator has named them.
 _OF_CONTAINERS = (_OVERLAY, '"docker0"', '"docker_gwbridge"', '"br-*"')
 #: The VXLAN id: 24 bits, after 8 bytes of UDP header and 4 of flags.
 _VNI = "@th,96,24"
@@ -31,14 +32,11 @@ _VNI = "@th,96,24"
 def ipv4_guards(plane: DataPlane, left: Collection[int]) -> Iterator[Chain | Set]:
     """The guards for IPv4.  `left` has the VXLAN ids of removed networks that still have a bridge."""
     yield from _input(plane, left, IPV4)
-    yield from _by_bridge(plane)
     # From elsewhere only what somebody published.
     inward = f"iifname != {_OVERLAY} oifname {_OVERLAY}"
     # The engine may leave these open to all, other networks of the swarm too (`overlay.quirks`).
     opened = [n.vni for n in plane.networks if n.is_ingress or not (n.is_internal or n.segments)]
     rules = (
-        "oifname vmap @bridges",
-        "ct state established accept",
         # A neighbour can route packets for 127.0.0.1 here.  NAT, the engine's too, would hide that.
         # Under WSL, `loopback0` is the loopback of Windows.
         'ct original ip daddr 127.0.0.0/8 iifname != "loopback0" drop',
@@ -49,7 +47,7 @@ def ipv4_guards(plane: DataPlane, left: Collection[int]) -> Iterator[Chain | Set
     )
     yield from _forward(plane, left, IPV4, rules)
     # route_localnet would let containers reach services that listen on the host's loopback.
-    arriving = [f"ip daddr 127.0.0.0/8 iifname {_OVERLAY} drop"]
+    arriving = [f"ip daddr 127.0.0.0/8 iifname {_OVERLAY} drop", _forged_frames(plane, left)]
     for network in plane.networks:
         if network.is_internal and (subnets := ipv4(network.subnets)):
             subnets = [segment.subnets[0] for segment in network.segments] or subnets
@@ -64,8 +62,11 @@ def ipv6_guards(plane: DataPlane, left: Collection[int]) -> Table:
     if not (plane.networks or left):
         return table
     closed = (*(network.vni for network in plane.networks if not network.segments), *left)
-    rules = ("ct state established accept", *_internal(plane), *map(_only_answers, closed))
-    return table.having([*_input(plane, left, IPV6), *_forward(plane, left, IPV6, rules)])
+    rules = (*_internal(plane), *map(_only_answers, closed))
+    arriving = Chain(
+        "guard_source", (_forged_frames(plane, left),), hook("filter", "prerouting", -300)
+    )
+    return table.having([arriving, *_input(plane, left, IPV6), *_forward(plane, left, IPV6, rules)])
 
 
 def from_nodes() -> Chain:
@@ -77,16 +78,24 @@ def from_nodes() -> Chain:
     return Chain("from_nodes", (rule,), hook("filter", "input", 0))
 
 
+def _forged_frames(plane: DataPlane, left: Collection[int]) -> str:
+    """A container can forge a node's address, but the route to that node does not lead to its bridge.
+
+    Kernels before 5.19 allow this lookup only in the hook prerouting.
+    """
+    frames = f"udp dport {plane.vxlan_port} {_VNI} {_vnis(plane, left)}"
+    return f'{frames} meta iifkind "bridge" fib daddr type local fib saddr . iif oif missing drop'
+
+
 def _input(plane: DataPlane, left: Collection[int], family: Family) -> Iterator[Chain]:
     """What may reach the host itself."""
     frames = f"udp dport {plane.vxlan_port} {_VNI} {_vnis(plane, left)} goto guard_sender"
     rules = (frames, f"iifname {_OVERLAY} goto guard_host")
     yield Chain("guard_tunnel", rules, hook("filter", "input", 0))
 
-    # Frames of our networks come from other nodes only.  A container can forge a node's address, but
-    # the route to that node does not lead to its bridge.  WireGuard has verified its own senders.
+    # Frames of our networks come from other nodes only.  WireGuard has verified its own senders.
     senders = [f'iifname "{TUNNEL}" accept'] if family is IPV6 else []
-    senders += ['iifname "lo" drop', 'meta iifkind "bridge" fib saddr . iif oif missing drop']
+    senders.append('iifname "lo" drop')
     nodes = _nodes(plane, family)
     strangers = f"{family.keyword} saddr != {nodes} drop" if nodes else "drop"
     yield Chain("guard_sender", (*senders, *([strangers] if plane.nodes else [])))
@@ -106,10 +115,17 @@ def _input(plane: DataPlane, left: Collection[int], family: Family) -> Iterator[
 
 def _forward(
     plane: DataPlane, left: Collection[int], family: Family, rules: Collection[str]
-) -> Iterator[Chain]:
-    """What the host may pass on: no frames of containers, and the rest by `rules`."""
-    frames = f"udp dport {plane.vxlan_port} jump guard_frames"
-    yield Chain("guard_forward", (frames, *rules), hook("filter", "forward", -10))
+) -> Iterator[Chain | Set]:
+    """What the host may pass on.  `rules` judge the rest of the new connections."""
+    first = (
+        f"udp dport {plane.vxlan_port} jump guard_frames",
+        "oifname vmap @bridges",
+        "ct state established accept",
+    )
+    # Another node's task would leave with this host's address, and reach what only this host may.
+    last = f"meta mark {FROM_NODE:#x} oifname != {_OVERLAY} goto guard_open"
+    yield Chain("guard_forward", (*first, *rules, last), hook("filter", "forward", -10))
+    yield from _by_bridge(plane, family)
     yield Chain("guard_open", ("ct state related accept", "ct status dnat accept", "drop"))
 
     # They would get this node's address, and any address of another node takes them.  That node may
@@ -118,8 +134,7 @@ def _forward(
     guards = (
         *([f"{ip} daddr {nodes} {ip} saddr != {nodes} drop"] if nodes else []),
         f"{_VNI} < {VNIS.start} {_VNI} != {_vnis(plane, left)} return",
-        *(f"oifname {bridge} return" for bridge in _OF_CONTAINERS),
-        *(f"iifname {bridge} drop" for bridge in _OF_CONTAINERS),
+        *(f"iifname {bridge} oifname != {bridge} drop" for bridge in _OF_CONTAINERS),
     )
     yield Chain("guard_frames", guards)
 
@@ -138,19 +153,21 @@ def _only_answers(vni: int) -> str:
     return f"oifname {bridge} iifname != {bridge} goto guard_open"
 
 
-def _by_bridge(plane: DataPlane) -> Iterator[Chain | Set]:
+def _by_bridge(plane: DataPlane, family: Family) -> Iterator[Chain | Set]:
     """A chain for what is forwarded into each network, and the map to them.
 
     It accepts traffic inside the network, so that costs the same with any number of networks.  It
     drops packets from elsewhere that claim to belong to such a connection: with br_netfilter the host
     tracks these, and would accept them as established.  Only answers of the mesh may do that.
     """
-    jumps = []
+    jumps, ip = [], family.keyword
     for network in plane.networks:
         if not network.segments:
             bridge = bridge_name(network.vni)
-            subnets = () if network.is_ingress else ipv4(network.subnets)
-            forged = (f"ct original ip saddr {one} ct reply ip saddr {one} drop" for one in subnets)
+            subnets = () if network.is_ingress else family.among(network.subnets)
+            forged = (
+                f"ct original {ip} saddr {one} ct reply {ip} saddr {one} drop" for one in subnets
+            )
             yield Chain(f"into_{bridge}", (f'iifname "{bridge}" accept', *forged))
             jumps.append(f'"{bridge}" : jump into_{bridge}')
     yield Set("bridges", "type ifname : verdict", frozenset(jumps))

@@ -87,6 +87,7 @@ CLOSED = {
     "a task's frame to a node's second address": ("task", "lan", 22, 4789, 5000),
     "another node's task to this host": ("remote task", "swb4097", 1, 9000, 0),
     "another node's task to this host's address": ("remote task", "lan", 1, 9000, 0),
+    "another node's task through this host": ("remote task", "lan", 9, 9000, 0),
     "an internal task to its host": ("internal task", "swb4098", 1, 9000, 0),
     "an internal task to the outside": ("internal task", "lan", 9, 9000, 0),
     "an internal task to a published one": ("internal task", "swb4096", 101, 9000, 0),

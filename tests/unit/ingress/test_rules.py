@@ -208,6 +208,13 @@ def test_only_nodes_may_send_frames_of_our_networks() -> None:
     assert ipv6_guards(plane(), ()).chains["guard_sender"].rules[-1] == "drop"
 
 
+def test_only_the_first_hook_looks_up_the_route_to_a_source() -> None:
+    """Kernels before 5.19 would refuse the whole table."""
+    for table in (HostTables().of(plane())[0], ipv6_guards(plane(), ())):
+        asking = [c for c in table.chains.values() if any(" oif " in rule for rule in c.rules)]
+        assert ["hook prerouting" in chain.hook for chain in asking] == [True]
+
+
 def test_no_two_base_chains_share_a_hook_and_priority() -> None:
     """Each one slows down every packet."""
     hooks = [chain.hook for chain in HostTables().of(plane())[0].chains.values() if chain.hook]
@@ -231,6 +238,7 @@ def test_networks_open_neither_the_hosts_loopback_nor_themselves_to_who_was_not_
         'iifname != "swb*" oifname "swb*" ct state new drop',
         'oifname "swb4096" iifname != "swb4096" goto guard_open',
         'oifname "swb4097" iifname != "swb4097" goto guard_open',
+        'meta mark 0x5b000000 oifname != "swb*" goto guard_open',
     ]
     assert lines(text, "add rule ip swarmd guard_open")[-1].endswith("guard_open drop")
     inside = "ct original ip saddr 10.0.1.0/24 ct reply ip saddr 10.0.1.0/24"
