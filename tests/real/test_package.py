@@ -424,6 +424,8 @@ def test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the
     def vacated() -> int:
         return host.tried("swarmd", "service", "ps", "--no-trunc", "web")[1].count(VACATED)
 
+    by_hand = Path(__file__).parents[2] / "packaging/docker.service.d/swarmd.conf"
+    write(host, "/etc/systemd/system/docker.service.d/swarmd.conf", by_hand.read_text())
     install(host)
     form_swarm(host)
     host.run("swarmd", "network", "create", "own")
