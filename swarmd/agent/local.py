@@ -28,6 +28,8 @@ class Stopping(Record, frozen=True, kw_only=True):
     is_unhealthy: bool = False
     #: it is stopped because its engine or host is about to stop
     is_interrupted: bool = False
+    #: somebody else sent the stop signal, and may have allowed it more time than its service does
+    is_foreign: bool = False
 
 
 class Memory(Record, frozen=True, kw_only=True):

@@ -43,6 +43,8 @@ from swarmd.ports import Container, Timestamp
 
 #: Between two kills of a container that does not die (a process stuck in the kernel).
 KILL_AGAIN = SECOND
+#: For a task that somebody else told to stop.  The engine does not say how long `docker stop` waits.
+FOREIGN_GRACE = 300 * SECOND
 
 UNHEALTHY = "dockerexec: unhealthy container"
 DESTROYED = "dockerexec: container destroyed"
@@ -332,7 +334,9 @@ def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> S
 
 def _grace(local: Local) -> int:
     grace = container_spec(local.spec).stop_grace_period
-    return STOP_GRACE if grace is None else grace
+    grace = STOP_GRACE if grace is None else grace
+    is_foreign = local.memory.stopping and local.memory.stopping.is_foreign and local.is_wanted
+    return max(grace, FOREIGN_GRACE) if is_foreign else grace
 
 
 def _stopping(local: Local, now: Timestamp, rules: Rules, **why: bool) -> Stopping:
@@ -363,7 +367,8 @@ def signalled(local: Local, number: str, now: Timestamp) -> Local:
     is_stop = number == _KILL or own.upper().removeprefix("SIG") in (number, _SIGNALS.get(number))
     if local.memory.stopping or not (is_stop and is_working(local)):
         return local
-    stopping = Stopping(signal_at=now, kill_at=now + _grace(local), is_signalled=True)
+    kill_at = now + max(_grace(local), FOREIGN_GRACE)
+    stopping = Stopping(signal_at=now, kill_at=kill_at, is_signalled=True, is_foreign=True)
     return _with_memory(local, stopping=stopping)
 
 

@@ -160,7 +160,8 @@ class Dispatcher:
     async def _watch_host(self, node: Node) -> None:
         """While a daemon has time to return, notice if its host goes too, as in a reboot.
 
-        A host that has never answered may be behind a firewall.  One lost packet proves nothing.
+        A host that has never answered may be behind a firewall.  One lost packet proves nothing,
+        and a firewall that rejects answers only once a second.
         """
         since, answers = self._clock.monotonic(), []
         while self._sessions.is_awaited(node.id, since):
@@ -169,7 +170,7 @@ class Dispatcher:
             if any(answers) and not any(answers[-2:]):
                 self._sessions.confirmed_dead(node.id, since, self._clock.monotonic())
                 return
-            await asyncio.sleep(max(0.0, asked_at + TICK_S - self._clock.monotonic()))
+            await asyncio.sleep(max(0.0, asked_at + CONFIRM_S - self._clock.monotonic()))
 
     async def _probe(self, node: Node) -> Answer:
         node_id, asked_at = node.id, self._clock.monotonic()

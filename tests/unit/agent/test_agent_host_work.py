@@ -27,11 +27,11 @@ async def test_tasks_are_withdrawn_while_their_engine_shuts_down_and_refuses_cal
 
 
 @in_virtual_time
-async def test_a_withdrawn_task_that_ignores_its_stop_signal_is_killed_after_its_grace() -> None:
+async def test_a_withdrawn_task_that_ignores_its_stop_signal_is_killed_in_the_end() -> None:
     world = World()
     async with world.running(task(1)):
         world.machine.signal("c1", 15)
-        await asyncio.sleep(9)
+        await asyncio.sleep(299)
         assert world.machine.signals == []
         await until(lambda: world.shows(1, "failed"))
         assert world.machine.signals == [("c1", "SIGKILL")]

@@ -270,5 +270,5 @@ async def test_a_node_that_said_goodbye_is_down_as_soon_as_its_host_stops_answer
     async with leading(gossip, LoopClock(0)) as scene:
         await asyncio.sleep(1)
         scene.dispatcher.suspect(node_id, has_left=True)
-        await asyncio.sleep(3)
+        await asyncio.sleep(4)
         assert scene.store.view().node(node_id).status.state is state
