@@ -5,6 +5,7 @@ They judge by what the engines really did, and by the names of images: one named
 
 from collections.abc import Iterator, Set
 
+from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.stacks.content import open_deployment, revisions
 from swarmd.dispatcher.stacks.progress import State, judged
@@ -133,7 +134,12 @@ class ApplicationChecks:
 def _keeps_what_works(before: View, view: View, service: Service) -> Iterator[str]:
     """Neither a rollback nor a restart brings a version that has never worked."""
     old = before.service(service.id)
-    has_worked = any(not _is_sick(one.spec) for one in view.specs_of(service.id).values())
+    has_worked = last_good(view, service) or any(
+        0 < task.running_at < view.time - UPDATE_MONITOR
+        and task.is_running
+        and not _is_sick(view.spec_of(task))
+        for task in view.tasks_of(service.id).values()
+    )
     if service.was_rolled_back and _is_sick(view.spec(service)) and has_worked:
         yield "it was rolled back to a version that has never worked"
     statuses = (old and old.update_status, service.update_status)
