@@ -27,6 +27,7 @@ from swarmd.dispatcher.control.slots import (
     Cleanliness,
     Slot,
     alone,
+    current_tasks,
     in_order,
     key_of,
     new_task,
@@ -240,7 +241,7 @@ class _Update:
         failure = self._recorded(status, reason, why)
         if self._config.failure_action is FailureAction.ROLLBACK and not self._is_rollback:
             to = way_back(view, service)
-            blocker = obstacle(view, service, to) or self._worse_than_now(now)
+            blocker = obstacle(view, service, to) or self._worse_than_now()
             if to is not None and not blocker:
                 message = f"update rolled back {why}"
                 back = rolled_back(view, service, to, now, message=message, is_manual=False)
@@ -276,10 +277,11 @@ class _Update:
             return Failure(cause=cause, task_id=first.task_id or failure.task_id)
         return failure
 
-    def _worse_than_now(self, now: Timestamp) -> str:
+    def _worse_than_now(self) -> str:
         """Why the previous spec is no way back, for a service that has no good version."""
         to = way_back(self._view, self._service)
-        if to and to.is_untried and evidence(self._view, self._service, now) is None:
+        runs = any(t.is_wanted and t.is_running for t in current_tasks(self._view, self._service))
+        if to and to.is_untried and runs and not self._view.spec(self._service).runs_to_completion:
             return "the previous spec has never worked, and some tasks of this one do"
         return ""
 

@@ -149,12 +149,15 @@ def test_a_release_at_zero_replicas_is_watched_when_its_first_task_starts(has_ru
     assert scene.images() == (["v1"] * 2 if has_run else [])
 
 
-def test_a_rollback_does_not_go_from_tasks_that_work_to_a_version_that_never_did() -> None:
+@pytest.mark.parametrize("ran_s", [1, 30])
+def test_a_rollback_does_not_go_from_tasks_that_work_to_a_version_that_never_did(
+    ran_s: int,
+) -> None:
     scene = Scene(release("bad", 2))
     scene.change_node("n3", availability=Availability.PAUSE)
     one_each = Placement(max_replicas=1)
     scene.ship(release("v2", action=ROLLBACK, placement=one_each))
-    scene.pass_time(30)
+    scene.pass_time(ran_s)
     scene.change_node("n3", availability=Availability.ACTIVE)
     scene.think()
     scene.kill(next(task for task in scene.tasks() if task.state is TaskState.ASSIGNED))
