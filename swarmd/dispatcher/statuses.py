@@ -57,8 +57,8 @@ def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> It
         status = task.stopped_as(status)
         if status.host_ports:
             status = _with_own_ports(status, view.spec_of(task))
-        is_same = status.state is task.state and status.is_interrupted == task.status.is_interrupted
-        if task.is_terminal and not is_same:
+        is_guess = status.is_interrupted or task.status.is_interrupted
+        if task.is_terminal and (status.state is not task.state or is_guess):
             continue
         if status.state.rank >= task.state.rank and status != task.status:
             yield PatchTask(id=task.id, status=status)

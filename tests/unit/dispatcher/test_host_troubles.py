@@ -42,10 +42,13 @@ def test_interrupted_work_runs_again_even_if_it_is_never_retried(kind: str) -> N
     assert (found.completed, found.cause) == (1, "")
 
 
-def test_a_crash_stays_one_although_its_host_lost_power_before_it_had_noted_that() -> None:
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_an_end_keeps_its_cause_although_its_host_went_down_before_it_had_noted_that(
+    is_interrupted: bool,
+) -> None:
     scene = Scene(release("v1", 1))
     (task,) = scene.running()
-    scene.kill(task)
+    scene.kill(task, err="the first cause", is_interrupted=is_interrupted)
     guess = TaskStatus(state=TaskState.FAILED, is_interrupted=True)
     assert not [
         *accepted(scene.tables, task.node_id, [StatusUpdate(task_id=task.id, status=guess)])
