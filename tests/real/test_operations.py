@@ -27,6 +27,7 @@ TESTED: Mapping[str, str] = {
     "A host is lost": "test_operations.py::test_a_lost_manager_is_replaced",
     "Let another manager lead": "test_operations.py::test_the_lead_changes_hands_and_no_write_is_refused",
     "Lost managers are replaced": "test_succession.py::test_a_worker_on_standby_takes_the_place_of_a_lost_manager",
+    "Restart an engine or a host": "test_package.py::test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the_host",
     "Upgrade": "test_upgrade.py::test_hosts_are_upgraded_one_after_another_and_no_container_notices",
     "A host gets another address": "test_addresses.py::test_nodes_that_get_another_address_are_found_there_in_every_role",
     "A disk was rolled back": "test_operations.py::test_a_manager_whose_disk_was_set_back_gets_again_what_it_has_lost",
