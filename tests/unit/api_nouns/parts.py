@@ -1,5 +1,6 @@
 """A swarm in memory behind the API's nouns: writes are decided and applied, no Raft, no sockets."""
 
+import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import TypedDict, Unpack
@@ -13,6 +14,7 @@ from swarmd.api.cluster import SelectTasks
 from swarmd.api.front import Front
 from swarmd.api.message import Request, Response
 from swarmd.api.nouns import Nouns
+from swarmd.api.vacating import vacating
 from swarmd.ca.crypto import X509Crypto
 from swarmd.dispatcher.control.agenda import Agenda
 from swarmd.dispatcher.control.control import control
@@ -360,10 +362,11 @@ class Api:
             raise AssertionError(request)
 
         # These need a whole daemon.
-        local = ("doctor", "usage", "service_usage", "node_vacate")
+        local = ("doctor", "usage", "service_usage")
         others = {*routes.names(routes.Kind.MERGED), *local}
         backups = Backups(cluster).handlers()
-        self.front = Front(handlers, backups, dict.fromkeys(others, merged))
+        without_tasks = vacating(lambda _: asyncio.sleep(0, (0, 0)))
+        self.front = Front(handlers, backups, without_tasks, dict.fromkeys(others, merged))
 
     async def ask(self, name: str, **parts: Unpack[Parts]) -> Response:
         """The answer of the handler called `name`, refusals in Docker's form."""

@@ -75,7 +75,7 @@ async def test_an_update_that_opens_a_port_is_warned_about(api: Api, label, numb
         ("127.0.0.1:5432-70000", "is not one address and a published port"),
         ("localhost:5432", "invalid IP address"),
         (",".join(f"10.0.0.{n}:5432" for n in range(33)), "use prefixes"),
-        ("127.0.0.1:1-65535," * 1000, "use prefixes"),
+        ("127.0.0.1:1-65535," * 900, "use prefixes"),
     ],
     ids=lambda text: text[:24],
 )
