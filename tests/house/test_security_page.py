@@ -1,11 +1,12 @@
-"""Every sentence of docs/security.md has a test or a reason in docs/security-evidence.md."""
+"""Every sentence of docs/security.md has a test or a reason in security-evidence.md, beside this file."""
 
 import re
 from collections.abc import Iterator
 
 from tests.house.tree import ROOT
 
-PAGE, EVIDENCE = (ROOT / "docs" / name for name in ("security.md", "security-evidence.md"))
+PAGE = ROOT / "docs" / "security.md"
+EVIDENCE = ROOT / "tests" / "house" / "security-evidence.md"
 TEST = re.compile(r"`([\w/]+\.py)::(\w+)`")
 
 
@@ -34,7 +35,7 @@ def test_sentences_are_found_in_paragraphs_lists_and_tables() -> None:
 def test_every_sentence_is_quoted() -> None:
     quoted = [one for quotations, _ in entries() for one in quotations]
     missing = [one for one in sentences(PAGE.read_text()) if not any(q in one for q in quoted)]
-    assert not missing, f"give a test or a reason in docs/{EVIDENCE.name} for {missing}"
+    assert not missing, f"give a test or a reason in {EVIDENCE.name} for {missing}"
 
 
 def test_each_quotation_matches_one_sentence() -> None:
@@ -51,6 +52,6 @@ def test_each_entry_has_existing_tests_or_a_reason() -> None:
             if named := TEST.fullmatch(item):
                 source = (ROOT / "tests" / named[1]).read_text()
                 is_defined = re.search(rf"(?m)^(async )?def {named[2]}\(", source) is not None
-                assert is_defined, f"docs/{EVIDENCE.name} names {item}, which does not exist"
+                assert is_defined, f"{EVIDENCE.name} names {item}, which does not exist"
             else:
                 assert item.startswith("Reason: "), item

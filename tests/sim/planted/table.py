@@ -1,4 +1,4 @@
-"""All planted bugs: the table that `docs/proofs.md` has, and the search for each."""
+"""All planted bugs: the table that `README.md` has, and the search for each."""
 
 import itertools
 

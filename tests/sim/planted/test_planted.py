@@ -1,4 +1,4 @@
-"""Every planted bug is found, and the docs name them all."""
+"""Every planted bug is found, and README.md names them all."""
 
 from functools import partial
 
@@ -16,6 +16,6 @@ def test_the_planted_bug_is_found(outcome: tuple[str, str]) -> None:
     assert finder, "no run finds it: look for a seed with `python -m tests.sim.planted NAME`"
 
 
-def test_the_docs_have_the_table_of_planted_bugs() -> None:
+def test_the_readme_has_the_table_of_planted_bugs() -> None:
     """To renew it: `python -m tests.sim.planted`."""
-    assert table() in (ROOT / "docs" / "proofs.md").read_text()
+    assert table() in (ROOT / "tests" / "sim" / "planted" / "README.md").read_text()
