@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.compat.twins import Twin, Twins
+from tests.compat.twins import Twin, Twins, found_anew
 from tools.lab.lab import Lab
 from tools.lab.swarmd import HostSwarmd
 
@@ -44,7 +44,7 @@ def locked(twins: Twins, twins_lab: Lab) -> Iterator[Twins]:
     for twin, key in zip(twins, keys, strict=True):
         if _state(twin) == "locked":
             assert twin.docker("swarm unlock", stdin=key).code == 0
-    twins.both("swarm update --autolock=false")
+    found_anew(twins, twins_lab)
 
 
 def _state(twin: Twin) -> str:

@@ -7,7 +7,8 @@ import pytest
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.net.clock import SystemClock
-from tests.compat.twins import CLI_29, Twin, Twins
+from tests.compat.twins import CLI_29, Twin, Twins, found_anew
+from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.real
 
@@ -15,12 +16,11 @@ _INIT = {"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": "eth0"}
 
 
 @pytest.fixture
-def outside(twins: Twins) -> Iterator[Twins]:
+def outside(twins: Twins, twins_lab: Lab) -> Iterator[Twins]:
     """Both in no swarm, and afterwards in new ones."""
     twins.both("swarm leave --force")
     yield twins
-    twins.each(lambda twin: twin.docker("swarm leave --force"))
-    twins.both("swarm init")
+    found_anew(twins, twins_lab)
 
 
 def _swarm(twin: Twin) -> Any:

@@ -9,7 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.compat.twins import Twin, Twins
+from tests.compat.twins import Twin, Twins, found_anew
+from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.real
 
@@ -55,11 +56,11 @@ _FIRST_SECOND = [
 
 
 @pytest.fixture(scope="module")
-def outside(twins: Twins) -> Iterator[Twins]:
+def outside(twins: Twins, twins_lab: Lab) -> Iterator[Twins]:
     """Both in no swarm, and afterwards in new ones."""
     twins.both("swarm leave --force")
     yield twins
-    twins.both("swarm init")
+    found_anew(twins, twins_lab)
 
 
 def _is_inside(twin: Twin) -> bool:

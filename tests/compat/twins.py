@@ -200,6 +200,18 @@ def twins_of(lab: Lab, folder: Path) -> Twins:
     return made
 
 
+def found_anew(twins: Twins, lab: Lab) -> None:
+    """Put both into new swarms, after `swarm unlock` or `init --force-new-cluster`.
+
+    These stop the engine's swarm node and start another.  If its network controller handles the stop
+    after the start, it creates no network of any swarm until the engine is restarted.
+    """
+    twins.each(lambda twin: twin.docker("swarm leave --force"))
+    lab.stop_engine(twins.docker.host)
+    lab.start_engine(twins.docker.host)
+    twins.both("swarm init")
+
+
 def _asked_of_network(network: Mapping[str, Any]) -> Mapping[str, Any]:
     kept = ("Driver", "Attachable", "Internal", "Labels", "EnableIPv6")
     options = {k: v for k, v in (network["Options"] or {}).items() if "vxlan" not in k}
