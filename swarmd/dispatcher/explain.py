@@ -147,7 +147,7 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
 def _way_back(view: View, service: Service) -> str:
     """The command that takes a paused update back; empty if there is none."""
     to = way_back(view, service)
-    if to is None:
+    if to is None or (to.is_untried and view.current(service).proven_at):
         return ""
     flag = "" if to.version == service.previous_spec_version else " --last-good"
     return f"swarmd service rollback{flag} {service.name}"

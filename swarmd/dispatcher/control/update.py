@@ -278,10 +278,15 @@ class _Update:
         return failure
 
     def _worse_than_now(self) -> str:
-        """Why the previous spec is no way back, for a service that has no good version."""
-        to = way_back(self._view, self._service)
-        runs = any(t.is_wanted and t.is_running for t in current_tasks(self._view, self._service))
-        if to and to.is_untried and runs and not self._view.spec(self._service).runs_to_completion:
+        """Why the previous spec is no way back, for a service that has no other good version."""
+        view, service = self._view, self._service
+        to = way_back(view, service)
+        if to is None or not to.is_untried:
+            return ""
+        if view.current(service).proven_at:
+            return "the previous spec has never worked, and this one has"
+        runs = any(t.is_wanted and t.is_running for t in current_tasks(view, service))
+        if runs and not view.spec(service).runs_to_completion:
             return "the previous spec has never worked, and some tasks of this one do"
         return ""
 

@@ -165,6 +165,22 @@ def test_a_rollback_does_not_go_from_tasks_that_work_to_a_version_that_never_did
     assert "the previous spec has never worked" in scene.service().update_status.message
 
 
+def test_a_failed_return_to_the_last_good_version_is_not_rolled_back_to_the_broken_one() -> None:
+    good = release("v1", 1, action=ROLLBACK)
+    scene = Scene(good)
+    scene.pass_time(30)
+    scene.ship(release("slow2", 1))
+    scene.pass_time(2)
+    scene.ask(good)
+    while not any(task.is_wanted and task.state is TaskState.ASSIGNED for task in scene.tasks()):
+        scene.agents()
+        scene.think()
+    scene.kill(next(task for task in scene.tasks() if task.is_wanted))
+    scene.pass_time(30)
+    assert (scene.images(), scene.state()) == (["v1"], UpdateState.PAUSED)
+    assert "the previous spec has never worked" in scene.service().update_status.message
+
+
 def test_a_user_returns_to_the_previous_spec_or_to_the_last_good_one() -> None:
     scene = Scene(release("v1"))
     with pytest.raises(PreconditionError, match="has its last good version already"):
