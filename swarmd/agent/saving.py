@@ -1,17 +1,20 @@
 """Converts the worker's tasks to the records that are saved on disk, and back."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterator
 
 from swarmd.agent.assigned import AssignedSet
 from swarmd.agent.local import Local
 from swarmd.agent.payloads import RegistryCredentials
 from swarmd.agent.records import FORMAT, Saved, SavedAssignments, SavedMemories
-from swarmd.agent.task import Rules, not_behind
+from swarmd.agent.task import Rules, is_working, not_behind
 from swarmd.model.task import TaskState
+
+#: The start id of no engine: the next process then knows that an engine has stopped.
+_STOPPED = "stopped"
 
 
 def to_save(
-    tasks: Iterable[Local],
+    tasks: Collection[Local],
     assigned: AssignedSet,
     credentials: RegistryCredentials,
     rules: Rules,
@@ -26,11 +29,12 @@ def to_save(
         specs=tuple(assigned.specs.values()),
         with_credentials=credentials.with_credentials,
     )
+    is_cut_off = any(local.is_cut_off and is_working(local) for local in tasks)
     memories = SavedMemories(
         format=FORMAT,
         cluster_id=rules.cluster_id,
         boot=rules.boot,
-        engine_start=engine_start,
+        engine_start=_STOPPED if is_cut_off else engine_start,
         memories=tuple(local.memory for local in tasks),
     )
     # Before the first complete set there is nothing that would be safe to act on.

@@ -35,8 +35,8 @@ class ApplicationChecks:
         #: the boots of all hosts when a database last ran, and when a state first showed newer ones
         self._boots: list[int] = []
         self._rebooted_at: float | None = None
-        #: task → the machine and its daemon's life, where the host or the engine stopped it
-        self._cut_off: dict[str, tuple[Machine, int | None]] = {}
+        #: tasks that their host or engine has stopped
+        self._cut_off: set[str] = set()
         #: (service, slot) that a broken release added, or took from an unfinished one before it ran
         self._idle: set[tuple[str, int]] = set()
         self._also_acted, world.on_act = world.on_act, self._acted
@@ -47,11 +47,8 @@ class ApplicationChecks:
         name, task_id = container.name.partition(".")[0], container.labels.get(TASK_ID_LABEL, "")
         if what == "exit" and name == MIGRATE and container.exit_code == 0:
             self._migrated = max(self._migrated, _release(container.image))
-        if what == "cut off" and not machine.host.has_power:
-            self._cut_off[task_id] = (machine, None)
-        elif what == "cut off" and machine.engine.is_watched:
-            # Only a daemon that has seen its engine stop knows of it.
-            self._cut_off[task_id] = (machine, machine.lives)
+        if what == "cut off":
+            self._cut_off.add(task_id)
         if (
             what == "start"
             and name == WEB
@@ -112,10 +109,8 @@ class ApplicationChecks:
         """The host's troubles are no success, no failed attempt and no failed update."""
         tasks = view.tasks_of(service.id)
         for task in tasks.values():
-            machine, life = self._cut_off.get(task.id, (None, None))
-            is_known = machine is not None and life in (None, machine.lives)
             is_result = task.has_failed or task.state is TaskState.COMPLETE
-            if is_known and is_result and not task.is_overdue:
+            if task.id in self._cut_off and is_result and not task.is_overdue:
                 yield f"task {task.id} was stopped by its host, and counts as {task.state}"
             last = _predecessor(view, task)
             if last and last.status.is_interrupted and len(task.restarts) > len(last.restarts):

@@ -115,6 +115,7 @@ class SimEngine:
             min_api_version="1.24",
             swarm_state=state.swarm_state,
             has_live_restore=state.has_live_restore,
+            start_id=str(state.stops),
         )
 
     async def list_containers(self, label: str) -> Sequence[str]:

@@ -67,6 +67,7 @@ class EngineState:
         self.name, self.clock, self.chance = name, clock, chance
         self.kernel, self.memory = kernel, memory
         self.is_up = True
+        self.stops = 0
         #: its containers run on while it is stopped
         self.has_live_restore = chance.random() < 0.3
         #: calls get no answer while it is set
@@ -198,15 +199,11 @@ class EngineState:
     def stop(self, *, containers_die: bool) -> None:
         """Stop the engine and end its event streams.  Many programs exit with 0 when told to stop."""
         self.is_up = False
+        self.stops += 1
         for container_id in list(self.containers) if containers_die else ():
             self.exited(container_id, self.chance.choice((0, 137)), "cut off")
         for queue in self._queues:
             queue.put_nowait(None)
-
-    @property
-    def is_watched(self) -> bool:
-        """Whether a daemon follows the events."""
-        return bool(self._queues)
 
     def start(self) -> None:
         """Start the engine and recreate missing bridges."""

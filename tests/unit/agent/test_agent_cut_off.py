@@ -101,6 +101,20 @@ async def test_an_engines_restart_counts_even_if_swarmd_restarts_with_it(
 
 
 @in_virtual_time
+async def test_an_engines_restart_counts_if_swarmd_is_killed_before_it_saw_the_containers() -> None:
+    world = World()
+    await world.lived(task(1))
+    _is_told_to_stop(world)
+    world.engine.start_id = "second"
+    world.engine.hanging.add("inspect_container")
+    async with world.running():
+        await asyncio.sleep(world.config.save_s + 1)
+    world.engine.hanging.clear()
+    async with world.running():
+        await until(lambda: world.shows(1, "failed"))
+
+
+@in_virtual_time
 async def test_a_node_names_the_tasks_that_a_reboot_stopped_when_it_opens_its_session() -> None:
     """Before its engine is up: the leader must not take them for running in between."""
     world = World()
