@@ -39,6 +39,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     grants: tuple[str, ...] = ()
     #: the host's, but the advertised one
     other_addresses: tuple[str, ...] = ()
+    swarmd_version: str = ""
 
 
 def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
@@ -56,6 +57,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
             port=facts.port,
             grants=facts.grants,
             other_addresses=facts.other_addresses,
+            swarmd_version=facts.swarmd_version,
         )
     found = {Plugin(type=kind, name=name) for kind, name in info.plugins} | {_OVERLAY}
     return NodeDescription(
@@ -80,6 +82,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
         port=facts.port,
         grants=facts.grants,
         other_addresses=facts.other_addresses,
+        swarmd_version=facts.swarmd_version,
     )
 
 

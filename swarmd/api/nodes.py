@@ -1,14 +1,17 @@
-"""`/nodes`: list, inspect, update, remove."""
+"""`/nodes`: list, inspect, update, remove; and `/swarmd/versions`."""
 
 from collections.abc import Iterator, Mapping
 
 from swarmd.api import decide_node, respond
-from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.cluster import Call, CallHandler, Cluster
 from swarmd.api.leadership import await_managers
 from swarmd.api.listing import encoded_list
-from swarmd.api.message import Response
+from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.dispatcher.nodes import left
+from swarmd.model.features import RELEASES
+from swarmd.model.node import NodeDescription
+from swarmd.store.entry import level_of
 from swarmd.store.find import find_node
 from swarmd.wire.filters import NODE_KEYS, check_node_filters, node_matches
 from swarmd.wire.node import decode_spec, encode
@@ -62,6 +65,31 @@ async def leave(call: Call) -> Response:
     node = find_node(call.view, call.request.query.get("node", ""))
     await call.write(lambda view, now: left(view, node.id, now))
     return respond.empty()
+
+
+def versions(cluster: Cluster) -> Mapping[str, Handler]:
+    """The handler that lists each node's swarmd version, by its route's name.
+
+    It reads this manager's own records: in an upgrade, the leader is often too old to answer.
+    """
+
+    async def handle(_: Request) -> Response:
+        cluster.require_manager()
+        view = cluster.view()
+        nodes = {
+            node.id: {"Version": _version(node.description), "FeatureLevel": node.feature_level}
+            for node in view.nodes().values()
+            if node.description is not None
+        }
+        return respond.json({"FeatureLevel": level_of(view.cluster), "Nodes": nodes})
+
+    return {"node_versions": handle}
+
+
+def _version(description: NodeDescription) -> str:
+    """Where the record has no version, the feature level gives all but the patch number."""
+    release = RELEASES.get(description.feature_level)
+    return description.swarmd_version or (f"{release}.x" if release else "")
 
 
 #: Handlers that stand in for a node's own in a plan.

@@ -74,6 +74,7 @@ class Nouns:
         self.forwarder = Forwarder(cluster, leading, parts)
         self._membership = swarm.SwarmHandlers(cluster, self.forwarder.handlers()["swarm_update"])
         self._leadership = leadership.LeadershipHandler(cluster, self.forwarder)
+        self._versions = nodes.versions(cluster)
         self.networks = ForwardedNetworks(self.forwarder, cluster.networks_here)
         self.events = EventLog()
 
@@ -84,4 +85,5 @@ class Nouns:
             **{name: forwarded[name] for name in self._routed},
             **self._membership.handlers(),
             **self._leadership.handlers(),
+            **self._versions,
         }

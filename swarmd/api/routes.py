@@ -79,6 +79,7 @@ _OURS = """
     POST   /configs/{id}/update       config_update
     GET    /swarmd/doctor             doctor
     POST   /swarmd/node/vacate        node_vacate
+    GET    /swarmd/versions           node_versions
     GET    /swarmd/usage              usage
     GET    /swarmd/services/{id}/usage  service_usage
     GET    /swarmd/logs               any_logs

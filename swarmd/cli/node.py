@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 
 import click
 
-from swarmd.cli.client import filters, path
+from swarmd.cli.client import ApiError, filters, path
 from swarmd.cli.command import (
     FORMAT_HELP,
     Parsed,
@@ -29,6 +29,7 @@ _COLUMNS = (
     "{{.ID}} {{if .Self}}*{{else}} {{ end }}\t{{.Hostname}}\t{{.Status}}\t{{.Availability}}"
     "\t{{.ManagerStatus}}\t{{.EngineVersion}}"
 )
+_VERSION_COLUMNS = "\t{{.SwarmdVersion}}\t{{.FeatureLevel}}"
 _HEADINGS = {
     "ID": "ID",
     "Self": "",
@@ -38,6 +39,8 @@ _HEADINGS = {
     "ManagerStatus": "MANAGER STATUS",
     "EngineVersion": "ENGINE VERSION",
     "TLSStatus": "TLS STATUS",
+    "SwarmdVersion": "SWARMD VERSION",
+    "FeatureLevel": "FEATURE LEVEL",
 }
 _RAW = {
     "node_id": "ID",
@@ -52,8 +55,15 @@ _RAW = {
 @switch("-q", "--quiet", text="Only display IDs")
 @repeated("-f", "--filter", "filter_", type=Parsed("filter", filter_value), text="Filter output")
 @click.option("--format", "format_", default="", help=FORMAT_HELP)
+@switch("--versions", text="Add each node's swarmd version and feature level")
 def ls(
-    session: Session, args: list[str], *, quiet: bool, filter_: Sequence[str], format_: str
+    session: Session,
+    args: list[str],
+    *,
+    quiet: bool,
+    filter_: Sequence[str],
+    format_: str,
+    versions: bool,
 ) -> None:
     """List nodes in the swarm."""
     del args
@@ -61,8 +71,33 @@ def ls(
     info = session.client.get("/info")["Swarm"] if nodes and not quiet else {}
     nodes.sort(key=lambda node: natural_key(node.get("Description", {}).get("Hostname", "")))
     rows = [node_row(node, info) for node in nodes]
-    text = listed(rows, _HEADINGS, format_=format_, default=_COLUMNS, is_quiet=quiet, raw=_RAW)
+    if versions:
+        rows = _with_versions(session, rows)
+    columns = _COLUMNS + _VERSION_COLUMNS if versions else _COLUMNS
+    text = listed(rows, _HEADINGS, format_=format_, default=columns, is_quiet=quiet, raw=_RAW)
     click.echo(text, nl=False)
+
+
+def _with_versions(session: Session, rows: Sequence[Row]) -> list[Row]:
+    """The cells are empty for a node that has not described itself yet."""
+    try:
+        known = session.client.get("/swarmd/versions")["Nodes"]
+    except ApiError as error:
+        if not error.is_not_found:
+            raise
+        raise PreconditionError(
+            "this daemon does not list versions: run the command on a manager with swarmd 0.3.0 "
+            "or newer"
+        ) from error
+    found = ((row, known.get(row["ID"], {})) for row in rows)
+    return [
+        {
+            **row,
+            "SwarmdVersion": one.get("Version", ""),
+            "FeatureLevel": str(one.get("FeatureLevel", "")),
+        }
+        for row, one in found
+    ]
 
 
 def node_row(node: Json, info: Json) -> Row:

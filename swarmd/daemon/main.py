@@ -118,6 +118,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
     engine_path = _socket_path(config.engine)
     settings = NodeSettings(
         facts=NodeFacts(
+            swarmd_version=swarmd.__version__,
             hostname=platform.node(),
             generic_resources=generic_resources(config.node_generic_resources),
             tunnel_port=config.encrypted_port,

@@ -31,6 +31,7 @@ from swarmd.store.view import View
 ENGINE_AWAY = "engine not reachable"
 #: Of a full domain name.
 MOST_HOSTNAME_CHARS = 255
+_MOST_VERSION_CHARS = 64
 #: Hundreds of labels, plugins and networks of the host.
 MOST_DESCRIPTION_BYTES = 256 * 1024
 #: WireGuard's public keys: 32 bytes in base64.  `wg` reads no other spelling of the last bits, and no
@@ -128,6 +129,7 @@ def _readable(view: View, node: Node, description: NodeDescription, host: str) -
     return msgspec.structs.replace(
         description,
         hostname=one_line(description.hostname)[:MOST_HOSTNAME_CHARS],
+        swarmd_version=one_line(description.swarmd_version)[:_MOST_VERSION_CHARS],
         resources=_resources(description.resources),
         tls_info=_tls_info(description.tls_info),
         data_path_address=_written(ipaddress.ip_address, description.data_path_address),

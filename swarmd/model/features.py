@@ -9,6 +9,9 @@ from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
 
+#: The release of each level, without the patch number.  Levels 3 and 4 first came with level 5.
+RELEASES = {1: "0.1", 2: "0.1", 5: "0.2", 6: "0.2", 7: "0.2", 8: "0.3"}
+
 #: The level of a node that reports none.
 FIRST_LEVEL = 1
 #: Adds secrets and configs.

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from swarmd import __version__
 from tests.real import steady
 from tests.real.swarm import SLEEP, WEB, DockerError, RealSwarm
 from tests.real.versions import FIRST, PREVIOUS, SOURCE, unpacked, upgraded_from
@@ -82,6 +83,7 @@ def test_hosts_are_upgraded_one_after_another_and_no_container_notices(
             assert {task.place for task in running} == {1, 2, 3}
         assert swarm.settled("kept", 6) == before
         assert swarm.containers("kept") == started
+    swarm.eventually("all nodes show the new version", lambda: _versions(swarm) == {__version__})
 
 
 @pytest.mark.parametrize("swarm", upgraded_from(), indirect=True, ids=lambda folder: folder.name)
@@ -232,6 +234,11 @@ def _upgrade(swarm: RealSwarm, number: int, to: Path | None = None) -> None:
     swarm.daemons[number].end()
     swarm.daemons[number].source = to
     swarm.start(number)
+
+
+def _versions(swarm: RealSwarm) -> set[str]:
+    argv = ["-H", swarm.daemons[1].url, "node", "ls", "--versions", "--format={{.SwarmdVersion}}"]
+    return set(subprocess.check_output([sys.executable, "-m", "swarmd", *argv], text=True).split())
 
 
 def _create(swarm: RealSwarm, number: int, name: str) -> str:

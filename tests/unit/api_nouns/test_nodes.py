@@ -6,9 +6,10 @@ import msgspec
 import pytest
 
 from swarmd.model.ids import NodeID
-from swarmd.model.node import Node, NodeState, Role, TLSInfo
-from swarmd.store.entry import PutNode
+from swarmd.model.node import Node, NodeDescription, NodeState, Role, TLSInfo
+from swarmd.store.entry import PutNode, level_of
 from swarmd.wire.node import ManagerStatus
+from swarmd.wire.swarm import Standing
 from tests.unit.api_nouns.parts import ROOT, Api, manager, worker
 
 PRECONDITION = "rpc error: code = FailedPrecondition desc = "
@@ -38,6 +39,33 @@ async def test_a_manager_is_shown_as_docker_shows_it(api: Api) -> None:
         "Status": {"State": "ready", "Addr": "10.1.0.1"},
         "ManagerStatus": {"Leader": True, "Reachability": "reachable", "Addr": "10.1.0.1:2377"},
     }
+
+
+async def test_versions_are_listed_without_the_leader_and_follow_from_an_older_nodes_level(
+    api: Api,
+) -> None:
+    told = {
+        "n1": NodeDescription(feature_level=8, swarmd_version="0.3.1"),
+        "n2": NodeDescription(feature_level=7),
+        "n3": NodeDescription(),
+        "n4": None,
+    }
+    for name, description in told.items():
+        await api.cluster.commit(
+            PutNode(record=msgspec.structs.replace(worker(name), description=description))
+        )
+    assert "0.3.1" not in str(await inspected(api, "n1")), "Docker's format stays as it is"
+    api.cluster.leads = False
+    assert await api.get("node_versions") == {
+        "FeatureLevel": level_of(api.cluster.view().cluster),
+        "Nodes": {
+            "n1": {"Version": "0.3.1", "FeatureLevel": 8},
+            "n2": {"Version": "0.2.x", "FeatureLevel": 7},
+            "n3": {"Version": "0.1.x", "FeatureLevel": 1},
+        },
+    }
+    api.cluster.said = Standing()
+    assert (await api.refused("node_versions"))[0] == 503
 
 
 async def test_a_worker_has_no_manager_status(api: Api) -> None:

@@ -53,6 +53,24 @@ def test_a_node_is_promoted_by_reading_and_writing_its_spec(cli: Cli) -> None:
     assert cli.canned.queries(line) == [{"version": "12"}]
 
 
+def test_versions_are_listed_on_request_and_are_empty_for_a_node_that_never_reported(
+    cli: Cli,
+) -> None:
+    known = {"Nodes": {node(1)["ID"]: {"Version": "0.3.1", "FeatureLevel": 8}}}
+    cli.answers(
+        {"GET /nodes": [node(1), node(2)], "GET /info": INFO, "GET /swarmd/versions": known}
+    )
+    heading, first, second = cli("node", "ls", "--versions").out.splitlines()
+    assert heading.endswith("ENGINE VERSION   SWARMD VERSION   FEATURE LEVEL")
+    assert (first.split()[-3:], second.split()[-1]) == (["28.5.2", "0.3.1", "8"], "28.5.2")
+    assert cli("node", "ls", "--versions", "--format", "{{.SwarmdVersion}}").out == "0.3.1\n\n"
+
+
+def test_a_daemon_that_lists_no_versions_is_named_as_the_cause(cli: Cli) -> None:
+    cli.answers({"GET /nodes": [node(1)], "GET /info": INFO})
+    assert "on a manager with swarmd 0.3.0 or newer" in cli("node", "ls", "--versions").err
+
+
 def test_a_nodes_labels_and_availability_are_updated(cli: Cli) -> None:
     labelled = node(Spec={"Labels": {"a": "1", "b": "2"}, "Role": "manager"})
     line = f"POST /nodes/{node()['ID']}/update"

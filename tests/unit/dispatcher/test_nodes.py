@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarmd.agent.description import NodeFacts, describe
 from swarmd.dispatcher.nodes import (
     ENGINE_AWAY,
     ENGINE_GRACE,
@@ -150,6 +151,16 @@ def test_a_nodes_tunnel_key_is_one_and_its_own(
         assert node is not None
         assert node.description is not None
         assert (node.description.tunnel_key, node.description.tunnel_port) == kept
+
+
+def test_a_nodes_version_is_stored_as_one_short_line() -> None:
+    cluster = Cluster(nodes=1)
+    told = describe(None, NodeFacts(hostname="h", swarmd_version="0.3.0\n" + "9" * 1000))
+    cluster.commit(*described(cluster.tables, N1, told))
+    stored = cluster.tables.nodes()[N1].description
+    assert stored is not None
+    assert stored.swarmd_version.startswith("0.3.0")
+    assert (len(stored.swarmd_version), stored.swarmd_version.isprintable()) == (64, True)
 
 
 def test_a_hosts_other_addresses_reach_all_nodes_if_they_are_addresses() -> None:
