@@ -1,1 +1,1 @@
-"""Programs around swarmd: the lab of hosts, images for it, the demo."""
+"""Programs around swarmd: the lab of hosts, images for it, the demo, the reference of commands."""

@@ -298,6 +298,11 @@ class LazyGroup(click.Group):
         """The one-line description of each command, without aliases."""
         return {name: text for name, (_, text) in sorted(self._table.items()) if text}
 
+    def aliases_of(self, name: str) -> list[str]:
+        """The other names of a command."""
+        place = self._table[name][0]
+        return [other for other, entry in self._table.items() if entry == (place, "")]
+
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import and return a command."""
         del ctx

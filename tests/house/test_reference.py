@@ -1,0 +1,17 @@
+"""docs/commands.md shows today's commands and flags."""
+
+from tools.reference import PAGE, page
+
+
+def test_the_reference_of_commands_is_up_to_date() -> None:
+    is_current = PAGE.read_text() == page()  # pytest would take long to compare such texts
+    assert is_current, "renew docs/commands.md: .venv/bin/python -m tools.reference"
+
+
+def test_it_has_aliases_defaults_and_flags_that_repeat() -> None:
+    text = page()
+    assert "\n### swarmd stack deploy\n\n    swarmd stack deploy [OPTIONS] STACK\n" in text
+    assert "Also: `swarmd stack up`." in text
+    assert "each log (default all) |" in text
+    assert "\n| `--label-add TEXT` … | Add or update a node label" in text
+    assert "swarmd relay" not in text, "only the daemon starts it"

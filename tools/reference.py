@@ -1,0 +1,82 @@
+"""`python -m tools.reference` writes docs/commands.md from the commands' own help."""
+
+import inspect
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+
+from swarmd.cli.command import LazyGroup
+from swarmd.cli.main import root
+
+PAGE = Path(__file__).parents[1] / "docs" / "commands.md"
+
+_INTRODUCTION = """\
+<!-- Written by `python -m tools.reference`. To change it, change the command's help. -->
+# Commands
+
+Every command of `swarmd`, with its flags. `swarmd COMMAND --help` prints the same.
+
+Flags are read as the docker CLI reads them: `-dq`, `-p80:80` and `--detach=false` work. A flag with `…` may be repeated.
+The exit status is 0 for success, 125 for a wrong flag, 130 after Ctrl-C and 1 for other errors, unless a command says otherwise."""
+
+
+def page() -> str:
+    """The whole reference, as Markdown."""
+    return "\n\n".join([_INTRODUCTION, *_blocks(click.Context(root, info_name="swarmd"))]) + "\n"
+
+
+def _blocks(ctx: click.Context, summary: str = "", aliases: str = "") -> Iterator[str]:
+    """The section of a command, then those of its subcommands."""
+    command, path = ctx.command, ctx.command_path
+    yield f"{'#' * max(2, len(path.split()))} {path}"
+    if not command.add_help_option:  # it hands all its arguments on
+        yield f"    {path} [ARG...]"
+        yield f"{summary}. It takes the arguments of `docker {command.name}`: see [containers.md](containers.md)."
+        return
+    yield "    " + " ".join([path, *command.collect_usage_pieces(ctx)])
+    yield from map(_escaped, inspect.cleandoc(command.help or summary).split("\n\n"))
+    if aliases:
+        yield f"Also: {aliases}."
+    if flags := sorted(_flags(ctx)):
+        yield "\n".join(["| flag | meaning |", "|---|---|", *(row for _, row in flags)])
+    if isinstance(command, LazyGroup):
+        yield from _subcommands(ctx, command)
+
+
+def _subcommands(ctx: click.Context, group: LazyGroup) -> Iterator[str]:
+    summaries, anchor = group.summaries(), ctx.command_path.replace(" ", "-")
+    rows = (f"| [{name}](#{anchor}-{name}) | {text} |" for name, text in summaries.items())
+    yield "\n".join(["| command | purpose |", "|---|---|", *rows])
+    for name, summary in summaries.items():
+        command = group.get_command(ctx, name)
+        assert command is not None
+        aliases = ", ".join(f"`{ctx.command_path} {alias}`" for alias in group.aliases_of(name))
+        yield from _blocks(click.Context(command, ctx, name), summary, aliases)
+
+
+def _flags(ctx: click.Context) -> Iterator[tuple[str, str]]:
+    """The long name and the row of each flag that help shows."""
+    for option in ctx.command.params:
+        record = option.get_help_record(ctx)
+        if record is None or not isinstance(option, click.Option):
+            continue
+        names, text = record
+        default = option.default
+        if isinstance(default, str | int) and default and "default" not in text:
+            text += f" (default {str(default).lower() if default is True else default})"
+        row = f"`{names}`{' …' if option.multiple else ''}", _escaped(text)
+        cells = " | ".join(cell.replace("|", r"\|") for cell in row)
+        yield max(option.opts, key=len), f"| {cells} |"
+
+
+def _escaped(text: str) -> str:
+    """Help as one line of Markdown.  What stands in backticks stays."""
+    parts = " ".join(text.split()).split("`")
+    parts[::2] = [re.sub(r"([\\<*~$]|(?<!\w)_)", r"\\\1", part) for part in parts[::2]]
+    return "`".join(parts)
+
+
+if __name__ == "__main__":
+    PAGE.write_text(page())
