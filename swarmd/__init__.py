@@ -3,4 +3,4 @@
 Read `docs/architecture.md` for the design and the layers of packages, `docs/words.md` for the terms.
 """
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
