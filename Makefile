@@ -54,6 +54,11 @@ test: .cli/bin/docker
 .cli/bin/docker:
 	tools/get-cli .cli
 
+# Traefik, for the test of its example.
+test: .traefik/bin/traefik
+.traefik/bin/traefik:
+	tools/get-traefik .traefik
+
 .firewalls/fetched: tools/get-firewalls | system
 	tools/get-firewalls .firewalls
 
@@ -67,4 +72,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .engine .cli .firewalls .images dist
+	rm -rf $(VENV) .engine .cli .traefik .firewalls .images dist
