@@ -2,16 +2,16 @@
 
 Workers choose their own hostnames and engine labels.  With `re`, a long one would stall the leader
 even for `.*-.*-.*x`.  Here each step advances a set of positions in the text, held as the bits of an
-integer.  `re` only parses: compiling one wide class takes it milliseconds.
+integer.  Classes are parsed here too: compiling a wide one takes `re` milliseconds.
 """
 
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
+from contextlib import suppress
 from functools import lru_cache
 from itertools import accumulate
-from re import _parser  # type: ignore[attr-defined]
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from swarmd.errors import InvalidArgumentError
 
@@ -27,10 +27,12 @@ _STEP = re.compile(
 _UNSUPPORTED = re.compile(r"\(\?(?!:)|\)[*+{]|\+|\\[0-9NU]")
 _REPEATS = {None: "{1}", "?": "{,1}", "*": "{,}", "+": "{1,}"}
 _ANCHORS = frozenset(("^", "$", r"\A", r"\Z", r"\z", r"\b", r"\B"))
-_CATEGORIES = {
-    str(_parser.parse(escape)[0][1][0][1]): escape
-    for escape in (r"\d", r"\D", r"\s", r"\S", r"\w", r"\W")
-}
+_CATEGORIES = frozenset((r"\d", r"\D", r"\s", r"\S", r"\w", r"\W"))
+#: Escapes of one character that mean the same in Python's strings.
+_CODED = re.compile(r"\\(?:[abfnrtv]|x..|u.{4}|U.{8}|N\{[^}]*\}|[0-3][0-7]{2}|[0-7]{1,2})")
+_ONE = rf"\\[0-7]{{3}}|{_CODED.pattern}|\\.|."
+#: In a class: a character, a category or a range.
+_MEMBER = re.compile(rf"({_ONE})(?:-({_ONE}))?", re.DOTALL)
 
 
 class _Step(NamedTuple):
@@ -48,8 +50,8 @@ def parse_pattern(pattern: str) -> tuple[_Step, ...]:
             f"a regular expression has at most {MAX_LENGTH} characters: label the nodes instead"
         )
     try:
-        _parser.parse(pattern)
-    except (re.error, OverflowError, RecursionError) as error:
+        re.compile(_STEP.sub(_narrowed, pattern))
+    except (re.error, ValueError, OverflowError, RecursionError) as error:
         raise InvalidArgumentError(f"regular expression '{pattern}' is invalid: {error}") from error
     steps = []
     for found in _STEP.finditer(pattern):
@@ -61,6 +63,17 @@ def parse_pattern(pattern: str) -> tuple[_Step, ...]:
         bounds = _REPEATS.get(found["repeat"], found["repeat"])[1:-1].split(",")
         steps.append(_Step(found["atom"], int(bounds[0] or 0), int(bounds[-1] or MAX_LENGTH)))
     return tuple(steps)
+
+
+def _narrowed(step: re.Match[str]) -> str:
+    """A step of the same length that is cheap to compile.  Raises ValueError for an invalid class."""
+    atom = step["atom"]
+    if atom == "[":
+        raise ValueError(f"unterminated character set at position {step.start()}")
+    if atom.isascii() and not atom.startswith(("[", r"\u")):
+        return step[0]
+    _class_of(atom)
+    return "x" * len(atom) + step[0][len(atom) :]
 
 
 def is_like(pattern: str, text: str) -> bool:
@@ -114,14 +127,37 @@ def _after(reached: int, fits: int, count: int) -> int:
     return reached
 
 
+class _Class(NamedTuple):
+    is_negated: bool
+    categories: set[str]
+    #: first and last codes
+    ranges: set[tuple[int, int]]
+
+
 @lru_cache(maxsize=4096)
-def _members(atom: str) -> list[tuple[str, Any]]:
-    """An atom as the items of a class."""
-    ((kind, value),) = _parser.parse("[^\n]" if atom == "." else atom)
-    if str(kind) == "NOT_LITERAL":
-        return [("NEGATE", None), ("LITERAL", value)]
-    items = value if str(kind) == "IN" else [(kind, value)]
-    return [(str(kind), value) for kind, value in items]
+def _class_of(atom: str) -> _Class:
+    """A character or a class.  Raises ValueError."""
+    atom = "[^\n]" if atom == "." else atom
+    found = _Class(atom.startswith("[^"), set(), set())
+    inside = atom[1 + found.is_negated : -1] if atom.startswith("[") else atom
+    for first, last in _MEMBER.findall(inside):
+        if first in _CATEGORIES and not last:
+            found.categories.add(first)
+        elif (low := _code(first)) <= (high := _code(last or first)):
+            found.ranges.add((low, high))
+        else:
+            raise ValueError(f"bad character range {first}-{last}")
+    return found
+
+
+def _code(character: str) -> int:
+    """Of a character that may be escaped.  Raises ValueError."""
+    if len(character) == 1 or not (character[1].isascii() and character[1].isalnum()):
+        return ord(character[-1])
+    if _CODED.fullmatch(character):
+        with suppress(UnicodeError):
+            return ord(character.encode().decode("unicode_escape"))
+    raise ValueError(f"bad escape {character}")
 
 
 class _Positions:
@@ -140,7 +176,7 @@ class _Positions:
     def of(self, atom: str) -> int:
         """The positions of an anchor, or of the characters that an atom matches."""
         if atom not in self._known:
-            is_simple = atom in _ANCHORS or atom in _CATEGORIES.values()
+            is_simple = atom in _ANCHORS or atom in _CATEGORIES
             self._known[atom] = self._searched(atom) if is_simple else self._of_class(atom)
         return self._known[atom]
 
@@ -148,17 +184,13 @@ class _Positions:
         return sum(1 << found.start() for found in re.finditer(atom, self._text))
 
     def _of_class(self, atom: str) -> int:
-        fits = flipped = 0
-        for kind, value in _members(atom):
-            if kind == "NEGATE":
-                flipped = (1 << len(self._text)) - 1
-            elif kind == "CATEGORY":
-                fits |= self.of(_CATEGORIES[str(value)])
-            else:
-                first, last = value if kind == "RANGE" else (value, value)
-                for codes, sums in self._cases:
-                    fits |= sums[bisect_right(codes, last)] - sums[bisect_left(codes, first)]
-        return fits ^ flipped
+        members, fits = _class_of(atom), 0
+        for category in members.categories:
+            fits |= self.of(category)
+        for first, last in members.ranges:
+            for codes, sums in self._cases:
+                fits |= sums[bisect_right(codes, last)] - sums[bisect_left(codes, first)]
+        return fits ^ ((1 << len(self._text)) - 1) if members.is_negated else fits
 
 
 def _in_case(text: str, convert: Callable[[str], str]) -> str:

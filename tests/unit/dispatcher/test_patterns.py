@@ -43,3 +43,29 @@ def test_a_long_value_does_not_stall_the_leader() -> None:
 def test_what_cannot_be_matched_cheaply_is_refused(pattern: str) -> None:
     with pytest.raises(InvalidArgumentError, match=r"too slow|at most"):
         parse_pattern(pattern)
+
+
+@pytest.mark.filterwarnings("ignore::FutureWarning")
+def test_classes_are_read_and_refused_as_by_re() -> None:
+    pieces = r"[ [ [^ ] ] a c Z - - ^ * ä \ \d \W \b \t \q \- \] \x61 \x6 \u00e4 \141 \7 \8 \777"
+    chance, valid = random.Random(0), 0
+    for _ in range(3000):
+        inside = chance.choices([*pieces.split(), r"\N{DIGIT ONE}"], k=chance.randint(1, 4))
+        pattern = f"[{''.join(inside)}]"
+        if "--" in pattern or re.search(r"\].*\\[0-9N]", pattern):  # set operation, backreference
+            continue
+        try:
+            expected = re.compile(pattern, re.IGNORECASE)
+        except re.error:
+            with pytest.raises(InvalidArgumentError, match="is invalid"):
+                parse_pattern(pattern)
+            continue
+        valid += 1
+        for text in "abZ1-]^[\\\t\b\aÄ":
+            assert is_like(pattern, text) is bool(expected.fullmatch(text)), (pattern, text)
+    assert valid > 1000
+
+
+def test_flags_that_contradict_each_other_are_refused() -> None:
+    with pytest.raises(InvalidArgumentError, match="is invalid"):
+        parse_pattern("(?a)(?u)x")
