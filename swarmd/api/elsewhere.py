@@ -128,7 +128,9 @@ class Elsewhere:
             return There(path=path)
         command_at = found.node_id if asked[0] == "exec" else None
         task = find_container(view, reference) if command_at and found.is_task else None
-        upstream, task_id = await self._at(found.node_id), task.id if task else ""
+        node = view.nodes().get(found.node_id)
+        release = node.description.engine.engine_version if node and node.description else ""
+        upstream, task_id = await self._at(found.node_id, release), task.id if task else ""
         return There(path=path, upstream=upstream, command_at=command_at, task_id=task_id)
 
     async def _resolve(self, view: View, reference: str) -> lookup.Match | None:
@@ -163,14 +165,15 @@ class Elsewhere:
             _keep(self._own, reference, None)
         return True
 
-    async def _at(self, node_id: NodeID) -> Upstream:
+    async def _at(self, node_id: NodeID, release: str = "") -> Upstream:
+        """A node's API.  Its versions are asked again if its engine has another `release` now."""
         async with self._opening:
             upstream = self._nodes.get(node_id)
             if upstream is None:
                 upstream = Upstream(await self._socket_of(node_id), _MOST_BYTES)
                 await upstream.open()
                 self._nodes[node_id] = upstream
-        if not upstream.facts.server:
+        if not upstream.facts.server or release not in upstream.facts.server:
             await upstream.refresh(_GLANCE_S)
         return upstream
 

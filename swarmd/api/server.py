@@ -199,7 +199,7 @@ class Server:
         """A request that another node answers."""
         assert there.upstream is not None
         upstream = there.upstream
-        path = f"/v{min(version, upstream.facts.offered)}{there.path}{query}"
+        path = f"/v{upstream.facts.nearest(version)}{there.path}{query}"
         if there.command_at is None:
             return await self._pass(request, kind, path, upstream)
         with _counted(self._short):

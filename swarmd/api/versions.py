@@ -37,6 +37,10 @@ class EngineFacts(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the engine was seen to accept this version."""
         return self.oldest <= version <= self.newest
 
+    def nearest(self, version: ApiVersion) -> ApiVersion:
+        """The version in which to ask another node for a client that has agreed on `version` here."""
+        return max(self.oldest, min(version, self.offered))
+
     @property
     def headers(self) -> dict[str, str]:
         """The headers of every answer."""

@@ -9,6 +9,7 @@ import pytest
 
 from swarmd.api.container_lookup import Inventory, matches
 from swarmd.model.ids import Version
+from swarmd.model.node import EngineDescription, NodeDescription
 from swarmd.model.task import ContainerStatus, Task, TaskState, TaskStatus
 from swarmd.store.apply import apply
 from swarmd.store.entry import PutNode, PutService, PutSpec, PutTask
@@ -189,3 +190,23 @@ def test_two_letters_mean_no_task_while_a_node_may_have_that_name(managing: Swar
 
     assert found() == [FAR]
     assert found("n3") == []
+
+
+async def test_a_node_is_asked_in_a_version_that_its_upgraded_engine_accepts(
+    client: aiohttp.ClientSession, managing: Swarm, tmp_path: Path
+) -> None:
+    """Engine 20.10 on a manager offers 1.41, and Engine 29.0 to 29.2 demands 1.44."""
+    there = FakeEngine()
+    there.on(f"GET /containers/{FAR}/top", lambda: says("there"))
+    async with there.at(tmp_path / "n2.sock"):
+        managing.doors["n2"] = str(tmp_path / "n2.sock")
+        await text(client, "GET", "/v1.41/containers/Name-s1.2/top")
+
+        there.oldest = "1.44"
+        there.on("GET /_ping", lambda: says("OK", Server="Docker/29.1.3 (linux)"))
+        said = NodeDescription(engine=EngineDescription(engine_version="29.1.3"))
+        upgraded = msgspec.structs.replace(node("n2"), description=said)
+        assert managing.records is not None
+        apply(managing.records, Version(2), entry(PutNode(record=upgraded)))
+        await text(client, "GET", "/v1.41/containers/Name-s1.2/top")
+    assert there.paths() == [f"GET /v{one}/containers/{FAR}/top" for one in ("1.41", "1.44")]
