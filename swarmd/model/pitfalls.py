@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from swarmd.model import container_options, settings
 from swarmd.model.autoscale import policy_of
 from swarmd.model.constraints import parse
+from swarmd.model.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
 
 _PREFIX = "swarmd."
@@ -40,7 +41,7 @@ _FEW_BYTES = 1 << 16
 
 def pitfalls(spec: ServiceSpec) -> list[str]:
     """The warnings for a spec that has passed validation."""
-    return [*_labels(spec), *_autoscaling(spec), *_constraints(spec)]
+    return [*_labels(spec), *_autoscaling(spec), *_constraints(spec), *_ports(spec)]
 
 
 def _labels(spec: ServiceSpec) -> Iterator[str]:
@@ -71,6 +72,15 @@ def _autoscaling(spec: ServiceSpec) -> Iterator[str]:
         yield f"the autoscaling target is {cores:g} cores per task: for a percentage, add %"
     if (size := targets.get("memory", _FEW_BYTES)) < _FEW_BYTES:
         yield f"the autoscaling target is {size:g} bytes per task: add % or a unit such as M"
+
+
+def _ports(spec: ServiceSpec) -> Iterator[str]:
+    is_on_host = any(config.target == "host" for config in spec.task_template.networks)
+    if is_on_host and (limited := host_bindings(spec)):
+        yield (
+            f"the address of {min(limited)} has no effect in network host, so the port may be open "
+            "on all addresses: make the program listen on that address, or choose another network"
+        )
 
 
 def _constraints(spec: ServiceSpec) -> Iterator[str]:

@@ -113,3 +113,12 @@ async def test_a_chosen_number_stays_beside_other_ports_to_the_same_target(api: 
     web = view.service_named("web")
     assert [port.published_port for port in web.ports] == [30000, 30001, 8080]
     assert allocate_ports(view, web, view.spec(web)) == web.ports
+
+
+@pytest.mark.parametrize("network", ["host", "bridge"])
+async def test_an_address_that_the_engine_discards_is_warned_about(api: Api, network):
+    spec = body("127.0.0.1:5432", {**DB, "PublishMode": "host"})
+    spec["TaskTemplate"]["Networks"] = [{"Target": network}]
+    answer = msgspec.json.decode((await api.ask("service_create", body=spec)).body)
+    is_warned = "address of port 5432/tcp has no effect in network host" in str(answer["Warnings"])
+    assert is_warned == (network == "host")
