@@ -114,3 +114,8 @@ def test_a_certificate_of_the_same_root_that_is_no_nodes_is_read_as_well() -> No
     near, _ = shaken(server_context(MANAGER), client_context(shown))
     peer = peer_of(near, "10.0.0.9")
     assert (peer.node_id, peer.role, peer.cluster_id) == ("Ann", "", "A")
+
+
+def test_keys_are_loaded_by_a_python_without_memfd_create(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr("os.memfd_create", raising=False)
+    assert server_context(credentials("node-4", "manager")).get_ca_certs()
