@@ -41,6 +41,8 @@ class _Reader:
         self.is_dropped = False
         self.has_room = asyncio.Event()
         self.has_room.set()
+        #: the nodes whose batches wait beyond the room
+        self.waiting: set[NodeID] = set()
         self._has_news = asyncio.Event()
         #: which node was asked for each task's lines
         self.asked: dict[TaskID, NodeID] = {}
@@ -60,12 +62,12 @@ class _Reader:
         _, size, batch = self.batches.popleft()
         self.held_bytes -= size
         if self.held_bytes <= READER_BYTES:
-            self.has_room.set()
+            self._make_room()
         if not self.batches:
             self._has_news.clear()
         return batch
 
-    def add(self, arrival: int, batch: LogBatch) -> None:
+    def add(self, arrival: int, batch: LogBatch, node_id: NodeID) -> None:
         """Queue a batch."""
         texts = (len(one.data) + len(one.details) for one in batch.messages)
         lines = 1 + len(batch.messages) + len(batch.ended)
@@ -75,13 +77,18 @@ class _Reader:
         self._has_news.set()
         if self.held_bytes > READER_BYTES:
             self.has_room.clear()
+            self.waiting.add(node_id)
 
     def drop(self) -> None:
         """Free its batches, and release the agents that wait."""
         self.batches.clear()
         self.held_bytes, self.is_dropped = 0, True
-        self.has_room.set()
+        self._make_room()
         self._has_news.set()
+
+    def _make_room(self) -> None:
+        self.waiting.clear()
+        self.has_room.set()
 
 
 class LogBroker:
@@ -119,13 +126,17 @@ class LogBroker:
         Raises NotPermittedError if the batch is about tasks that the node was not asked for.
         """
         reader = self._readers.get(batch.subscription_id)
-        if reader is None or reader.is_dropped:
+        if reader is None:
             return False
         named = [*(message.task_id for message in batch.messages), *batch.ended, *batch.errors]
         for task_id in named:
             if reader.asked.get(task_id) != node_id:
                 raise NotPermittedError(f"node {node_id} was not asked for logs of task {task_id}")
-        reader.add(next(self._arrivals), batch)
+        while node_id in reader.waiting:  # it has cancelled its last call, or did not wait for it
+            await reader.has_room.wait()
+        if reader.is_dropped:
+            return False
+        reader.add(next(self._arrivals), batch, node_id)
         self._drop_slowest()
         await reader.has_room.wait()
         return not reader.is_dropped

@@ -5,7 +5,7 @@ import contextlib
 
 import pytest
 
-from swarmd.dispatcher.logs import MAX_READERS, SILENCE_S, TOTAL_BYTES, LogBroker
+from swarmd.dispatcher.logs import MAX_READERS, READER_BYTES, SILENCE_S, TOTAL_BYTES, LogBroker
 from swarmd.errors import NotPermittedError, StateError
 from swarmd.model.assignment import LogBatch, LogMessage, LogOptions
 from swarmd.model.ids import NodeID, TaskID
@@ -98,4 +98,29 @@ async def test_one_reader_too_many_is_refused_until_another_leaves() -> None:
     await readers[0].aclose()
     assert not (await anext(later)).messages
     for reader in (*readers, later):
+        await reader.aclose()
+
+
+@in_virtual_time
+async def test_a_node_that_does_not_wait_adds_only_one_batch_beyond_a_readers_room() -> None:
+    cluster, broker = Cluster(nodes=1), LogBroker(lambda: None)
+    cluster.deploy(spec(1))
+    cluster.settle()
+    (task,) = cluster.running()
+    line = LogMessage(task_id=task.id, stream=1, timestamp=1, data=bytes(READER_BYTES))
+    batch = LogBatch(subscription_id="r", messages=(line,))
+    reader = broker.read("r", lambda view: view.tasks(), LogOptions())
+    await anext(reader)
+    broker.wanted(cluster.tables, task.node_id)
+    for _ in range(100):
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(1):
+                await broker.publish(batch, task.node_id)
+    async with asyncio.TaskGroup() as calls:
+        for _ in range(3):
+            calls.create_task(broker.publish(batch, task.node_id))
+        for _ in range(3):
+            await asyncio.sleep(1)
+            assert READER_BYTES < broker.held_bytes < 2 * READER_BYTES
+            assert await anext(reader) is batch
         await reader.aclose()
