@@ -12,6 +12,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.remembered import Remembered
 from swarmd.model.settings import PUBLISH_ON
 
 if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
@@ -219,7 +220,8 @@ def addresses_of(ports: Mapping[Key, Addresses], port: "PortConfig | HostPort") 
     return ports.get(Key.of(port.protocol, port.published_port, port.target_port), unnumbered)
 
 
-def host_bindings(spec: "ServiceSpec") -> dict[Key, Addresses]:
+@Remembered
+def host_bindings(spec: "ServiceSpec") -> Mapping[Key, Addresses]:
     """The ports of mode host that have addresses.  The engine binds them for a container's life."""
     if PUBLISH_ON not in spec.labels:
         return {}
@@ -237,7 +239,7 @@ def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
         named = _parsed(spec.labels.get(PUBLISH_ON, ""))
     except InvalidArgumentError as error:
         raise InvalidArgumentError(f"label {PUBLISH_ON}: {error}") from error
-    if unknown := named.keys() - _all_ports(spec).keys():
+    if named and (unknown := named.keys() - _all_ports(spec).keys()):
         raise InvalidArgumentError(
             f"label {PUBLISH_ON} names {min(unknown)}, which the service does not publish: give "
             "the published port, not the target"
@@ -246,6 +248,8 @@ def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
 
 def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
     """A warning if an update opens a target that had addresses, as `docker stack deploy` does."""
+    if PUBLISH_ON not in old.labels:
+        return []
     before, after = _by_target(old), _by_target(new)
     for (protocol, target), addresses in before.items():
         if all(addresses) and not all(after.get((protocol, target), ())):

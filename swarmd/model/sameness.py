@@ -10,6 +10,7 @@ from typing import TypeVar
 
 import msgspec
 
+from swarmd.lib.remembered import Remembered
 from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.spec import (
     ContainerSpec,
@@ -42,8 +43,12 @@ def _without_revisions(spec: ServiceSpec) -> ServiceSpec:
     return in_one_order(with_ids(spec, dict.fromkeys(payload_ids(spec), "")))
 
 
+@Remembered
 def in_one_order(spec: ServiceSpec) -> ServiceSpec:
-    """The spec with all lists sorted whose order does not affect the container."""
+    """The spec with all lists sorted whose order does not affect the container.
+
+    Remembered, because each round of an update compares its specs several times.
+    """
     endpoint = spec.endpoint_spec
     return msgspec.structs.replace(
         spec,

@@ -22,6 +22,7 @@ from swarmd.dispatcher.control.ipv6_pools import by_family, ipv6_subnet
 from swarmd.dispatcher.control.pools import subnet_beside
 from swarmd.dispatcher.control.published import own_ports
 from swarmd.dispatcher.control.step import CHANGE_TASKS
+from swarmd.lib.remembered import Remembered
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.network import VNIS, IPAMConfig, Network
 from swarmd.model.node import Node, NodeAddress
@@ -102,10 +103,16 @@ def allocate_service(view: View, service: Service, now: Timestamp) -> list[Chang
     return _Allocation(view, service, now).changes()
 
 
+@Remembered
+def _is_in_mesh(spec: ServiceSpec) -> bool:
+    """Remembered, because each task asks, and there may be thousands of ports."""
+    return any(port.is_ingress for port in spec.ports)
+
+
 def _network_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
     """Overlays that a task of this spec is attached to: ingress first, then as listed."""
     ids = []
-    if any(port.is_ingress for port in spec.ports):
+    if _is_in_mesh(spec):
         ids = [network.id for network in view.networks().values() if network.is_ingress]
     for config in spec.task_template.networks:
         if view.network(config.target) is not None and not config.node_local:
@@ -242,6 +249,8 @@ def no_address(view: View, network: Network) -> str:
 
 def allocate_ports(view: View, service: Service, spec: ServiceSpec) -> tuple[PortConfig, ...]:
     """The spec's ports with published ports filled in; earlier allocations are kept."""
+    if all(port.published_port for port in spec.ports):
+        return spec.ports
     numbers = _kept_numbers(service, spec)
     taken: dict[str, set[int]] = {}
     if any(port.is_ingress and not n for port, n in zip(spec.ports, numbers, strict=True)):
