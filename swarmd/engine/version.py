@@ -19,8 +19,14 @@ OLDEST_API = ApiVersion(1, 41)
 NEWEST_API = ApiVersion(1, 51)
 
 
+#: Characters.  Longer numbers would not fit into a forwarded request, or even into `int`.
+_TOO_LONG = 16
+
+
 def parse_version(text: str) -> ApiVersion | None:
     """Parse a version such as "1.43"; None if the text is invalid."""
     major, _, minor = text.partition(".")
-    is_version = text.isascii() and major.isdecimal() and minor.isdecimal()
+    is_version = (
+        len(text) < _TOO_LONG and text.isascii() and major.isdecimal() and minor.isdecimal()
+    )
     return ApiVersion(int(major), int(minor)) if is_version else None

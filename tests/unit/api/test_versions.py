@@ -18,6 +18,7 @@ OLD = EngineFacts(newest=ApiVersion(1, 41), oldest=ApiVersion(1, 12), server="Do
         ("/nodes", None, "/nodes"),
         ("/volumes/v1.43", None, "/volumes/v1.43"),
         ("/v1/nodes", None, "/v1/nodes"),
+        pytest.param(f"/v1.{'9' * 5000}/nodes", None, f"/v1.{'9' * 5000}/nodes", id="endless"),
         ("/version", None, "/version"),
     ],
 )
