@@ -23,6 +23,7 @@ from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
 from swarmd.model.autoscale import policy_of
 from swarmd.model.pitfalls import pitfalls
+from swarmd.model.settings import PREFER
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.wire.service import decode_spec
 from tests.unit.api_nouns.parts import NEWEST_API
@@ -43,26 +44,35 @@ def timed(work: Callable[[], object]) -> float:
 
 def largest_specs() -> dict[str, ServiceSpec]:
     """Each fills one limit with what costs most."""
-    optional = ("".join(f"{chr(start + n)}?" for n in range(500)) for start in (0x100, 0x400))
+    optional = "".join(f"{chr(0x100 + n)}?" for n in range(250))
     hosts = ",".join(f"10.{n // 250}.{n % 250}.1" for n in range(2700))
     return {
         "5,000 variables, 1 MiB": large.variables(5000, "x" * 195),
         "5,000 labels": spec(labels={f"l{n}": "x" for n in range(5000)}),
         "5,000 mounts": large.container(mounts=tuple(Mount(target=f"/{n}") for n in range(5000))),
         "17,000 ports": large.ports(17_000),
+        "17,000 host ports, global": large.ports(17_000, "host", replicas=None),
         "100 unknown settings": spec(labels={f"swarmd.restart-x{n}": "" for n in range(100)}),
-        "200 terms": large.placed(*(f"node.hostname != x{n}" for n in range(200))),
+        "200 terms": large.placed(*_others(200)),
         "16 of them on topology": large.placed(
             *(f"node.id {'MAX_PER' if n < 16 else '!='} {n + 1}" for n in range(200))
         ),
         "2,700 addresses": large.placed(f"node.ip !in ({hosts})"),
-        "wide classes": large.placed(large.WIDE, large.WIDE[:-5]),
-        "1,000 optional characters": large.placed(*(f"node.id !~ {one}" for one in optional)),
+        "200 preferences": spec(100, labels={PREFER: ";".join(_others(200))}),
+        "200 spreads": large.spreading(*(f"node.labels.x{n}" for n in range(200))),
+        "wide classes": large.placed(large.WIDE),
+        "250 optional characters": large.placed(f"node.id !~ {optional}"),
+        "100 bounded repeats": large.placed("node.id =~ " + ".{,1}" * 100),
+        "39 regular expressions": large.placed(*(f"node.id !~ {n}" for n in range(39))),
         "50 rare times": large.timetable(50, "{} 8 * 2 1#5", "Europe/Berlin"),
         "550 templates": large.variables(550, "{{.Service.Name}}"),
         "a long loop": large.variables(1, '{{range 1600}}{{printf "%q" "a"}}{{end}}'),
         "long quoting": large.variables(1, '{{printf "%60000s" "" | printf "%+q"}}'),
     }
+
+
+def _others(count: int) -> list[str]:
+    return [f"node.hostname != x{n}" for n in range(count)]
 
 
 def _admit(body: bytes) -> None:

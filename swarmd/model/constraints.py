@@ -41,12 +41,14 @@ _TOPOLOGY = frozenset(("UNIQUE", "MAX_PER", "GROUP_BY", "CLUSTER", "NEAR", "APAR
 _PREFERENCE = re.compile(r"\s*(?:(-?[0-9]{1,4})\s*:)?(.*)", re.DOTALL)
 _NOT_IN = re.compile(r"[\w.-]+\s+(not[\s_]*|!\s+)in\b", re.ASCII | re.IGNORECASE)
 _TERM = re.compile(r"([\w.-]+)(?:\s*(=~|!~|[<>]=?)|\s+(!?\w+))(.*)", re.ASCII | re.DOTALL)
-_HAS_PATTERN = re.compile(r"[=!]~|\s(un)?like\b", re.IGNORECASE)
+_HAS_PATTERN = re.compile(r"[=!]~|\s(un)?like\b", re.ASCII | re.IGNORECASE)
 #: Of one spec: terms, their characters, and the characters of those with a regular expression.
-MAX_TERMS, MAX_CHARACTERS, MAX_PATTERN_CHARACTERS = 200, 32_768, 2048
+MAX_TERMS, MAX_CHARACTERS, _MAX_PATTERN_CHARACTERS = 200, 32_768, 512
+#: Those that an older version stored are evaluated up to this length.
+_STORED_PATTERN_CHARACTERS = 2048
 #: Each of these is counted over all nodes and tasks.
 MAX_TOPOLOGY_TERMS = 16
-_HAS_TOPOLOGY = re.compile(rf"\s*[\w.-]+\s+({'|'.join(sorted(_TOPOLOGY))})\b", re.IGNORECASE)
+_HAS_TOPOLOGY = re.compile(rf"\s*(?a:[\w.-]+\s+({'|'.join(sorted(_TOPOLOGY))})\b)", re.IGNORECASE)
 
 
 class Term(msgspec.Struct, frozen=True):
@@ -90,16 +92,23 @@ def parse(expression: str) -> Constraint:
     return Constraint(terms, is_extended=True)
 
 
-def placement_excess(expressions: Sequence[str], spreads: int = 0) -> str:
+def spread_keys(spec: ServiceSpec) -> list[str]:
+    """The labels that the spec's preferences spread over."""
+    placement = spec.task_template.placement
+    preferences = placement.preferences if placement else ()
+    return [one.spread.spread_descriptor for one in preferences if one.spread]
+
+
+def placement_excess(expressions: Sequence[str], spreads: Sequence[str] = ()) -> str:
     """Which limit these exceed together, and what to do; otherwise empty.  Parses nothing."""
-    if len(expressions) + spreads > MAX_TERMS:
-        return _too_many(len(expressions) + spreads)
-    if (size := sum(map(len, expressions))) > MAX_CHARACTERS:
+    if len(expressions) + len(spreads) > MAX_TERMS:
+        return _too_many(len(expressions) + len(spreads))
+    if (size := sum(map(len, (*expressions, *spreads)))) > MAX_CHARACTERS:
         return (
             f"the constraints and preferences have {size} characters; the limit is "
             f"{MAX_CHARACTERS}: label the nodes instead"
         )
-    return _excess(tuple(expressions), spreads)
+    return _excess(tuple(expressions), len(spreads))
 
 
 @lru_cache(maxsize=4096)
@@ -112,12 +121,23 @@ def _excess(expressions: tuple[str, ...], spreads: int) -> str:
             f"{count} constraints, such as UNIQUE or APART, depend on other tasks; the limit is "
             f"{MAX_TOPOLOGY_TERMS}: remove some"
         )
-    size = sum(len(term) for term in terms if _HAS_PATTERN.search(term))
-    if size <= MAX_PATTERN_CHARACTERS:
+    return pattern_excess(expressions, _STORED_PATTERN_CHARACTERS)
+
+
+def pattern_characters(expressions: Sequence[str]) -> int:
+    """The length of all terms with a regular expression."""
+    terms = (term for expression in expressions for term in expression.split("||"))
+    return sum(len(term) for term in terms if _HAS_PATTERN.search(term))
+
+
+def pattern_excess(expressions: Sequence[str], tolerated: int) -> str:
+    """What to do if their regular expressions exceed both the limit and `tolerated`."""
+    size = pattern_characters(expressions)
+    if size <= max(_MAX_PATTERN_CHARACTERS, tolerated):
         return ""
     return (
         f"the terms with regular expressions have {size} characters; the limit is "
-        f"{MAX_PATTERN_CHARACTERS}: label the nodes instead"
+        f"{_MAX_PATTERN_CHARACTERS}: label the nodes, or list values as in KEY in (a, b)"
     )
 
 

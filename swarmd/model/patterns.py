@@ -86,7 +86,7 @@ def _matches(pattern: str, text: str) -> bool:
     # Where the current group starts, where its earlier alternatives end, and where this one is.
     start, ends, reached = 1, 0, 1
     outer: list[tuple[int, int]] = []
-    positions = _Positions(text)
+    positions = _positions(text)
     for step in parse_pattern(pattern):
         if step.atom in ("(", "(?:"):
             outer.append((start, ends))
@@ -97,15 +97,17 @@ def _matches(pattern: str, text: str) -> bool:
             reached |= ends if step.least else ends | start
             start, ends = outer.pop()
         elif reached:
-            reached = _advanced(reached, step, positions.of(step.atom))
+            reached = _advanced(reached, step, positions.of(step.atom), len(text))
     return bool((ends | reached) >> len(text))
 
 
-def _advanced(reached: int, step: _Step, fits: int) -> int:
+def _advanced(reached: int, step: _Step, fits: int, length: int) -> int:
     if step.atom in _ANCHORS:
         return reached & fits
+    if not reached & fits:
+        return 0 if step.least else reached
     reached = _after(reached, fits, step.least)
-    if step.most >= MAX_LENGTH:  # the carry of a sum runs through neighbouring bits
+    if step.most >= length:  # the carry of a sum runs through neighbouring bits
         return reached | (((reached & fits) + fits) ^ fits)
     left, count = step.most - step.least, 1
     while left > 0:  # 1, 2, 4 … and the rest add up to every number of optional repeats
@@ -191,6 +193,10 @@ class _Positions:
             for codes, sums in self._cases:
                 fits |= sums[bisect_right(codes, last)] - sums[bisect_left(codes, first)]
         return fits ^ ((1 << len(self._text)) - 1) if members.is_negated else fits
+
+
+#: The terms of a spec ask about the same few values of a node, one after the other.
+_positions = lru_cache(maxsize=8)(_Positions)
 
 
 def _in_case(text: str, convert: Callable[[str], str]) -> str:

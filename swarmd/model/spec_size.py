@@ -8,11 +8,16 @@ import msgspec
 
 from swarmd.model import settings
 from swarmd.model.autoscale import timetable_excess
-from swarmd.model.constraints import placement_excess
+from swarmd.model.constraints import (
+    pattern_characters,
+    pattern_excess,
+    placement_excess,
+    spread_keys,
+)
 from swarmd.model.spec import EndpointSpec, ServiceSpec
 
 #: Of a request.  Far more than a spec within the limits has, but refused without decoding.
-_MAX_BODY_BYTES, _MAX_BODY_OBJECTS = 4 << 20, 200_000
+_MAX_BODY_BYTES, _MAX_BODY_VALUES = 4 << 20, 250_000
 #: Variables, labels, mounts, arguments and all other items of lists and mappings.
 MAX_ENTRIES = 5000
 #: Telephony and TURN servers publish ranges of 10,000 to 16,384.
@@ -23,10 +28,10 @@ MAX_SETTINGS, MAX_SETTINGS_CHARACTERS = 100, 16_384
 
 def body_problem(body: bytes) -> str:
     """Why a spec's JSON is not worth decoding; otherwise empty."""
-    if len(body) <= _MAX_BODY_BYTES and body.count(b"{") <= _MAX_BODY_OBJECTS:
+    if len(body) <= _MAX_BODY_BYTES and sum(map(body.count, b"{[,")) <= _MAX_BODY_VALUES:
         return ""
     return (
-        f"the spec has more than {_MAX_BODY_BYTES >> 20} MiB or {_MAX_BODY_OBJECTS} objects: "
+        f"the spec has more than {_MAX_BODY_BYTES >> 20} MiB or {_MAX_BODY_VALUES} brackets and commas: "
         "move long texts into configs"
     )
 
@@ -34,7 +39,8 @@ def body_problem(body: bytes) -> str:
 def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
     """Which limit a spec exceeds, and what to do; otherwise empty.
 
-    An update may keep as many entries as `stored` has: an older version accepted more.
+    An update may keep the entries, ports and regular expressions of `stored`: an older version
+    accepted more.
     """
     entries, ports = _entries(spec), len(spec.ports)
     if entries > MAX_ENTRIES and not (stored and entries <= _entries(stored)):
@@ -44,14 +50,18 @@ def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
         )
     if ports > max(MAX_PORTS, len(stored.ports) if stored else 0):
         return f"the spec has {ports} ports; the limit is {MAX_PORTS}: use the host's network"
-    placement = spec.task_template.placement
-    spreads = len(placement.preferences) if placement else 0
-    preferred = tuple(filter(None, spec.labels.get(settings.PREFER, "").split(";")))
+    terms = _expressions(spec)
     return (
-        placement_excess((*spec.constraints, *preferred), spreads)
+        placement_excess(terms, spread_keys(spec))
+        or pattern_excess(terms, pattern_characters(_expressions(stored)) if stored else 0)
         or timetable_excess(spec.labels.get(settings.TIMETABLE, ""))
         or _settings_excess(spec)
     )
+
+
+def _expressions(spec: ServiceSpec) -> tuple[str, ...]:
+    """Constraints and weighted preferences."""
+    return (*spec.constraints, *filter(None, spec.labels.get(settings.PREFER, "").split(";")))
 
 
 def _entries(value: object) -> int:

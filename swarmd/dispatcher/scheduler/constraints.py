@@ -1,23 +1,37 @@
 """Checks a node against placement constraints (swarmkit manager/constraint, and more operators).
 
-Keys and values are compared ignoring case.
+Keys and values are compared ignoring case.  A constraint is turned into a function once, because a
+round tests it on every node.
 """
 
 import contextlib
 import ipaddress
 import operator
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import lru_cache
+from typing import TypeAlias
 
 from swarmd.lib.remembered import Remembered
-from swarmd.model.constraints import NUMBER, Term, parse, placement_excess
+from swarmd.model.constraints import MAX_TERMS, NUMBER, Term, parse, placement_excess
 from swarmd.model.node import Node
 from swarmd.model.patterns import is_like
 
+NodeTest: TypeAlias = Callable[[Node], bool]
+#: A node's value for one key; None if it lacks that label.
+_Read: TypeAlias = Callable[[Node], str | None]
+
 _ORDERS = {">": operator.gt, ">=": operator.ge, "<": operator.lt, "<=": operator.le}
+_FIELDS: dict[str, _Read] = {
+    "node.id": lambda node: node.id,
+    "node.ip": lambda node: node.status.addr,
+    "node.hostname": lambda node: node.hostname,
+    "node.role": lambda node: node.role.value,
+    "node.platform.os": lambda n: n.description.platform.os if n.description else "",
+    "node.platform.arch": lambda n: n.description.platform.architecture if n.description else "",
+}
 #: A round asks about each node many times.  From so many characters on, the last answer is kept.
 _LONG = 200
-_latest: Remembered[Node, dict[tuple[str, ...], bool]] = Remembered(lambda _: {})
+_latest: Remembered[Node, dict[NodeTest, bool]] = Remembered(lambda _: {})
 
 
 def matches(expressions: Sequence[str], node: Node) -> bool:
@@ -26,70 +40,95 @@ def matches(expressions: Sequence[str], node: Node) -> bool:
     Constraints beyond the limits, which an older version stored, are not evaluated.  They move no
     running task, and a filter places no new one.
     """
-    if not expressions or placement_excess(expressions):
-        return True
-    if sum(map(len, expressions)) < _LONG:
-        return _all_hold(expressions, node)
-    latest, key = _latest(node), tuple(expressions)
-    if key not in latest:
-        latest.clear()
-        latest[key] = _all_hold(expressions, node)
-    return latest[key]
+    return not 0 < len(expressions) <= MAX_TERMS or _all_of(tuple(expressions))(node)
 
 
-def _all_hold(expressions: Sequence[str], node: Node) -> bool:
-    for expression in expressions:
-        for term in parse(expression).terms:
-            if _holds(term, node):
-                break
-        else:
-            return False
-    return True
+@lru_cache(maxsize=4096)
+def _all_of(expressions: tuple[str, ...]) -> NodeTest:
+    if placement_excess(expressions):
+        return lambda _: True
+    tests = [node_test(expression) for expression in expressions]
+
+    def all_hold(node: Node) -> bool:
+        return all(test(node) for test in tests)
+
+    def all_held(node: Node) -> bool:
+        latest = _latest(node)
+        if all_hold not in latest:
+            latest.clear()
+            latest[all_hold] = all_hold(node)
+        return latest[all_hold]
+
+    return all_hold if sum(map(len, expressions)) < _LONG else all_held
+
+
+@lru_cache(maxsize=4096)
+def node_test(expression: str) -> NodeTest:
+    """A function that says whether a node satisfies one constraint."""
+    tests = [_term_test(term) for term in parse(expression).terms]
+    return tests[0] if len(tests) == 1 else lambda node: any(test(node) for test in tests)
 
 
 def value_of(key: str, node: Node) -> str:
     """The node's value for the key of a constraint; empty if it has none."""
-    if key.lower() == "node.ip":
-        return node.status.addr
-    return "".join(_values(key, key.lower(), node) or ())
+    read = _reader(key)
+    return (read(node) or "") if read else ""
 
 
-def _holds(term: Term, node: Node) -> bool:
-    if term.operator in ("==", "!="):
-        return _equals(term.key, term.value, node) is (term.operator == "==")
-    if term.operator in ("IN", "!IN"):
-        return _is_in(term, node) is (term.operator == "IN")
-    value = value_of(term.key, node)
-    if term.operator in ("=~", "!~"):
-        exists = value or _values(term.key, term.key.lower(), node)  # a label may be empty
-        return bool(exists and is_like(term.value, value)) is (term.operator == "=~")
-    if order := _ORDERS.get(term.operator):
-        return bool(NUMBER.fullmatch(value) and order(float(value), float(term.value)))
-    return bool(value)
+def _term_test(term: Term) -> NodeTest:
+    read, kind = _reader(term.key), term.operator
+    if read is None:
+        return lambda _: False  # an unknown key: not even `!=` holds
+    if kind in ("==", "!=", "IN", "!IN"):
+        return _equality_test(term, read)
+    if kind in ("=~", "!~"):
+        pattern, is_wanted, is_ip = term.value, kind == "=~", term.key.lower() == "node.ip"
+
+        def is_alike(node: Node) -> bool:
+            value = (read(node) or None) if is_ip else read(node)  # a label may be empty
+            return (value is not None and is_like(pattern, value)) is is_wanted
+
+        return is_alike
+    if order := _ORDERS.get(kind):
+        bound = float(term.value)
+        return lambda n: bool(NUMBER.fullmatch(text := read(n) or "") and order(float(text), bound))
+    return lambda node: bool(read(node))
 
 
-def _is_in(term: Term, node: Node) -> bool:
+def _equality_test(term: Term, read: _Read) -> NodeTest:
+    is_list, is_wanted = term.operator.endswith("IN"), not term.operator.startswith("!")
+    items = term.value[1:-1].split(",") if is_list else [term.value]
+    values = frozenset(item.strip().lower() for item in items)
     if term.key.lower() != "node.ip":
-        values = _values(term.key, term.key.lower(), node) or ()
-        return any(value.lower() in _items(term.value) for value in values)
+        return lambda n: ((value := read(n)) is not None and value.lower() in values) is is_wanted
+    networks = _networks(values)
+
+    def has_address(node: Node) -> bool:
+        version, address = _address(node.status.addr)
+        if not (is_list or (version and networks)):
+            return False  # an invalid address: neither `==` nor `!=` holds
+        for mask, starts in networks.get(version, {}).items():
+            if address & mask in starts:
+                return is_wanted
+        return not is_wanted
+
+    return has_address
+
+
+@lru_cache(maxsize=4096)
+def _address(text: str) -> tuple[int, int]:
+    """The IP version and the address; zeros if it is invalid."""
     try:
-        address = ipaddress.ip_address(node.status.addr)
+        address = ipaddress.ip_address(text)
     except ValueError:
-        return False
-    networks = _networks(term.value).get(address.version, {})
-    return any(int(address) & mask in starts for mask, starts in networks.items())
+        return 0, 0
+    return address.version, int(address)
 
 
-@lru_cache(maxsize=1024)
-def _items(listed: str) -> frozenset[str]:
-    return frozenset(item.strip().lower() for item in listed[1:-1].split(","))
-
-
-@lru_cache(maxsize=1024)
-def _networks(listed: str) -> dict[int, dict[int, set[int]]]:
+def _networks(items: frozenset[str]) -> dict[int, dict[int, set[int]]]:
     """IP version → mask → first addresses.  An invalid item matches nothing."""
     found: dict[int, dict[int, set[int]]] = {}
-    for item in _items(listed):
+    for item in items:
         with contextlib.suppress(ValueError):
             network = ipaddress.ip_network(item, strict=False)
             masks = found.setdefault(network.version, {})
@@ -97,36 +136,12 @@ def _networks(listed: str) -> dict[int, dict[int, set[int]]]:
     return found
 
 
-def _equals(key: str, wanted: str, node: Node) -> bool | None:
-    """None for an unknown key or an invalid address: then neither `==` nor `!=` holds."""
-    if key.lower() == "node.ip":
-        try:
-            return ipaddress.ip_address(node.status.addr) in ipaddress.ip_network(
-                wanted, strict=False
-            )
-        except ValueError:
-            return None
-    values = _values(key, key.lower(), node)
-    return None if values is None else wanted.lower() in [value.lower() for value in values]
-
-
-def _values(key: str, lowered: str, node: Node) -> list[str] | None:
-    """The node's value for a key: at most one; None = no such key exists, so nothing matches."""
-    description = node.description
-    simple = {
-        "node.id": node.id,
-        "node.hostname": node.hostname,
-        "node.role": node.role.value,
-        "node.platform.os": description.platform.os if description else "",
-        "node.platform.arch": description.platform.architecture if description else "",
-    }
-    if lowered in simple:
-        return [simple[lowered]]
-    for prefix, labels in (
-        ("node.labels.", node.spec.labels),
-        ("engine.labels.", description.engine.labels if description else {}),
-    ):
-        if lowered.startswith(prefix):
-            label = key[len(prefix) :]
-            return [labels[label]] if label in labels else []
-    return None
+@lru_cache(maxsize=4096)
+def _reader(key: str) -> _Read | None:
+    """None if no such key exists."""
+    lowered, label = key.lower(), key.split(".", 2)[-1]
+    if lowered.startswith("node.labels."):
+        return lambda node: node.spec.labels.get(label)
+    if lowered.startswith("engine.labels."):
+        return lambda n: n.description.engine.labels.get(label) if n.description else None
+    return _FIELDS.get(lowered)

@@ -6,7 +6,7 @@ swarmkit's (manager/scheduler/filter.go): the first that fails is the reason cou
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from functools import reduce
+from functools import cache, lru_cache, reduce
 
 import msgspec
 
@@ -16,7 +16,8 @@ from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.dispatcher.scheduler.topology import Tally
-from swarmd.model.constraints import Term, placement_excess, topology_terms
+from swarmd.lib.remembered import Remembered
+from swarmd.model.constraints import Term, placement_excess, spread_keys, topology_terms
 from swarmd.model.container_options import options_of
 from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL, feature_level_needed
 from swarmd.model.grants import missing_grants
@@ -174,8 +175,9 @@ def priority_of(view: View, service_id: ServiceID) -> int:
     return priority(view.spec(service).labels) if service else 0
 
 
+@Remembered
 def host_ports(spec: ServiceSpec) -> frozenset[tuple[str, int]]:
-    """(protocol, port) of fixed host-mode ports."""
+    """(protocol, port) of fixed host-mode ports.  Remembered, because there may be thousands."""
     return frozenset(
         (port.protocol, port.published_port)
         for port in spec.ports
@@ -184,12 +186,14 @@ def host_ports(spec: ServiceSpec) -> frozenset[tuple[str, int]]:
 
 
 def _host_ports_on(view: View, tasks: Mapping[TaskID, Task]) -> frozenset[tuple[str, int]]:
-    return frozenset(
-        port
-        for task in tasks.values()
-        if task.takes_room
-        for port in host_ports(view.spec_of(task))
-    )
+    held = [host_ports(view.spec_of(task)) for task in tasks.values() if task.takes_room]
+    return _united(frozenset(filter(None, held)))
+
+
+@lru_cache(maxsize=16)
+def _united(sets: frozenset[frozenset[tuple[str, int]]]) -> frozenset[tuple[str, int]]:
+    """Cached, because global services give most nodes the same ports."""
+    return NO_PORTS.union(*sets)
 
 
 def own_counts(view: View, service_id: ServiceID) -> Counter[NodeID]:
@@ -317,8 +321,8 @@ def _needed_plugins(spec: ServiceSpec) -> set[tuple[str, str]]:
 
 
 def _constraint(spec: ServiceSpec) -> Filter | None:
-    expressions, placement = spec.constraints, spec.task_template.placement or Placement()
-    if excess := placement_excess(expressions, len(placement.preferences)):
+    expressions = spec.constraints
+    if excess := placement_excess(expressions, spread_keys(spec)):
         return Filter(
             passes=lambda _: False, explain=lambda _: excess, tell=lambda _: refusals.excess(excess)
         )
@@ -335,14 +339,9 @@ def _platform(spec: ServiceSpec) -> Filter | None:
     platforms = (spec.task_template.placement or Placement()).platforms
     if not platforms:
         return None
-
-    def passes(c: Candidate) -> bool:
-        if c.node.description is None:
-            return False
-        return any(_same(wanted, c.node.description.platform) for wanted in platforms)
-
+    fits = cache(lambda has: any(_same(wanted, has) for wanted in platforms))
     return Filter(
-        passes=passes,
+        passes=lambda c: c.node.description is not None and fits(c.node.description.platform),
         explain=lambda n: f"unsupported platform on {_nodes(n)}",
         tell=lambda c: refusals.platform(platforms, c.node),
     )
@@ -360,7 +359,7 @@ def _host_port(spec: ServiceSpec) -> Filter | None:
     if not wanted:
         return None
     return Filter(
-        passes=lambda c: not wanted & c.host_ports,
+        passes=lambda c: wanted.isdisjoint(c.host_ports),
         explain=lambda n: f"host-mode port already in use on {_nodes(n)}",
         tell=lambda c: refusals.ports(wanted & c.host_ports),
     )

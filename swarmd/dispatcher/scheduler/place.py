@@ -37,6 +37,7 @@ from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
 from swarmd.dispatcher.scheduler.stateful import held_back, homes
+from swarmd.model.constraints import spread_keys
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import dependencies
 from swarmd.model.features import CHOICES_LEVEL, PLACEMENT_LEVEL
@@ -205,9 +206,7 @@ class _Group:
                 fit.append(one)
             if refusal is not None:
                 self._refusals[refusal] += 1
-        placement = self._spec.task_template.placement
-        preferences = placement.preferences if placement else ()
-        descriptors = [p.spread.spread_descriptor for p in preferences if p.spread]
+        descriptors = spread_keys(self._spec)
         if not self._groupings:
             return spread(fit, descriptors, count, self._fill)
         # A task in one branch of the preferences can make the others eligible again.

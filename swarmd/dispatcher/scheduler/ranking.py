@@ -2,10 +2,11 @@
 
 from collections.abc import Mapping
 
-from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.constraints import node_test
 from swarmd.dispatcher.scheduler.filters import Candidate
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.constraints import parse_preferences
+from swarmd.model.ids import NodeID
 from swarmd.model.settings import BINPACK, STRATEGY
 
 
@@ -14,8 +15,9 @@ class Ranking:
 
     def __init__(self, labels: Mapping[str, str]) -> None:
         self._packs = labels.get(STRATEGY) == BINPACK
+        self._weights: dict[NodeID, int] = {}
         try:
-            self._preferences = parse_preferences(labels)
+            self._preferences = [(w, node_test(text)) for w, text in parse_preferences(labels)]
         except InvalidArgumentError:
             self._preferences = []  # written before the label had a meaning
 
@@ -23,7 +25,10 @@ class Ranking:
         """The sum of the weights of the preferences that the node meets."""
         if not self._preferences:
             return 0
-        return sum(weight for weight, text in self._preferences if matches([text], one.node))
+        node = one.node
+        if node.id not in self._weights:
+            self._weights[node.id] = sum(weight for weight, test in self._preferences if test(node))
+        return self._weights[node.id]
 
     def fullness(self, one: Candidate) -> float:
         """With bin-packing, the reserved share of the node's CPU plus that of its memory."""

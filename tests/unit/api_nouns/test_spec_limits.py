@@ -7,10 +7,11 @@ from tests.unit.api_nouns.parts import Api, service
 TOO_MANY = {f"label{number}": "" for number in range(3000)} | {"swarmd.prefer": "ab==c;" * 300}
 
 
-async def test_a_huge_body_is_refused_before_it_is_decoded(api: Api) -> None:
-    status, message = await api.refused("service_create", body=b"[" + b"{}," * 300_000)
+@pytest.mark.parametrize("item", [b"{},", b"[],", b"0,"])
+async def test_a_huge_body_is_refused_before_it_is_decoded(api: Api, item: bytes) -> None:
+    status, message = await api.refused("service_create", body=b"[" + item * 300_000)
     assert status == 400
-    assert "more than 4 MiB or 200000 objects" in message
+    assert "more than 4 MiB or 250000 brackets and commas" in message
 
 
 @pytest.mark.parametrize(

@@ -7,12 +7,20 @@ from swarmd.dispatcher.scheduler import constraints as matching
 from swarmd.errors import InvalidArgumentError
 from swarmd.model import settings
 from swarmd.model.autoscale import policy_of
-from swarmd.model.spec import ContainerSpec, EndpointSpec, PortConfig, ServiceSpec
+from swarmd.model.spec import (
+    ContainerSpec,
+    EndpointSpec,
+    Placement,
+    PlacementPreference,
+    PortConfig,
+    ServiceSpec,
+    Spread,
+)
 from swarmd.model.validate import check_service, normalised
 from swarmd.wire.container import check_templates
 from tests.unit.dispatcher.cluster import Cluster, constraints, spec
 
-WIDE = "node.hostname !~ " + "".join(f"[{chr(0x100 + n)}-\uffff]" for n in range(190))
+WIDE = "node.hostname !~ " + "".join(f"[{chr(0x100 + n)}-\uffff]" for n in range(90))
 
 
 def container(**parts: object) -> ServiceSpec:
@@ -32,9 +40,17 @@ def timetable(count: int, when: str = "{} 8 * * *", zone: str = "UTC") -> Servic
     return spec(labels={settings.TIMETABLE: entries, settings.MAX: "2", settings.TIME_ZONE: zone})
 
 
-def ports(count: int) -> ServiceSpec:
-    made = (PortConfig(target_port=n + 1, published_port=10_000 + n) for n in range(count))
-    return spec(endpoint_spec=EndpointSpec(ports=tuple(made)))
+def spreading(*keys: str) -> ServiceSpec:
+    made = (PlacementPreference(spread=Spread(spread_descriptor=key)) for key in keys)
+    return spec(placement=Placement(preferences=tuple(made)))
+
+
+def ports(count: int, mode: str = "ingress", replicas: int | None = 1) -> ServiceSpec:
+    made = (
+        PortConfig(target_port=n + 1, published_port=10_000 + n, publish_mode=mode)
+        for n in range(count)
+    )
+    return spec(replicas, endpoint_spec=EndpointSpec(ports=tuple(made)))
 
 
 def check(wanted: ServiceSpec, stored: ServiceSpec | None = None) -> None:
@@ -45,6 +61,9 @@ def check(wanted: ServiceSpec, stored: ServiceSpec | None = None) -> None:
 TOO_LARGE = {
     "other entries; the limit": variables(5001, "x"),
     "regular expressions have": placed(*[WIDE] * 6),
+    "expressions have 3000": placed(*["node.id UNLIKE" + "é?" * 143] * 10),
+    "18 constraints": placed(*(f"node.id APARTé{n}" for n in range(18))),
+    "preferences have 50": spreading("node.labels." + "x" * 50_000),
     "have 201 terms": placed(" || ".join(["node.role IS worker"] * 201)),
     "have 300 terms": spec(
         placement=constraints(*["node.role == worker"] * 150),
@@ -96,6 +115,37 @@ def test_an_update_may_keep_a_wide_port_range_but_not_widen_it() -> None:
         check(ports(18_001), ports(18_000))
 
 
+def test_stored_regular_expressions_beyond_the_limit_still_place_and_may_be_kept() -> None:
+    stored = placed(WIDE, WIDE, "node.id =~ n2")
+    cluster = Cluster()
+    cluster.deploy(stored)
+    cluster.settle()
+    assert [task.node_id for task in cluster.running()] == ["n2"]
+    check(placed(*stored.constraints, replicas=5), stored)
+    for before in (None, placed(WIDE, WIDE)):
+        with pytest.raises(InvalidArgumentError, match="the limit is 512"):
+            check(stored, before)
+
+
+def test_placing_a_wide_range_of_host_ports_reads_it_no_more_often_on_more_nodes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    reads: list[int] = []
+
+    def count(_port: PortConfig) -> bool:
+        reads[-1] += 1
+        return False
+
+    monkeypatch.setattr(PortConfig, "is_ingress", property(count))
+    for nodes in (2, 20):
+        reads.append(0)
+        cluster = Cluster(nodes=nodes)
+        cluster.deploy(ports(100, "host", replicas=None))
+        cluster.settle()
+        assert len(cluster.running()) == nodes
+    assert 0 < reads[1] <= reads[0]
+
+
 @pytest.mark.parametrize("replicas", [3, None])
 def test_too_many_stored_constraints_are_never_evaluated_and_stop_no_task(
     replicas: int | None, monkeypatch: pytest.MonkeyPatch
@@ -110,7 +160,7 @@ def test_too_many_stored_constraints_are_never_evaluated_and_stop_no_task(
     cluster.settle()
     assert {task.id for task in cluster.running()} == running
     (waiting,) = (task for task in cluster.tasks() if task.id not in running)
-    assert "the limit is 2048: label the nodes" in waiting.status.err
+    assert "the limit is 512: label the nodes" in waiting.status.err
 
 
 def test_too_long_a_stored_timetable_is_not_followed() -> None:
