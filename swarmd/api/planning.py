@@ -23,8 +23,10 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 from swarmd.store.view import View
 
-#: Objects compared between two turns of the loop.
+#: Objects and fields compared between two turns of the loop.
 _SLICE = 250
+#: What an updated object counts for.
+_UPDATE = 125
 
 
 class Asked(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -188,10 +190,14 @@ async def _run(before: View, forecast: Forecast) -> tuple[Sequence[Difference], 
         forecast.change(*shorter)
     for _ in forecast.run():
         await asyncio.sleep(0)
-    found = []
-    for count, one in enumerate(differences(before, asked, forecast.view(), forecast.least), 1):
+    found, compared = [], 0
+    for one in differences(before, asked, forecast.view(), forecast.least):
+        compared += 1
         if one is not None:
             found.append(one)
-        if count % _SLICE == 0:
+            # An update compares all fields of the spec, however few have changed.
+            compared += _UPDATE if one.action == "update" else len(one.fields)
+        if compared >= _SLICE:
+            compared = 0
             await asyncio.sleep(0)
     return found, is_exact

@@ -5,6 +5,7 @@ without a rule below appear under their own names, so no difference is lost.  Se
 appear by name and revision, never by content.
 """
 
+import itertools
 import json
 import re
 import shlex
@@ -34,6 +35,8 @@ Fields: TypeAlias = Mapping[tuple[str, str], str]
 _Found: TypeAlias = Iterator[tuple[tuple[str, str], str]]
 
 _NANO = 1e9
+#: So many consecutive ports are shown as a range.
+_WIDE = 10
 #: What `stack deploy` notes for itself.
 _OF_STACKS = "com.docker.stack."
 _WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
@@ -225,13 +228,36 @@ def _mode(_key: str, value: Mapping[str, Any]) -> _Found:
 
 
 def _ports(key: str, value: list[dict[str, Any]]) -> _Found:
+    """One item for each port, or for a wide range of them."""
+    kinds: dict[tuple[str, str, int | None], set[int]] = {}
     for port in value:
-        published = port.get("PublishedPort", 0)
-        text = f"{published}:{port.get('TargetPort', 0)}" if published else str(port["TargetPort"])
-        if address := port.get(HOST_IP):
-            text = f"{bracketed(address)}:{'' if published else ':'}{text}"
+        published, target = port.get("PublishedPort", 0), port.get("TargetPort", 0)
         mode = " (mode: host)" if port.get("PublishMode") == "host" else ""
-        yield (key, f"{text}/{port.get('Protocol') or 'tcp'}{mode}"), ""
+        suffix = f"/{port.get('Protocol') or 'tcp'}{mode}"
+        kind = port.get(HOST_IP, ""), suffix, published - target if published else None
+        kinds.setdefault(kind, set()).add(target)
+    for (address, suffix, shift), targets in kinds.items():
+        for first, last in _ranges(targets):
+            text = _numbers(first, last)
+            if shift is not None:
+                text = f"{_numbers(first + shift, last + shift)}:{text}"
+            if address:
+                text = f"{bracketed(address)}:{':' if shift is None else ''}{text}"
+            yield (key, text + suffix), ""
+
+
+def _ranges(numbers: set[int]) -> Iterator[tuple[int, int]]:
+    """The first and the last of each wide range; any other number is both."""
+    for first in sorted(number for number in numbers if number - 1 not in numbers):
+        end = next(number for number in itertools.count(first) if number not in numbers)
+        if end - first >= _WIDE:
+            yield first, end - 1
+        else:
+            yield from ((number, number) for number in range(first, end))
+
+
+def _numbers(first: int, last: int) -> str:
+    return f"{first}-{last}" if last > first else str(first)
 
 
 def _mounts(key: str, value: list[dict[str, Any]]) -> _Found:

@@ -1,11 +1,14 @@
 """`POST /swarmd/plan`: requests are answered as if they were carried out, and none is."""
 
+import asyncio
 import base64
 from typing import Any
 
 import msgspec
+import pytest
 
 from swarmd.api.cluster import Call
+from swarmd.dispatcher import fields
 from swarmd.model.ids import RequestID
 from swarmd.model.spec import SECOND
 from swarmd.store.entry import PutNode
@@ -123,3 +126,33 @@ async def test_a_drain_does_not_list_the_future_runs_of_a_job(api: Api) -> None:
         body = {"Role": role, "Availability": "drain"}
         drain = asked(f"POST /nodes/{name}/update", body, version=api.cluster.tables.index)
         assert [one["Kind"] for one in (await plan(api, drain))["Differences"]] == ["node"]
+
+
+@pytest.mark.parametrize("is_update", [False, True])
+async def test_the_leader_does_other_work_while_it_compares_many_large_specs(
+    api: Api, monkeypatch: pytest.MonkeyPatch, is_update: bool
+) -> None:
+    requests = []
+    for number in range(8):
+        spec: Any = service(f"web{number}", 0)
+        spec["TaskTemplate"]["ContainerSpec"]["Env"] = [f"V{n}=1" for n in range(300)]
+        if is_update:
+            stored: Any = await api.get("service_inspect", await api.create(spec))
+            line, version = f"POST /services/{stored['ID']}/update", stored["Version"]["Index"]
+            requests.append(asked(line, {**spec, "Labels": {"new": "yes"}}, version=version))
+        else:
+            requests.append(asked("POST /services/create", spec))
+    of_spec, in_turns = fields.of_spec, [0]
+
+    def counted(*args: Any) -> fields.Fields:
+        in_turns[-1] += 1
+        return of_spec(*args)
+
+    monkeypatch.setattr(fields, "of_spec", counted)
+    async with asyncio.TaskGroup() as group:
+        planning = group.create_task(plan(api, *requests))
+        while not planning.done():
+            in_turns.append(0)
+            await asyncio.sleep(0)
+    assert len(planning.result()["Differences"]) == 8
+    assert 0 < max(in_turns) <= 4

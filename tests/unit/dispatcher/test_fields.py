@@ -100,3 +100,19 @@ def test_a_part_of_a_spec_is_told_by_its_compose_key(
     parts: dict[str, object], told: dict[tuple[str, str], str]
 ) -> None:
     assert news(**parts) == told
+
+
+def test_a_wide_range_of_ports_is_one_item() -> None:
+    def udp(published: int, target: int) -> dict[str, object]:
+        return {"Protocol": "udp", "PublishedPort": published, "TargetPort": target}
+
+    ports = [udp(n + 5, n) for n in range(10_000, 20_001)]
+    ports += [udp(n, n) for n in (*range(30_000, 30_010), 5060, 5061)]
+    labels = {"swarmd.publish-on": "[::1]:30000-30009/udp"}
+    found = news(EndpointSpec={"Ports": ports}, Labels=labels)
+    assert {item for key, item in found if key == "ports"} == {
+        "10005-20005:10000-20000/udp",
+        "[::1]:30000-30009:30000-30009/udp",
+        "5060:5060/udp",
+        "5061:5061/udp",
+    }
