@@ -247,26 +247,34 @@ def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
 
 
 def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
-    """A warning if an update opens a target that had addresses, as `docker stack deploy` does."""
+    """A warning if an update opens a target that had addresses, as `docker stack deploy` does.
+
+    Another port to that target may have been open already.
+    """
     if PUBLISH_ON not in old.labels:
         return []
     before, after = _by_target(old), _by_target(new)
-    for (protocol, target), addresses in before.items():
-        if all(addresses) and not all(after.get((protocol, target), ())):
-            text = (
-                f"target port {target}/{protocol} was published only on {', '.join(addresses[0])}, "
-                "and is now open on all addresses"
-            )
-            return [text]
+    for (protocol, target), ports in before.items():
+        limited = [key for key, addresses in ports.items() if addresses]
+        now_open = [key for key, one in after.get((protocol, target), {}).items() if not one]
+        if len(limited) == len(ports) and now_open:
+            key, what = limited[0], f"target port {target}/{protocol}"
+        elif same := set(limited).intersection(now_open):
+            key = min(same)
+            what = str(key)
+        else:
+            continue
+        addresses = ", ".join(ports[key])
+        return [f"{what} was published only on {addresses}, and is now open on all addresses"]
     return []
 
 
-def _by_target(spec: "ServiceSpec") -> dict[tuple[str, int], list[Addresses]]:
+def _by_target(spec: "ServiceSpec") -> dict[tuple[str, int], dict[Key, Addresses]]:
     named = _all_ports(spec)
-    found: dict[tuple[str, int], list[Addresses]] = {}
+    found: dict[tuple[str, int], dict[Key, Addresses]] = {}
     for port in spec.ports:
         key = Key.of(port.protocol, port.published_port, port.target_port)
-        found.setdefault((key.protocol, port.target_port), []).append(named[key])
+        found.setdefault((key.protocol, port.target_port), {})[key] = named[key]
     return found
 
 

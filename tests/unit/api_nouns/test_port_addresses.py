@@ -66,6 +66,15 @@ async def test_an_update_that_opens_a_port_is_warned_about(api: Api, label, numb
     ]
 
 
+async def test_an_open_port_to_the_same_target_does_not_silence_that_warning(api: Api):
+    beside = {**DB, "PublishedPort": 6000}
+    await allocated(api, "127.0.0.1:5432", DB, beside)
+    assert await update(api, "127.0.0.1:5432", DB, beside) == {"Warnings": None}
+    assert (await update(api, "", DB, beside))["Warnings"] == [
+        "port 5432/tcp was published only on 127.0.0.1, and is now open on all addresses"
+    ]
+
+
 @pytest.mark.parametrize(
     ("label", "words"),
     [
