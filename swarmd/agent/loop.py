@@ -172,14 +172,16 @@ class Agent:
         if self._session is not None:
             await self._session.goodbye()
 
-    async def vacate(self, *, is_engine_only: bool) -> tuple[int, int]:
+    async def vacate(self, *, is_engine_only: bool) -> tuple[int, int] | str:
         """Stop all tasks in order, and take no new ones until the engine has restarted.
 
-        Returns how many were asked to stop, and how many of them still run after `_VACATE_S`.
+        Returns how many were asked to stop, and how many of them still run after `_VACATE_S`;
+        or why none is asked.
         """
-        is_spared = is_engine_only and self._watch.info and self._watch.info.has_live_restore
-        if not (self._running and self._session and self._watch.is_reachable) or is_spared:
-            return 0, 0
+        if is_engine_only and self._watch.info and self._watch.info.has_live_restore:
+            return "the engine has live-restore, so tasks keep running while it restarts"
+        if not (self._running and self._session and self._watch.is_reachable):
+            return "swarmd is not connected to the engine; `swarmd doctor` says why"
         worker, rules, clock = self._running
         self._vacant = self._watch.finds, clock.now() + int(_VACANT_S * _NANO)
         self._session.health.ring()

@@ -5,15 +5,19 @@ from collections.abc import Awaitable, Callable, Mapping
 from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
 
-#: Takes whether only the engine stops.  Returns how many tasks were asked to stop, and still run.
-Vacate = Callable[[bool], Awaitable[tuple[int, int]]]
+#: Takes whether only the engine stops.  Returns how many tasks were asked to stop, and still run;
+#: or why none is asked.
+Vacate = Callable[[bool], Awaitable[tuple[int, int] | str]]
 
 
 def vacating(vacate: Vacate) -> Mapping[str, Handler]:
     """The handler by its route's name."""
 
     async def handle(request: Request) -> Response:
-        asked, left = await vacate(request.flag("engine"))
+        outcome = await vacate(request.flag("engine"))
+        if isinstance(outcome, str):
+            return respond.json({"Stopped": 0, "Stopping": 0, "Skipped": outcome})
+        asked, left = outcome
         return respond.json({"Stopped": asked - left, "Stopping": left})
 
     return {"node_vacate": handle}

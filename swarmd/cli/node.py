@@ -240,8 +240,12 @@ def vacate(session: Session, args: list[str], *, engine: bool) -> None:
     del args
     query = {"engine": "1"} if engine else {}
     found = json.loads(session.client.call("POST", "/swarmd/node/vacate", query).read())
+    if reason := found.get("Skipped"):
+        click.echo(f"No task was stopped: {reason}.")
+        return
     rest = f", and {found['Stopping']} still stopping" if found["Stopping"] else ""
     click.echo(f"Tasks of this node: {found['Stopped']} stopped{rest}.")
+    click.echo("It takes tasks again when its engine has restarted, or after a minute.")
 
 
 def _change_role(session: Session, references: Sequence[str], role: str, done: str) -> None:

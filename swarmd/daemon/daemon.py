@@ -143,9 +143,13 @@ class Daemon:
         except TimeoutError:
             log.info("stopping although the other nodes did not confirm it in time")
 
-    async def vacate(self, is_engine_only: bool) -> tuple[int, int]:
+    async def vacate(self, is_engine_only: bool) -> tuple[int, int] | str:
         """See `api.vacating.Vacate`."""
-        return await self.node.agent.vacate(is_engine_only=is_engine_only) if self.node else (0, 0)
+        if self.node is not None:
+            return await self.node.agent.vacate(is_engine_only=is_engine_only)
+        if self._life.locked is not None:
+            return "this manager is locked; run `swarmd swarm unlock` first"
+        return "this host is not in a swarm"
 
     # ---- api.cluster.Cluster
 

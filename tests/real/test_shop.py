@@ -161,7 +161,7 @@ def test_an_upgrade_of_an_engine_fails_no_request(shop: Shop) -> None:
     """The command is that of the package's drop-in for docker.service."""
     swarm, since, place = shop.swarm, shop.load.mark(), without_the_database(shop)
     vacated = shop.swarmd("node", "vacate", "--engine", by=place).stdout
-    assert re.fullmatch(r"Tasks of this node: [1-4] stopped.\n", vacated)
+    assert re.match(r"Tasks of this node: [1-4] stopped.\n", vacated)
     swarm.lab.stop_engine(swarm.host(place))
     shop.load.next()
     swarm.lab.start_engine(swarm.host(place))

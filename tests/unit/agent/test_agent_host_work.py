@@ -62,12 +62,11 @@ async def test_a_vacated_node_takes_tasks_again_if_nothing_stops_after_all() -> 
         assert world.manager.beats[-1].engine_reachable
 
 
-@pytest.mark.parametrize(("is_engine_only", "stopped"), [(True, 0), (False, 1)])
 @in_virtual_time
-async def test_live_restore_spares_tasks_an_engines_stop_but_not_a_reboot(
-    is_engine_only: bool, stopped: int
-) -> None:
+async def test_live_restore_spares_tasks_an_engines_stop_but_not_a_reboot() -> None:
     world = World()
     world.engine.has_live_restore = True
     async with world.running(task(1)):
-        assert await world.agent.vacate(is_engine_only=is_engine_only) == (stopped, 0)
+        assert "has live-restore" in str(await world.agent.vacate(is_engine_only=True))
+        assert world.machine.signals == []
+        assert await world.agent.vacate(is_engine_only=False) == (1, 0)

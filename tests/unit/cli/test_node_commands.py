@@ -127,3 +127,13 @@ def test_self_on_a_worker_is_refused_in_the_daemons_words(cli: Cli) -> None:
     refusal = Answer({"message": "This node is not a swarm manager."}, 503)
     cli.answers({"GET /info": {"Swarm": {"NodeID": ""}}, "GET /nodes": refusal})
     assert "This node is not a swarm manager." in cli("node", "ps").err
+
+
+def test_vacating_says_what_follows_or_why_nothing_was_done(cli: Cli) -> None:
+    cli.answers({"POST /swarmd/node/vacate": {"Stopped": 2, "Stopping": 1}})
+    assert cli("node", "vacate").out == (
+        "Tasks of this node: 2 stopped, and 1 still stopping.\n"
+        "It takes tasks again when its engine has restarted, or after a minute.\n"
+    )
+    cli.answers({"POST /swarmd/node/vacate": {"Stopped": 0, "Stopping": 0, "Skipped": "locked"}})
+    assert cli("node", "vacate").out == "No task was stopped: locked.\n"

@@ -60,6 +60,7 @@ def test_a_manager_of_a_locked_swarm_asks_for_the_key_after_a_restart(scene: Sce
         assert [one.is_locked for one in await daemon.examine(is_local=False)] == [True]
         with pytest.raises(NotManagerError, match="needs to be unlocked"):
             await key_of(daemon)
+        assert "swarmd swarm unlock" in str(await daemon.vacate(is_engine_only=False))
         with pytest.raises(WrongKeyError, match="invalid key provided"):
             await daemon.unlock(bytes(32))
         assert daemon.standing().state == "locked"
