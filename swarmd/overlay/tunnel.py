@@ -62,8 +62,8 @@ class Tunnel:
         self.public_key = ""
         self._private_key = ""
         self._peers = Peers()
-        #: True: the link, or something of it, may be there
-        self._may_be_up = False
+        #: True: the link, or something of it, may be there; None = not looked yet
+        self._may_be_up: bool | None = None
         self._may_have_old_table = True
         #: what a user of this node should know; empty = nothing
         self.warning = ""
@@ -73,7 +73,7 @@ class Tunnel:
     async def begin(self) -> None:
         """Find out whether this machine can encrypt, and with which key."""
         try:
-            self._may_be_up = any(link.name == TUNNEL for link in await self._kernel.list_links())
+            self._may_be_up = await self._has_link()
             if not (self._may_be_up or await self._can_make()):
                 return
             key = ""
@@ -82,6 +82,9 @@ class Tunnel:
             await self._use_key(key)
         except OSError as error:
             log.info("this node cannot use encrypted networks", extra={"reason": str(error)})
+
+    async def _has_link(self) -> bool:
+        return any(link.name == TUNNEL for link in await self._kernel.list_links())
 
     async def _use_key(self, key: str = "") -> None:
         """Use this private key, or a new one if there is none."""
@@ -178,6 +181,8 @@ class Tunnel:
 
     async def remove(self) -> bool:
         """Remove the link, its route and its rules; False if there was no link.  Raises OSError."""
+        if self._may_be_up is None:  # a locked manager leaves without having begun
+            self._may_be_up = await self._has_link()
         if not self._may_be_up:
             return False
         # Of user space: the process ends with its link.

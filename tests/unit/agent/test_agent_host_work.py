@@ -2,8 +2,6 @@
 
 import asyncio
 
-import pytest
-
 from swarmd.agent.task import VACATED
 from tests.unit.agent.scene import task
 from tests.unit.agent.whole import World

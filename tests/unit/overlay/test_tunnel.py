@@ -168,6 +168,14 @@ async def test_nothing_of_it_stays_behind_the_last_encrypted_network() -> None:
     assert not await tunnel.follow(plain, {})
 
 
+async def test_a_daemon_that_never_used_the_link_removes_it_too() -> None:
+    """As a locked manager does that leaves the swarm."""
+    tools = Tools("wg", "link")
+    assert await Tunnel(tools).remove()
+    assert tools.done[0] == "ip link del swg0"
+    assert not await Tunnel(Tools("wg")).remove()
+
+
 def test_frames_go_from_tunnel_address_to_tunnel_address_or_nowhere() -> None:
     links = {"eth0": Link(name="eth0", mtu=1500, subnets=("192.0.2.1/24",))}
     (work,) = plan(a_plane("a", "b", "c"), Observed(links=links)).networks
