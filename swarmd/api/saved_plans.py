@@ -4,6 +4,7 @@ The requests hold secrets and credentials.  So a plan is sealed with a key of it
 manager destroys when the plan is deleted.
 """
 
+import asyncio
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -152,6 +153,7 @@ class SavedPlans:
         for number, asked in enumerate(body.requests):
             handler, request = self._planning.route(replace(call.request, version=version), asked)
             await handler(_CollectedCall(call, request, planned_id(body.seed, number), writes))
+            await asyncio.sleep(0)  # the leader has a cluster to lead
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             transaction = Transaction(view, now)

@@ -49,6 +49,7 @@ IO = {
     "swarmd.api.merged_events",
     "swarmd.api.planning",
     "swarmd.api.rebalancing",
+    "swarmd.api.saved_plans",
     "swarmd.api.server",
     "swarmd.api.trace",
     "swarmd.api.upstream",
