@@ -5,7 +5,7 @@ PYTHON ?= python3
 VENV ?= .venv
 BIN = $(VENV)/bin
 
-.PHONY: demo demo-down package check test lint seeds setup system clean
+.PHONY: demo demo-down package package-arm64 check test lint seeds setup system clean
 
 demo: system setup
 	@$(BIN)/python -m tools.demo up
@@ -21,6 +21,11 @@ dist/built: $(VENV)/installed tools/package $(shell find swarmd packaging -type 
 	@tools/system package
 	tools/package $(VENV) dist
 	@touch $@
+
+# The same for arm64, on another architecture, under emulation.
+package-arm64: setup
+	@tools/system arm64
+	tools/package-arm64 $(VENV) dist
 
 check: lint
 	$(BIN)/python -m tools.suite --quick
