@@ -8,6 +8,7 @@ Every few seconds the manager sends the expected *digest* of a node's parts.  If
 differs, it has missed a change and requests all parts again.
 """
 
+import re
 from bisect import bisect_left
 from functools import cache
 from hashlib import blake2b
@@ -124,7 +125,8 @@ def form() -> int:
     """A hash of the parts' schema, which differs between swarmd versions with other fields."""
     from msgspec import inspect  # noqa: PLC0415 - whoever compares no planes does without
 
-    fields = repr(inspect.type_info(Part)).encode()
+    # Without the modules of the classes, which may move.
+    fields = re.sub(r"swarmd[.\w]*\.", "", repr(inspect.type_info(Part))).encode()
     return int.from_bytes(blake2b(fields, digest_size=4).digest(), "big")
 
 
