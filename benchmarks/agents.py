@@ -23,20 +23,20 @@ import uvloop
 
 from benchmarks.peers import Api, arguments, form, hosts, processor_s, sleeper, swarmd_on
 from swarmd.ca.crypto import X509Crypto
-from swarmd.daemon import methods
-from swarmd.daemon.dispatching import RpcDispatcher
-from swarmd.daemon.identity import Identity
-from swarmd.daemon.joining import Joining, join
-from swarmd.daemon.links import Links
-from swarmd.daemon.ports import Ports
+from swarmd.daemon.lifecycle.join import Joining, join
 from swarmd.errors import SwarmError
+from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.model.assignment import Heartbeat, SessionRequest, StatusReport, StatusUpdate
 from swarmd.model.node import EngineDescription, NodeDescription, Resources
 from swarmd.model.spec import Platform
 from swarmd.model.task import TaskState, TaskStatus
-from swarmd.net.clock import SystemClock, SystemRandom
 from swarmd.net.streams import TLSNetwork
+from swarmd.peers import methods
+from swarmd.peers.dispatcher_client import RpcDispatcher
+from swarmd.peers.identity import Identity
+from swarmd.peers.pool import Links
 from swarmd.ports import Address, Clock, Crypto, Network, Random
+from swarmd.ports.bundle import Ports
 from swarmd.store.entry import FEATURE_LEVEL
 
 SOCKET = Path("/run/swarmd.sock")

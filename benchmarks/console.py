@@ -32,7 +32,7 @@ from benchmarks.peers import (
 from swarmd.console import assets
 from swarmd.store.entry import PutNode
 from tests.browser import chromium, console
-from tests.unit.api_nouns.parts import service, worker
+from tests.unit.api.fake_cluster import service, worker
 from tests.unit.console.parts import Daemon
 
 SERVICES = 10

@@ -8,7 +8,7 @@ Prints CPU milliseconds, and the longest single round: the longest time the loop
 import time
 
 from swarmd.daemon.main import calm_collector
-from swarmd.dispatcher.control.control import control
+from swarmd.dispatcher.control.passes import control
 from swarmd.model.task import TaskState
 from tests.unit.dispatcher.cluster import Cluster, spec
 

@@ -28,7 +28,7 @@ from benchmarks.agents import Agent, joining_ports
 from benchmarks.peers import arguments, sleeper
 from swarmd.ca.tokens import join_token
 from swarmd.daemon.daemon import Daemon
-from swarmd.daemon.joining import Joining, join
+from swarmd.daemon.lifecycle.join import Joining, join
 from swarmd.daemon.main import calm_collector
 from swarmd.errors import SwarmError
 from swarmd.model.cluster import ClusterSpec

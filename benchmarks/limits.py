@@ -26,10 +26,10 @@ from swarmd.model.pitfalls import pitfalls
 from swarmd.model.settings import PREFER
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.wire.service import decode_spec
-from tests.unit.api_nouns.parts import NEWEST_API
+from tests.unit.api.fake_cluster import NEWEST_API
 from tests.unit.compose.test_budget import MULTIPLYING, load
-from tests.unit.dispatcher import test_large_specs as large
 from tests.unit.dispatcher.cluster import spec
+from tests.unit.dispatcher.control import test_large_specs as large
 
 NOW = 1_800_000_000 * 10**9
 

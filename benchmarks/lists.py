@@ -14,7 +14,7 @@ from swarmd.model.ids import ServiceID, Version
 from swarmd.model.service import Service, StoredSpec
 from swarmd.store.entry import PutService, PutSpec
 from swarmd.wire.swarm import Standing
-from tests.unit.api_nouns.parts import Api, FakeCluster
+from tests.unit.api.fake_cluster import Api, FakeCluster
 from tests.unit.dispatcher.cluster import Cluster, spec
 
 SIZES = (1_000, 10_000)

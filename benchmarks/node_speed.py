@@ -31,13 +31,16 @@ from typing import Any, cast
 import uvloop
 
 from benchmarks.peers import arguments
-from swarmd.daemon.dataplane import DataPlanes
 from swarmd.daemon.main import calm_collector
-from swarmd.daemon.withdrawals import Withdrawn
+from swarmd.dataplane.loop import DataPlanes
+from swarmd.dataplane.withdrawals import Withdrawn
 from swarmd.dns.sockets import listen
 from swarmd.dns.upstreams import Upstreams
-from swarmd.ingress.vips import GATHER_S
-from swarmd.lib.upkeep import Pace
+from swarmd.ingress.virtual_ips.loop import GATHER_S
+from swarmd.lib.repairs import Pace
+from swarmd.linux.clock import SystemClock, SystemRandom
+from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.nft_sockets import inside
 from swarmd.model.dataplane import (
     Backend,
     Endpoint,
@@ -46,8 +49,7 @@ from swarmd.model.dataplane import (
     PlanePort,
     ServiceNetwork,
 )
-from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
-from swarmd.model.planeparts import (
+from swarmd.model.dataplane_delta import (
     BackendPart,
     EndpointPart,
     NetworkPart,
@@ -56,9 +58,7 @@ from swarmd.model.planeparts import (
     PlaneChange,
     ServicePart,
 )
-from swarmd.net.clock import SystemClock, SystemRandom
-from swarmd.net.kernel import LinuxKernel
-from swarmd.net.nft_sockets import inside
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.ports import EngineNetwork
 from swarmd.wire.bridge import BRIDGE_OPTION
 from swarmd.wire.packed import pack

@@ -11,7 +11,7 @@ import json
 import time
 
 from swarmd.daemon.main import calm_collector
-from tests.unit.api_nouns.parts import Api, FakeCluster, service
+from tests.unit.api.fake_cluster import Api, FakeCluster, service
 from tests.unit.dispatcher.cluster import Cluster, spec
 
 SERVICES, TASKS = 100, 100

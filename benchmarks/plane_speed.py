@@ -13,7 +13,7 @@ import msgspec
 
 from benchmarks.peers import arguments
 from swarmd.daemon.main import calm_collector
-from swarmd.dispatcher.plane import PlaneFeed, PlaneLog
+from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
 from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.node import NodeState

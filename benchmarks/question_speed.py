@@ -16,7 +16,7 @@ from benchmarks.plan_speed import TASKS, grown, updates, watch
 from swarmd.daemon.main import calm_collector
 from swarmd.store.history import History
 from swarmd.wire.times import rfc3339
-from tests.unit.api_nouns.parts import Api, FakeCluster, Parts
+from tests.unit.api.fake_cluster import Api, FakeCluster, Parts
 from tests.unit.dispatcher.cluster import constraints, spec
 
 

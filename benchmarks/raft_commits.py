@@ -26,8 +26,8 @@ import uvloop
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import SwarmError
-from swarmd.net.clock import SystemClock, SystemRandom
-from swarmd.net.disk import FileDisk
+from swarmd.linux.clock import SystemClock, SystemRandom
+from swarmd.linux.disk import FileDisk
 from swarmd.net.streams import TLSNetwork
 from swarmd.ports import Address, Connection, Credentials
 from swarmd.raft import identity

@@ -12,12 +12,12 @@ from typing import Any, Unpack
 
 from benchmarks.plan_speed import SERVICES, TASKS
 from swarmd.daemon.main import calm_collector
-from swarmd.dispatcher.forecast import HORIZON, Forecast
-from swarmd.dispatcher.hasten import hastened
+from swarmd.explain.fast_forward import hastened
+from swarmd.explain.forecast import HORIZON, Forecast
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.store.entry import Delete, Kind, PutNode, PutSpec
 from swarmd.store.tables import Tables
-from tests.unit.api_nouns.parts import Api, FakeCluster, Parts, service, worker
+from tests.unit.api.fake_cluster import Api, FakeCluster, Parts, service, worker
 
 IN_STACK, UPDATES = 10, 300
 

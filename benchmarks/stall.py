@@ -19,11 +19,11 @@ import uvloop
 from benchmarks.peers import arguments
 from swarmd.daemon.main import calm_collector
 from swarmd.dispatcher.control.loop import ControlLoop
+from swarmd.linux.clock import SystemClock
 from swarmd.model.ids import RequestID, ServiceID, TaskID, Version
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import UpdateConfig
 from swarmd.model.task import TaskState, TaskStatus
-from swarmd.net.clock import SystemClock
 from swarmd.store.entry import Change, PatchTask, PutCluster, PutNode, PutService, PutSpec
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store

@@ -15,7 +15,7 @@ from datetime import datetime
 from pathlib import Path
 
 from benchmarks.peers import arguments, dockerd, hosts
-from swarmd.net.clock import SystemClock
+from swarmd.linux.clock import SystemClock
 from tests.real.swarm import WEB, RealSwarm
 
 _STEADY_S = 2

@@ -28,14 +28,14 @@ from benchmarks.peers import (
     swarmd_on,
     until,
 )
-from swarmd.daemon.measuring import SAMPLE_S
 from swarmd.ingress.marks import TABLE
+from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.meters import LinuxMeters
 from swarmd.model import settings
 from swarmd.model.ids import ServiceID, TaskID
-from swarmd.net.kernel import LinuxKernel
-from swarmd.net.meters import LinuxMeters
+from swarmd.model.usage import POINTS, STEP_S
+from swarmd.usage.collector import SAMPLE_S
 from swarmd.usage.recorder import Recorder, Sample, TaskReading
-from swarmd.usage.reports import POINTS, STEP_S
 
 SAMPLES = 20
 IDLE_S = 30

@@ -29,7 +29,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from swarmd.net.clock import SystemClock
+from swarmd.linux.clock import SystemClock
 
 PAUSE_S = 0.2
 BACK_DATE, LIFE = timedelta(minutes=5), timedelta(days=30)

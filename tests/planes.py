@@ -4,9 +4,9 @@ from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
+from swarmd.ingress.ipv6_relay.rules import SixRules
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
 from swarmd.ingress.rules import HostRules
-from swarmd.ingress.six import SixRules
 from swarmd.model.dataplane import (
     Backend,
     DataPlane,

@@ -4,7 +4,7 @@ from enum import Enum
 
 import msgspec
 
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.model.base import Record
 from swarmd.model.ids import TaskID
 from swarmd.model.names import is_mutable

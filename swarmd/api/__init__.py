@@ -13,23 +13,23 @@ The path of a request.  From `front` on, no code deals with HTTP or sockets.
     front                 passes a `message.Request` to its handler
     read respond listing  help handlers parse requests and build responses
 
-Merged handlers combine the cluster's data with the engine's, which they get through `upstream`:
+Merged handlers combine the cluster's data with the engine's, which they get through `api.proxy.upstream`:
 
     merged info        ping, version, info, new volumes
     merged_containers  containers
     merged_events      events
-    merged_networks    networks, using the pure `network_views` and `documents`
+    merged_networks    networks, using the pure `api.proxy.network_views` and `api.proxy.documents`
     known_networks     replaces bridge names with the names of cluster networks
     attaching          containers that join networks
 
-`nouns` collects the cluster's handlers.  `leader` forwards their requests to the leader, `cluster`
-is their interface to the daemon, and `levels` refuses what older managers cannot read.
+`handlers` collects the cluster's handlers.  `leader` forwards their requests to the leader, `cluster`
+is their interface to the daemon, and `api.writes.levels` refuses what older managers cannot read.
 
-    swarm swarm_settings  with `decide_swarm` and `external_ca`
-    nodes                 with `decide_node`
-    services              with `decide_service` and `decide_payload_refs`
-    networks              with `decide_network`, `subnet_checks` and `network_members`
-    payloads              with `decide_payload`
+    swarm swarm_settings  with `api.writes.swarm` and `api.docker.external_ca`
+    nodes                 with `api.writes.node`
+    services              with `api.writes.service` and `api.writes.payload_refs`
+    networks              with `api.writes.network`, `api.writes.subnet_checks` and `api.docker.network_members`
+    payloads              with `api.writes.payload`
     tasks logs events     read only
 
 Endpoints beyond Docker's:
@@ -43,8 +43,8 @@ Endpoints beyond Docker's:
     usage metrics         what nodes and services use, as JSON and for Prometheus
     offline               the same predictions from a backup
     history               past events and past states
-    stacks                revisions of stacks, with `decide_rollback`, `decide_atomic` and `decide_cleanup`
-    saved_plans           saves plans, and applies each as one `transaction`
+    stacks                revisions of stacks, with `api.writes.rollback`, `api.writes.atomic` and `api.writes.cleanup`
+    saved_plans           saves plans, and applies each as one `api.writes.transaction`
     state_index           tells pollers whether anything has changed
     users                 accounts of the web console
     leadership            transfers leadership

@@ -10,10 +10,9 @@ from urllib.parse import unquote
 
 import msgspec
 
-from swarmd.api.levels import check_level
 from swarmd.api.message import Request, Response
+from swarmd.api.writes.levels import check_level
 from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
-from swarmd.dispatcher.stacks.recording import Author, recorded
 from swarmd.errors import BadRequestError
 from swarmd.lib.golang import nanoseconds
 from swarmd.model.assignment import LogBatch, LogOptions
@@ -23,6 +22,7 @@ from swarmd.model.ids import NodeID, RequestID, Version
 from swarmd.model.stack import AtomicState
 from swarmd.model.task import Task
 from swarmd.ports import CertificateFacts, Timestamp
+from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View

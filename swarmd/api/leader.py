@@ -18,9 +18,9 @@ from typing import Protocol
 import msgspec
 
 from swarmd.api.cluster import Answered, Call, CallHandler, Cluster
-from swarmd.api.levels import check_port_addresses
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
+from swarmd.api.writes.levels import check_port_addresses
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import (

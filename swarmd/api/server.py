@@ -19,15 +19,15 @@ from aiohttp import HttpVersion11, web
 from aiohttp.http import StreamWriter
 
 from swarmd.api import listen, respond, routes
-from swarmd.api.elsewhere import Elsewhere, There
-from swarmd.api.front import Front
-from swarmd.api.hijack import Spent, cut, splice
-from swarmd.api.inherited import Inherited
+from swarmd.api.audit import Trace, container_access
+from swarmd.api.dispatch import Front
 from swarmd.api.message import Request, Response
-from swarmd.api.passthrough import relay
-from swarmd.api.secret_guard import SecretGuard
-from swarmd.api.trace import Trace, container_access
-from swarmd.api.upstream import Upstream, end_to_end
+from swarmd.api.proxy.hijack import Spent, cut, splice
+from swarmd.api.proxy.passthrough import relay
+from swarmd.api.proxy.remote_containers import Elsewhere, There
+from swarmd.api.proxy.secret_guard import SecretGuard
+from swarmd.api.proxy.upstream import Upstream, end_to_end
+from swarmd.api.socket_activation import Inherited
 from swarmd.api.versions import agreed, for_handler, split_version
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import BadRequestError, StateError, SwarmError
@@ -315,7 +315,7 @@ def _client_of(request: web.BaseRequest) -> _Client:
 
 
 def check_aiohttp() -> None:
-    """Raise StateError unless aiohttp has the private attributes that the server and `hijack` use."""
+    """Raise StateError unless aiohttp has the private attributes that the server and `api.proxy.hijack` use."""
 
     async def unused(_: web.BaseRequest) -> web.StreamResponse:
         return web.Response()

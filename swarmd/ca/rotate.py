@@ -13,7 +13,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.model.cluster import Cluster, JoinSecrets, RootRotation
 from swarmd.model.node import Node, TLSInfo
 from swarmd.ports import CertificateFacts, Crypto, Timestamp

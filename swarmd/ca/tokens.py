@@ -12,7 +12,7 @@ import re
 import msgspec
 
 from swarmd.errors import BadRequestError
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.model.ids import base36
 
 SECRET_BYTES = 16

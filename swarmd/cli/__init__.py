@@ -10,7 +10,7 @@
     doctor      diagnoses a host or the swarm
     front front_units    make the docker command see the swarm without -H
     history           who changed what, and what the leader decided
-    backup_client     answers `whatif` from a backup file
+    backup_client     answers `cli.commands.whatif` from a backup file
     explain whatif    why a service does not run · where tasks would be after changes
     planned dry_run differences    what a command would do, asked with writes that are only planned
     console console_run user    the web console, and its accounts
@@ -40,7 +40,7 @@ Pure, with table-driven tests:
     go_types go_values    what the templates of `inspect` see: the API's JSON as Go's types
     tasks inspecting pretty pretty_templates    what several nouns print alike
     suggesting completing    what a mistyped word may mean · what may follow on an unfinished line
-    payload_commands    what `secret` and `config` have in common
+    payload_commands    what `cli.commands.secret` and `config` have in common
     payload             how services name secrets and configs
     removing            what all `rm` have in common
     registry swarm_flags    digests and credentials · flags that the swarm commands share

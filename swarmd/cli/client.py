@@ -10,7 +10,7 @@ import socket
 from collections.abc import Iterator, Mapping
 from io import BufferedReader
 
-from swarmd.cli.output import Json
+from swarmd.cli.format.tables import Json
 from swarmd.defaults import LEVEL_HEADER
 from swarmd.errors import (
     InvalidArgumentError,

@@ -205,11 +205,11 @@ class _Parser:
             return
 
     def _question(self, typed: str) -> str:
-        from swarmd.cli import suggesting  # noqa: PLC0415 - only mistakes need it
+        from swarmd.cli import suggestions  # noqa: PLC0415 - only mistakes need it
 
         known = [name[2:] for name in self._options if name.startswith("--")]
-        meant = suggesting.flags_meant(typed, known)
-        return suggesting.question([f"--{name}" for name in meant])
+        meant = suggestions.flags_meant(typed, known)
+        return suggestions.question([f"--{name}" for name in meant])
 
 
 def _set(values: dict[str, object], option: click.Option, value: object) -> None:
@@ -361,13 +361,13 @@ class LazyGroup(click.Group):
         )
 
     def _question(self, ctx: click.Context, typed: str) -> str:
-        from swarmd.cli import suggesting  # noqa: PLC0415 - only mistakes need it
+        from swarmd.cli import suggestions  # noqa: PLC0415 - only mistakes need it
 
         meant = self._groups_with(ctx, typed)
-        if not (meant or ctx.parent) and suggesting.is_of_engines(typed):
-            return suggesting.question([f"docker -H {ctx.params['host']} {typed}"])
-        meant = meant or suggesting.commands_meant(typed, self.summaries())
-        return suggesting.question([f"{ctx.command_path} {words}" for words in meant[:3]])
+        if not (meant or ctx.parent) and suggestions.is_of_engines(typed):
+            return suggestions.question([f"docker -H {ctx.params['host']} {typed}"])
+        meant = meant or suggestions.commands_meant(typed, self.summaries())
+        return suggestions.question([f"{ctx.command_path} {words}" for words in meant[:3]])
 
     def _groups_with(self, ctx: click.Context, typed: str) -> list[str]:
         """For who left out the first word: `deploy` is a command of `stack`."""

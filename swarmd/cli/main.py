@@ -15,7 +15,7 @@ from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, Session, UsageErr
 from swarmd.defaults import API_HOST
 from swarmd.errors import SwarmError
 from swarmd.lib.printable import in_lines
-from swarmd.net.cores import dump_no_core
+from swarmd.linux.core_dumps import dump_no_core
 
 #: In this order they are suggested to who typed only the second word.
 _GROUPS = {
@@ -28,46 +28,55 @@ _GROUPS = {
     "network": ("swarmd.cli.main:network", "Manage networks"),
     "task": ("swarmd.cli.main:task", "Examine Swarm tasks"),
     "user": ("swarmd.cli.main:user", "Manage users of the web console"),
-    "console": ("swarmd.cli.console:console", "Show the swarm in a web browser"),
-    "exec": ("swarmd.cli.passed:exec_", "Run a command in a task on any node"),
-    "cp": ("swarmd.cli.passed:cp", "Copy files from or to a task"),
-    "stats": ("swarmd.cli.passed:stats", "Show live resource usage of tasks"),
-    "top": ("swarmd.cli.passed:top", "Show the processes of a task"),
-    "context": ("swarmd.cli.front:context", "Make the docker command of this user see the swarm"),
+    "console": ("swarmd.cli.commands.console:console", "Show the swarm in a web browser"),
+    "exec": ("swarmd.cli.commands.docker_cli:exec_", "Run a command in a task on any node"),
+    "cp": ("swarmd.cli.commands.docker_cli:cp", "Copy files from or to a task"),
+    "stats": ("swarmd.cli.commands.docker_cli:stats", "Show live resource usage of tasks"),
+    "top": ("swarmd.cli.commands.docker_cli:top", "Show the processes of a task"),
+    "context": (
+        "swarmd.cli.commands.front:context",
+        "Make the docker command of this user see the swarm",
+    ),
     "front": ("swarmd.cli.main:front", "Make every docker command of this host see the swarm"),
-    "doctor": ("swarmd.cli.doctor:doctor", "Diagnose problems of this host and the swarm"),
-    "history": ("swarmd.cli.history:history", "Show what changed in the swarm, and why"),
-    "rebalance": ("swarmd.cli.rebalance:rebalance", "Spread running tasks evenly over the nodes"),
-    "whatif": ("swarmd.cli.whatif:whatif", "Show where tasks would run after changes"),
-    "import": ("swarmd.cli.importing:import_", "Convert from Docker Swarm, Kubernetes or Marathon"),
-    "backup": ("swarmd.cli.backup:backup", "Back up the swarm's state to a file"),
-    "restore": ("swarmd.cli.backup:restore", "Restore a swarm from a backup"),
+    "doctor": ("swarmd.cli.commands.doctor:doctor", "Diagnose problems of this host and the swarm"),
+    "history": ("swarmd.cli.commands.history:history", "Show what changed in the swarm, and why"),
+    "rebalance": (
+        "swarmd.cli.commands.rebalance:rebalance",
+        "Spread running tasks evenly over the nodes",
+    ),
+    "whatif": ("swarmd.cli.commands.whatif:whatif", "Show where tasks would run after changes"),
+    "import": (
+        "swarmd.cli.commands.importing:import_",
+        "Convert from Docker Swarm, Kubernetes or Marathon",
+    ),
+    "backup": ("swarmd.cli.commands.backup:backup", "Back up the swarm's state to a file"),
+    "restore": ("swarmd.cli.commands.backup:restore", "Restore a swarm from a backup"),
     "recover": (
-        "swarmd.cli.recover:recover",
+        "swarmd.cli.commands.recover:recover",
         "Recover the swarm on this manager after losing quorum",
     ),
-    "completion": ("swarmd.cli.completion:completion", "Print a shell completion script"),
-    "daemon": ("swarmd.cli.daemon:daemon", "Run the daemon beside this machine's engine"),
-    "relay": ("swarmd.cli.background:relay", ""),
-    "resolver": ("swarmd.cli.background:resolver", ""),
+    "completion": ("swarmd.cli.commands.completion:completion", "Print a shell completion script"),
+    "daemon": ("swarmd.cli.commands.daemon:daemon", "Run the daemon beside this machine's engine"),
+    "relay": ("swarmd.cli.commands.background:relay", ""),
+    "resolver": ("swarmd.cli.commands.background:resolver", ""),
 }
 
 #: Entries without help are aliases.
 swarm = LazyGroup(
     "swarm",
     {
-        "ca": ("swarmd.cli.swarm_ca:ca", "Display and rotate the root CA"),
-        "init": ("swarmd.cli.swarm:init", "Initialize a swarm"),
-        "join": ("swarmd.cli.swarm:join", "Join a swarm as a node and/or manager"),
-        "join-token": ("swarmd.cli.swarm:join_token", "Manage join tokens"),
-        "leave": ("swarmd.cli.swarm:leave", "Leave the swarm"),
+        "ca": ("swarmd.cli.commands.swarm.ca:ca", "Display and rotate the root CA"),
+        "init": ("swarmd.cli.commands.swarm.manage:init", "Initialize a swarm"),
+        "join": ("swarmd.cli.commands.swarm.manage:join", "Join a swarm as a node and/or manager"),
+        "join-token": ("swarmd.cli.commands.swarm.manage:join_token", "Manage join tokens"),
+        "leave": ("swarmd.cli.commands.swarm.manage:leave", "Leave the swarm"),
         "transfer-leadership": (
-            "swarmd.cli.leadership:transfer_leadership",
+            "swarmd.cli.commands.swarm.leadership:transfer_leadership",
             "Transfer leadership to another manager",
         ),
-        "unlock": ("swarmd.cli.swarm_lock:unlock", "Unlock swarm"),
-        "unlock-key": ("swarmd.cli.swarm_lock:unlock_key", "Manage the unlock key"),
-        "update": ("swarmd.cli.swarm:update", "Update the swarm"),
+        "unlock": ("swarmd.cli.commands.swarm.lock:unlock", "Unlock swarm"),
+        "unlock-key": ("swarmd.cli.commands.swarm.lock:unlock_key", "Manage the unlock key"),
+        "update": ("swarmd.cli.commands.swarm.manage:update", "Update the swarm"),
     },
     "Manage Swarm",
 )
@@ -75,22 +84,31 @@ swarm = LazyGroup(
 node = LazyGroup(
     "node",
     {
-        "demote": ("swarmd.cli.node:demote", "Demote one or more nodes from manager in the swarm"),
+        "demote": (
+            "swarmd.cli.commands.node:demote",
+            "Demote one or more nodes from manager in the swarm",
+        ),
         "inspect": (
-            "swarmd.cli.node:inspect",
+            "swarmd.cli.commands.node:inspect",
             "Display detailed information on one or more nodes",
         ),
-        "list": ("swarmd.cli.node:ls", ""),
-        "ls": ("swarmd.cli.node:ls", "List nodes in the swarm"),
-        "promote": ("swarmd.cli.node:promote", "Promote one or more nodes to manager in the swarm"),
+        "list": ("swarmd.cli.commands.node:ls", ""),
+        "ls": ("swarmd.cli.commands.node:ls", "List nodes in the swarm"),
+        "promote": (
+            "swarmd.cli.commands.node:promote",
+            "Promote one or more nodes to manager in the swarm",
+        ),
         "ps": (
-            "swarmd.cli.node:ps",
+            "swarmd.cli.commands.node:ps",
             "List tasks running on one or more nodes, defaults to current node",
         ),
-        "remove": ("swarmd.cli.node:rm", ""),
-        "rm": ("swarmd.cli.node:rm", "Remove one or more nodes from the swarm"),
-        "update": ("swarmd.cli.node:update", "Update a node"),
-        "vacate": ("swarmd.cli.node:vacate", "Stop this node's tasks before its host stops"),
+        "remove": ("swarmd.cli.commands.node:rm", ""),
+        "rm": ("swarmd.cli.commands.node:rm", "Remove one or more nodes from the swarm"),
+        "update": ("swarmd.cli.commands.node:update", "Update a node"),
+        "vacate": (
+            "swarmd.cli.commands.node:vacate",
+            "Stop this node's tasks before its host stops",
+        ),
     },
     "Manage Swarm nodes",
 )
@@ -98,29 +116,32 @@ node = LazyGroup(
 service = LazyGroup(
     "service",
     {
-        "create": ("swarmd.cli.service_create:create", "Create a new service"),
+        "create": ("swarmd.cli.commands.service.create:create", "Create a new service"),
         "explain": (
-            "swarmd.cli.explain:explain",
+            "swarmd.cli.commands.explain:explain",
             "Explain why a service does not run, and how to fix it",
         ),
         "inspect": (
-            "swarmd.cli.service:inspect",
+            "swarmd.cli.commands.service.manage:inspect",
             "Display detailed information on one or more services",
         ),
-        "list": ("swarmd.cli.service:ls", ""),
-        "logs": ("swarmd.cli.service_logs:logs", "Fetch the logs of a service or task"),
-        "ls": ("swarmd.cli.service:ls", "List services"),
-        "ps": ("swarmd.cli.service:ps", "List the tasks of one or more services"),
-        "remove": ("swarmd.cli.service:rm", ""),
-        "rm": ("swarmd.cli.service:rm", "Remove one or more services"),
+        "list": ("swarmd.cli.commands.service.manage:ls", ""),
+        "logs": ("swarmd.cli.commands.service.logs:logs", "Fetch the logs of a service or task"),
+        "ls": ("swarmd.cli.commands.service.manage:ls", "List services"),
+        "ps": ("swarmd.cli.commands.service.manage:ps", "List the tasks of one or more services"),
+        "remove": ("swarmd.cli.commands.service.manage:rm", ""),
+        "rm": ("swarmd.cli.commands.service.manage:rm", "Remove one or more services"),
         "rollback": (
-            "swarmd.cli.service_create:rollback",
+            "swarmd.cli.commands.service.create:rollback",
             "Revert changes to a service's configuration",
         ),
-        "run": ("swarmd.cli.service_run:run", "Run a job now"),
-        "runs": ("swarmd.cli.service_run:runs", "List the recent runs of a job"),
-        "scale": ("swarmd.cli.service:scale", "Scale one or multiple replicated services"),
-        "update": ("swarmd.cli.service_create:update", "Update a service"),
+        "run": ("swarmd.cli.commands.service.run:run", "Run a job now"),
+        "runs": ("swarmd.cli.commands.service.run:runs", "List the recent runs of a job"),
+        "scale": (
+            "swarmd.cli.commands.service.manage:scale",
+            "Scale one or multiple replicated services",
+        ),
+        "update": ("swarmd.cli.commands.service.create:update", "Update a service"),
     },
     "Manage Swarm services",
 )
@@ -129,30 +150,36 @@ stack = LazyGroup(
     "stack",
     {
         "check": (
-            "swarmd.cli.stack_check:check",
+            "swarmd.cli.commands.stack.check:check",
             "Show which keys of stack files are taken, moved or left out",
         ),
         "config": (
-            "swarmd.cli.stack_config:config",
+            "swarmd.cli.commands.stack.config:config",
             "Outputs the final config file, after doing merges and interpolations",
         ),
         "deploy": (
-            "swarmd.cli.stack_deploy:deploy",
+            "swarmd.cli.commands.stack.deploy:deploy",
             "Deploy a new stack or update an existing stack",
         ),
-        "diff": ("swarmd.cli.stack_history:diff", "Compare two revisions of a stack"),
-        "down": ("swarmd.cli.stack:rm", ""),
-        "history": ("swarmd.cli.stack_history:history", "List the revisions of a stack"),
-        "list": ("swarmd.cli.stack:ls", ""),
-        "logs": ("swarmd.cli.service_logs:stack_logs", "Fetch the logs of a stack's services"),
-        "ls": ("swarmd.cli.stack:ls", "List stacks"),
-        "plan": ("swarmd.cli.stack_deploy:plan", "Show what a deployment would change"),
-        "ps": ("swarmd.cli.stack:ps", "List the tasks in the stack"),
-        "remove": ("swarmd.cli.stack:rm", ""),
-        "rm": ("swarmd.cli.stack:rm", "Remove one or more stacks"),
-        "rollback": ("swarmd.cli.stack_history:rollback", "Return a stack to an earlier revision"),
-        "services": ("swarmd.cli.stack:services", "List the services in the stack"),
-        "up": ("swarmd.cli.stack_deploy:deploy", ""),
+        "diff": ("swarmd.cli.commands.stack.history:diff", "Compare two revisions of a stack"),
+        "down": ("swarmd.cli.commands.stack.manage:rm", ""),
+        "history": ("swarmd.cli.commands.stack.history:history", "List the revisions of a stack"),
+        "list": ("swarmd.cli.commands.stack.manage:ls", ""),
+        "logs": (
+            "swarmd.cli.commands.service.logs:stack_logs",
+            "Fetch the logs of a stack's services",
+        ),
+        "ls": ("swarmd.cli.commands.stack.manage:ls", "List stacks"),
+        "plan": ("swarmd.cli.commands.stack.deploy:plan", "Show what a deployment would change"),
+        "ps": ("swarmd.cli.commands.stack.manage:ps", "List the tasks in the stack"),
+        "remove": ("swarmd.cli.commands.stack.manage:rm", ""),
+        "rm": ("swarmd.cli.commands.stack.manage:rm", "Remove one or more stacks"),
+        "rollback": (
+            "swarmd.cli.commands.stack.history:rollback",
+            "Return a stack to an earlier revision",
+        ),
+        "services": ("swarmd.cli.commands.stack.manage:services", "List the services in the stack"),
+        "up": ("swarmd.cli.commands.stack.deploy:deploy", ""),
     },
     "Manage Swarm stacks",
 )
@@ -161,18 +188,18 @@ secret = LazyGroup(
     "secret",
     {
         "create": (
-            "swarmd.cli.secret:create",
+            "swarmd.cli.commands.secret:create",
             "Create a secret from a file or STDIN as content",
         ),
         "inspect": (
-            "swarmd.cli.secret:inspect",
+            "swarmd.cli.commands.secret:inspect",
             "Display detailed information on one or more secrets",
         ),
-        "list": ("swarmd.cli.secret:ls", ""),
-        "ls": ("swarmd.cli.secret:ls", "List secrets"),
-        "remove": ("swarmd.cli.secret:rm", ""),
-        "rm": ("swarmd.cli.secret:rm", "Remove one or more secrets"),
-        "update": ("swarmd.cli.secret:update", "Give a secret new data"),
+        "list": ("swarmd.cli.commands.secret:ls", ""),
+        "ls": ("swarmd.cli.commands.secret:ls", "List secrets"),
+        "remove": ("swarmd.cli.commands.secret:rm", ""),
+        "rm": ("swarmd.cli.commands.secret:rm", "Remove one or more secrets"),
+        "update": ("swarmd.cli.commands.secret:update", "Give a secret new data"),
     },
     "Manage Swarm secrets",
 )
@@ -180,16 +207,16 @@ secret = LazyGroup(
 config = LazyGroup(
     "config",
     {
-        "create": ("swarmd.cli.config:create", "Create a config from a file or STDIN"),
+        "create": ("swarmd.cli.commands.config:create", "Create a config from a file or STDIN"),
         "inspect": (
-            "swarmd.cli.config:inspect",
+            "swarmd.cli.commands.config:inspect",
             "Display detailed information on one or more configs",
         ),
-        "list": ("swarmd.cli.config:ls", ""),
-        "ls": ("swarmd.cli.config:ls", "List configs"),
-        "remove": ("swarmd.cli.config:rm", ""),
-        "rm": ("swarmd.cli.config:rm", "Remove one or more configs"),
-        "update": ("swarmd.cli.config:update", "Give a config new data"),
+        "list": ("swarmd.cli.commands.config:ls", ""),
+        "ls": ("swarmd.cli.commands.config:ls", "List configs"),
+        "remove": ("swarmd.cli.commands.config:rm", ""),
+        "rm": ("swarmd.cli.commands.config:rm", "Remove one or more configs"),
+        "update": ("swarmd.cli.commands.config:update", "Give a config new data"),
     },
     "Manage Swarm configs",
 )
@@ -197,21 +224,24 @@ config = LazyGroup(
 network = LazyGroup(
     "network",
     {
-        "connect": ("swarmd.cli.network_members:connect", "Connect a container to a network"),
-        "create": ("swarmd.cli.network:create", "Create a network"),
+        "connect": (
+            "swarmd.cli.commands.network_members:connect",
+            "Connect a container to a network",
+        ),
+        "create": ("swarmd.cli.commands.network:create", "Create a network"),
         "disconnect": (
-            "swarmd.cli.network_members:disconnect",
+            "swarmd.cli.commands.network_members:disconnect",
             "Disconnect a container from a network",
         ),
         "inspect": (
-            "swarmd.cli.network:inspect",
+            "swarmd.cli.commands.network:inspect",
             "Display detailed information on one or more networks",
         ),
-        "list": ("swarmd.cli.network:ls", ""),
-        "ls": ("swarmd.cli.network:ls", "List networks"),
-        "prune": ("swarmd.cli.network:prune", "Remove all unused networks"),
-        "remove": ("swarmd.cli.network:rm", ""),
-        "rm": ("swarmd.cli.network:rm", "Remove one or more networks"),
+        "list": ("swarmd.cli.commands.network:ls", ""),
+        "ls": ("swarmd.cli.commands.network:ls", "List networks"),
+        "prune": ("swarmd.cli.commands.network:prune", "Remove all unused networks"),
+        "remove": ("swarmd.cli.commands.network:rm", ""),
+        "rm": ("swarmd.cli.commands.network:rm", "Remove one or more networks"),
     },
     "Manage networks",
 )
@@ -219,19 +249,24 @@ network = LazyGroup(
 
 task = LazyGroup(
     "task",
-    {"explain": ("swarmd.cli.explain:task", "Show why a task is on its node, and its history")},
+    {
+        "explain": (
+            "swarmd.cli.commands.explain:task",
+            "Show why a task is on its node, and its history",
+        )
+    },
     "Examine Swarm tasks",
 )
 
 user = LazyGroup(
     "user",
     {
-        "create": ("swarmd.cli.user:create", "Create a user of the web console"),
-        "list": ("swarmd.cli.user:ls", ""),
-        "ls": ("swarmd.cli.user:ls", "List the users of the web console"),
-        "remove": ("swarmd.cli.user:rm", ""),
-        "rm": ("swarmd.cli.user:rm", "Remove a user"),
-        "update": ("swarmd.cli.user:update", "Change a user's role or password"),
+        "create": ("swarmd.cli.commands.user:create", "Create a user of the web console"),
+        "list": ("swarmd.cli.commands.user:ls", ""),
+        "ls": ("swarmd.cli.commands.user:ls", "List the users of the web console"),
+        "remove": ("swarmd.cli.commands.user:rm", ""),
+        "rm": ("swarmd.cli.commands.user:rm", "Remove a user"),
+        "update": ("swarmd.cli.commands.user:update", "Change a user's role or password"),
     },
     "Manage users of the web console",
 )
@@ -239,8 +274,8 @@ user = LazyGroup(
 front = LazyGroup(
     "front",
     {
-        "off": ("swarmd.cli.front:off", "Give Docker's socket back to the engine"),
-        "on": ("swarmd.cli.front:on", "Let swarmd answer on Docker's socket"),
+        "off": ("swarmd.cli.commands.front:off", "Give Docker's socket back to the engine"),
+        "on": ("swarmd.cli.commands.front:on", "Let swarmd answer on Docker's socket"),
     },
     "Make every docker command of this host see the swarm",
 )
@@ -311,7 +346,7 @@ def main() -> NoReturn:
     dump_no_core()  # many commands hold secrets, passwords or keys
     instruction = os.environ.get(COMPLETION_VARIABLE)
     if instruction:
-        from swarmd.cli.completion import answer  # noqa: PLC0415 - a shell's business
+        from swarmd.cli.commands.completion import answer  # noqa: PLC0415 - a shell's business
 
         sys.exit(answer(root, instruction))
     sys.exit(run(sys.argv[1:]))

@@ -12,7 +12,7 @@ import os
 import click
 
 from swarmd.cli.client import ApiError, Client, path
-from swarmd.cli.output import Json, image_name
+from swarmd.cli.format.tables import Json, image_name
 from swarmd.errors import UnavailableError
 from swarmd.lib.printable import one_line
 from swarmd.model.logins import login_advice

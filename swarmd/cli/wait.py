@@ -11,8 +11,8 @@ from collections.abc import Sequence
 import click
 
 from swarmd.cli.client import Client, filters, path
-from swarmd.cli.output import Json
-from swarmd.cli.progress import Line, Progress, given_up, progress, run_of, run_progress
+from swarmd.cli.format.progress import Line, Progress, given_up, progress, run_of, run_progress
+from swarmd.cli.format.tables import Json
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 

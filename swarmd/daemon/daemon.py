@@ -9,33 +9,16 @@ import logging
 from collections.abc import AsyncGenerator, Mapping, Sequence
 
 from swarmd.api.cluster import SelectTasks
-from swarmd.api.container_lookup import Inventory
-from swarmd.api.nouns import Nouns
-from swarmd.api.usage import UsageHandlers
-from swarmd.daemon import (
-    founding,
-    handing_over,
-    joining,
-    leaving,
-    methods,
-    recovering,
-    restoring,
-    starting,
-)
-from swarmd.daemon.addresses import Addresses
-from swarmd.daemon.backup import export
-from swarmd.daemon.hooks import ApiHooks
-from swarmd.daemon.identity import load, wipe
-from swarmd.daemon.life import Life
-from swarmd.daemon.manager import Manager
-from swarmd.daemon.measuring import Collector
-from swarmd.daemon.moving import placed
-from swarmd.daemon.node import Node
-from swarmd.daemon.node_settings import NodeSettings
-from swarmd.daemon.plain import PlainLoop
-from swarmd.daemon.ports import Ports
+from swarmd.api.extensions.usage import UsageHandlers
+from swarmd.api.handlers import Nouns
+from swarmd.api.proxy.container_lookup import Inventory
+from swarmd.daemon import preflight
+from swarmd.daemon.lifecycle import init, join, leave, recover, restore, transfer_leadership
+from swarmd.daemon.lifecycle.backup import export
+from swarmd.daemon.node_runner import Life
+from swarmd.dataplane.standalone import PlainLoop
+from swarmd.doctor.collect import look
 from swarmd.doctor.facts import Answered, Examined
-from swarmd.doctor.look import look
 from swarmd.errors import (
     ConflictError,
     LockedError,
@@ -44,14 +27,24 @@ from swarmd.errors import (
     StateError,
     UnavailableError,
 )
+from swarmd.manager.hooks import ApiHooks
+from swarmd.manager.manager import Manager
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.ids import NodeID, TaskID, Version, id_of
 from swarmd.model.node import Role
+from swarmd.node.node import Node
+from swarmd.node.settings import NodeSettings
+from swarmd.peers import methods
+from swarmd.peers.address_change import placed
+from swarmd.peers.addresses import Addresses
+from swarmd.peers.identity import load, wipe
 from swarmd.ports import Address, CertificateFacts, Connection
+from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import Witness
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
+from swarmd.usage.collector import Collector
 from swarmd.wire.backup import State
 from swarmd.wire.errors import (
     HAS_EXPIRED,
@@ -96,14 +89,14 @@ class Daemon:
         """Check that the daemon can run here.  Raises StateError without changing any file."""
         disk = self._ports.disk
         identity = await disk.run(lambda: load(disk))
-        info = await starting.reach(self._ports.engine)
-        if starting.is_in_swarm_mode(info):
-            raise StateError(starting.SWARM_MODE)
+        info = await preflight.reach(self._ports.engine)
+        if preflight.is_in_swarm_mode(info):
+            raise StateError(preflight.SWARM_MODE)
         self._is_left_over = identity is not None and identity.is_founding
         if identity is None or identity.is_founding:
             return
         listen = Address(placed(identity, self._ports.network).listen_address)
-        await starting.check_ports(self._ports.network, listen, lambda: identity.credentials)
+        await preflight.check_ports(self._ports.network, listen, lambda: identity.credentials)
         if identity.is_locked:
             log.warning("this manager is locked: unlock it with `swarmd swarm unlock`")
             self._life.locked = identity
@@ -130,7 +123,7 @@ class Daemon:
     async def goodbye(self) -> None:
         """Prepare a graceful stop: transfer leadership and notify the other nodes."""
         if self.node is not None:
-            await handing_over.hand_over_before_the_end(self._life)
+            await transfer_leadership.hand_over_before_the_end(self._life)
             await self.node.goodbye()
 
     async def prepare_stop(self) -> None:
@@ -144,7 +137,7 @@ class Daemon:
             log.info("stopping although the other nodes did not confirm it in time")
 
     async def vacate(self, is_engine_only: bool) -> tuple[int, int] | str:
-        """See `api.vacating.Vacate`."""
+        """See `api.extensions.vacate.Vacate`."""
         if self.node is not None:
             return await self.node.agent.vacate(is_engine_only=is_engine_only)
         if self._life.locked is not None:
@@ -239,10 +232,10 @@ class Daemon:
 
     async def hand_over(self, to: NodeID | None) -> NodeID:
         """See `Cluster`."""
-        return await handing_over.hand_over(self._life, to)
+        return await transfer_leadership.hand_over(self._life, to)
 
     async def examine(self, *, is_local: bool) -> Sequence[Answered]:
-        """See `api.doctor.Examination`."""
+        """See `api.extensions.doctor.Examination`."""
         node, ports, settings = self.node, self._ports, self._life.settings
         if node is None:
             servers = settings.upstreams().servers
@@ -295,7 +288,7 @@ class Daemon:
         return NodeID("") if self.node is None else self.node.identity.node_id
 
     async def inventory(self) -> Inventory:
-        """See `api.elsewhere.Swarm`."""
+        """See `api.proxy.remote_containers.Swarm`."""
         view = self.view()
         assert self.node is not None
         return await self.node.inventory.current(view)
@@ -340,25 +333,25 @@ class Daemon:
         """See `Cluster`."""
         async with self._life.changing:
             if self.node is not None and request.force_new_cluster:
-                node_id = await recovering.begin(request, self._life)
+                node_id = await recover.begin(request, self._life)
             else:
                 addresses = await self._prepare(request)
-                node_id = await founding.begin(request, addresses, self._life)
-        await founding.await_session(self._life)
+                node_id = await init.begin(request, addresses, self._life)
+        await init.await_session(self._life)
         return node_id
 
     async def join(self, request: JoinRequest) -> None:
         """See `Cluster`."""
         async with self._life.changing:
             addresses = await self._prepare(request)
-            node = await joining.begin(request, addresses, self._life)
-        await joining.await_joined(node, self._life)
+            node = await join.begin(request, addresses, self._life)
+        await join.await_joined(node, self._life)
 
     async def _prepare(self, request: InitRequest | JoinRequest) -> Addresses:
         """Call with `changing` held: another request may have begun a node since the API checked."""
         if self.is_in_swarm:
             raise UnavailableError(IN_SWARM)
-        return await starting.prepare(request, self._ports, self._default_advertise)
+        return await preflight.prepare(request, self._ports, self._default_advertise)
 
     async def unlock(self, key: bytes) -> None:
         """See `Cluster`."""
@@ -370,7 +363,7 @@ class Daemon:
     async def leave(self) -> None:
         """See `Cluster`."""
         async with self._life.changing:
-            await leaving.leave(self._life)
+            await leave.leave(self._life)
 
     # ---- api.backup.Keeping
 
@@ -387,8 +380,8 @@ class Daemon:
         """See `Keeping`."""
         async with self._life.changing:
             addresses = await self._prepare(request)
-            node_id = await restoring.begin(state, addresses, self._life)
-        await founding.await_session(self._life)
+            node_id = await restore.begin(state, addresses, self._life)
+        await init.await_session(self._life)
         return node_id
 
     # ---- api.leader.Leadership

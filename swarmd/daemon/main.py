@@ -16,33 +16,30 @@ import uvloop
 
 import swarmd
 from swarmd.agent.description import NodeFacts
-from swarmd.api.attaching import Attaching
-from swarmd.api.backup import Backups
-from swarmd.api.doctor import Doctor
-from swarmd.api.elsewhere import Elsewhere
-from swarmd.api.front import Front
-from swarmd.api.info import SwarmInfo
-from swarmd.api.inherited import FRONT, Inherited, take, turn_away
-from swarmd.api.known_networks import KnownNetworks
-from swarmd.api.merged import Merged
-from swarmd.api.merged_containers import MergedContainers
-from swarmd.api.merged_events import MergedEvents
-from swarmd.api.merged_networks import MergedNetworks
-from swarmd.api.secret_guard import SecretGuard
+from swarmd.api.audit import Trace
+from swarmd.api.dispatch import Front
+from swarmd.api.extensions.backup import Backups
+from swarmd.api.extensions.doctor import Doctor
+from swarmd.api.extensions.vacate import vacating
+from swarmd.api.proxy.containers import MergedContainers
+from swarmd.api.proxy.events import MergedEvents
+from swarmd.api.proxy.info import SwarmInfo
+from swarmd.api.proxy.network_connect import Attaching
+from swarmd.api.proxy.network_names import KnownNetworks
+from swarmd.api.proxy.networks import MergedNetworks
+from swarmd.api.proxy.remote_containers import Elsewhere
+from swarmd.api.proxy.secret_guard import SecretGuard
+from swarmd.api.proxy.system import Merged
+from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.server import Guards, Server, check_aiohttp
-from swarmd.api.trace import Trace
-from swarmd.api.upstream import Upstream
-from swarmd.api.vacating import vacating
+from swarmd.api.socket_activation import FRONT, Inherited, take, turn_away
 from swarmd.ca.crypto import X509Crypto
 from swarmd.config import DaemonConfig
 from swarmd.daemon import systemd
 from swarmd.daemon.daemon import Daemon
-from swarmd.daemon.exporting import exporting
 from swarmd.daemon.logs import set_up
-from swarmd.daemon.nameservers import nameservers
-from swarmd.daemon.node_settings import NodeSettings
-from swarmd.daemon.ports import Ports
-from swarmd.daemon.visits import Visits
+from swarmd.daemon.metrics_server import exporting
+from swarmd.dataplane.nameservers import nameservers
 from swarmd.dns.probe import is_answered
 from swarmd.dns.sockets import listen
 from swarmd.dns.standby import Standby
@@ -50,16 +47,19 @@ from swarmd.doctor.limits import limits
 from swarmd.engine.client import DockerEngine
 from swarmd.errors import InvalidArgumentError, StateError, SwarmError
 from swarmd.lib.tasks import leaves
+from swarmd.linux.clock import SystemClock, SystemRandom
+from swarmd.linux.core_dumps import dump_no_core
+from swarmd.linux.disk import FileDisk
+from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.memory_files import MountedFiles, root_for
+from swarmd.linux.meters import LinuxMeters
 from swarmd.model.spec import GenericResource, generic_resource
-from swarmd.net.clock import SystemClock, SystemRandom
-from swarmd.net.cores import dump_no_core
-from swarmd.net.disk import FileDisk
 from swarmd.net.https import HTTPSigners
-from swarmd.net.kernel import LinuxKernel
-from swarmd.net.memory_files import MountedFiles, root_for
-from swarmd.net.meters import LinuxMeters
 from swarmd.net.prometheus import HTTPPrometheus
 from swarmd.net.streams import TLSNetwork
+from swarmd.node.settings import NodeSettings
+from swarmd.peers.api_tunnel import Visits
+from swarmd.ports.bundle import Ports
 
 log = logging.getLogger(__name__)
 

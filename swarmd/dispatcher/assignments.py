@@ -9,7 +9,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarmd.dispatcher.control.logins import login_for
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.model.assignment import Assignments
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version
 from swarmd.model.names import registry_of

@@ -13,7 +13,10 @@ from functools import partial
 import msgspec
 
 from swarmd.dispatcher.assignments import AssignmentFeed
-from swarmd.dispatcher.digesting import DigestLoop
+from swarmd.dispatcher.clones import Twins
+from swarmd.dispatcher.down_checks import Answer, Witness
+from swarmd.dispatcher.feed.digest_loop import DigestLoop
+from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
 from swarmd.dispatcher.logs import LogBroker, SubscriptionFeed
 from swarmd.dispatcher.nodes import (
     ENGINE_AWAY,
@@ -25,7 +28,14 @@ from swarmd.dispatcher.nodes import (
     without_engine,
 )
 from swarmd.dispatcher.payloads import payload_for
-from swarmd.dispatcher.plain import (
+from swarmd.dispatcher.session_facts import (
+    announced_role,
+    heartbeat_period_s,
+    held_lost,
+    managers_of,
+)
+from swarmd.dispatcher.sessions import CONFIRM_S, TICK_S, Sessions
+from swarmd.dispatcher.standalone import (
     attached,
     check_attachable,
     followed,
@@ -34,20 +44,10 @@ from swarmd.dispatcher.plain import (
     misplaced,
     record_of,
 )
-from swarmd.dispatcher.plane import PlaneFeed, PlaneLog
-from swarmd.dispatcher.session_facts import (
-    announced_role,
-    heartbeat_period_s,
-    held_lost,
-    managers_of,
-)
-from swarmd.dispatcher.sessions import CONFIRM_S, TICK_S, Sessions
 from swarmd.dispatcher.statuses import accepted, first_images
-from swarmd.dispatcher.twins import Twins
-from swarmd.dispatcher.witness import Answer, Witness
 from swarmd.errors import NoLeaderError, NotPermittedError, SwarmError, UnavailableError
 from swarmd.lib.bell import Bell
-from swarmd.lib.remembered import Remembered
+from swarmd.lib.memo import Remembered
 from swarmd.model.assignment import (
     Assignments,
     Heartbeat,
@@ -61,7 +61,7 @@ from swarmd.model.assignment import (
 )
 from swarmd.model.ids import NodeID, RequestID, id_of
 from swarmd.model.node import Node, NodeDescription, NodeState
-from swarmd.model.plain import Attached, AttachRequest, PlainContainers
+from swarmd.model.standalone import Attached, AttachRequest, PlainContainers
 from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind

@@ -19,8 +19,8 @@ import uvloop
 from swarmd.dns.server import Known, Resolver, own_addresses
 from swarmd.dns.sockets import Answer, Listening, Pair, bound_pair, serve
 from swarmd.errors import SwarmError
+from swarmd.linux.background import detach, start_apart
 from swarmd.model.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT
-from swarmd.net.background import detach, start_apart
 from swarmd.ports import Kernel
 from swarmd.wire.packed import pack, unpack
 

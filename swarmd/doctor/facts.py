@@ -6,7 +6,7 @@ from typing import Annotated, TypeAlias
 import msgspec
 
 from swarmd.defaults import NODE_PORT, VXLAN_PORT
-from swarmd.lib.upkeep import Kept
+from swarmd.lib.repairs import Kept
 from swarmd.ports import EngineInfo, Seconds, Timestamp
 
 #: These come from other nodes and become words of the commands that an operator is advised to run.

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 
 KEY_BYTES = 32
 KEY_ID_BYTES = 4

@@ -1,7 +1,7 @@
 """The core of SWIM with Lifeguard: who is alive, as far as this node can tell.
 
 Drive it with what arrives (`handle`) and with time (`tick`, at `next_timer`); do what it returns.
-Deadlines are kept in own time (see `patience`): a process that was stopped judges nobody before it
+Deadlines are kept in own time (see `stall_clock`): a process that was stopped judges nobody before it
 has read what came meanwhile.
 
 Three mechanisms make all tables converge, and heal partitions.  Recent updates are sent to random
@@ -19,8 +19,8 @@ import msgspec
 from swarmd.errors import WireError
 from swarmd.gossip import wire
 from swarmd.gossip.awareness import Awareness
-from swarmd.gossip.belief import believed
 from swarmd.gossip.broadcast import Broadcasts
+from swarmd.gossip.incarnations import believed
 from swarmd.gossip.messages import (
     MOST_META_BYTES,
     MOST_REFUTED,
@@ -36,10 +36,10 @@ from swarmd.gossip.messages import (
     Status,
 )
 from swarmd.gossip.outbox import Outbox, Send
-from swarmd.gossip.patience import Patience
 from swarmd.gossip.prober import Prober
 from swarmd.gossip.probing import some
 from swarmd.gossip.settings import DEFAULTS, GossipSettings
+from swarmd.gossip.stall_clock import Patience
 from swarmd.gossip.suspects import Suspects
 from swarmd.gossip.table import Table
 from swarmd.ports import Address, Random, Seconds

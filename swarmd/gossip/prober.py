@@ -12,7 +12,7 @@ from swarmd.ports import Address, Random, Seconds
 
 
 class Prober:
-    """Runs the probes of a `members.GossipCore`.  Times are own time (see `patience`)."""
+    """Runs the probes of a `members.GossipCore`.  Times are own time (see `stall_clock`)."""
 
     def __init__(
         self,

@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 class Probe(msgspec.Struct, kw_only=True):
-    """The probe in progress.  Times are own time (see `patience`)."""
+    """The probe in progress.  Times are own time (see `stall_clock`)."""
 
     target: GossipMember
     sequence: int

@@ -19,7 +19,7 @@ class _Suspicion(msgspec.Struct, kw_only=True):
 
 
 class Suspects:
-    """Suspicions by node id.  Times are own time (see `patience`)."""
+    """Suspicions by node id.  Times are own time (see `stall_clock`)."""
 
     def __init__(self, settings: GossipSettings) -> None:
         self._settings = settings

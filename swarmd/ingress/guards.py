@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator
 
 from swarmd.ingress.balance import IPV4, IPV6, Family, ipv4
 from swarmd.ingress.marks import FROM_NODE, TABLE
-from swarmd.lib.ruleset import Chain, Set, Table, hook
+from swarmd.linux.ruleset import Chain, Set, Table, hook
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import (
     BRIDGE_PREFIX,

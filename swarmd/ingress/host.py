@@ -11,9 +11,14 @@ from collections.abc import Collection, Iterable
 import msgspec
 
 from swarmd.ingress import firewall
-from swarmd.ingress.entrances import Entrances
 from swarmd.ingress.hairpin import BridgePorts, read_ports
-from swarmd.ingress.lingering import (
+from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
+from swarmd.ingress.port_reservations import Reservations
+from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
+from swarmd.ingress.recent_clients import Entrances
+from swarmd.ingress.routes import moved_work, nobody_lines, own_routes, route_work
+from swarmd.ingress.rules import HostRules
+from swarmd.ingress.udp_flows import (
     Outlasting,
     Ways,
     has_lost,
@@ -24,17 +29,12 @@ from swarmd.ingress.lingering import (
     next_zone,
     no_leading,
 )
-from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
-from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
-from swarmd.ingress.reserve import Reservations
-from swarmd.ingress.routes import moved_work, nobody_lines, own_routes, route_work
-from swarmd.ingress.rules import HostRules
 from swarmd.lib.layered import changed_keys
-from swarmd.lib.ruleset import Table, read_table
+from swarmd.linux.ruleset import Table, read_table
+from swarmd.linux.table_writer import TableWriter, list_table
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import BRIDGE_PREFIX, bridge_name
 from swarmd.model.network import VNIS
-from swarmd.net.table_writer import TableWriter, list_table
 from swarmd.ports import Kernel, Link, Seconds
 
 log = logging.getLogger(__name__)

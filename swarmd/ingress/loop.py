@@ -11,16 +11,16 @@ from collections.abc import Collection, Mapping
 
 from swarmd.ingress.balance import ipv4
 from swarmd.ingress.host import HostMesh
-from swarmd.ingress.listed import listed_tables
+from swarmd.ingress.ipv6_relay.loop import RelayLoop
+from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
 from swarmd.ingress.published import sources
-from swarmd.ingress.relaying import RelayLoop
 from swarmd.lib.bell import Bell
+from swarmd.lib.repairs import Pace, Upkeep
 from swarmd.lib.settled import Settled
-from swarmd.lib.upkeep import Pace, Upkeep
 from swarmd.model.dataplane import DataPlane
+from swarmd.model.dataplane_diff import changed_services
 from swarmd.model.ids import NetworkID, ServiceID
-from swarmd.model.planechanges import changed_services
 from swarmd.ports import Kernel, Seconds
 
 log = logging.getLogger(__name__)
@@ -112,7 +112,7 @@ class MeshLoop:
             log.warning("could not move UDP flows off stopped tasks", extra={"reason": str(error)})
 
     async def forget_closed(self, backends: Mapping[str, NetworkID]) -> None:
-        """Delete the closed TCP connections of removed backends (`net.conntrack`).
+        """Delete the closed TCP connections of removed backends (`linux.conntrack`).
 
         `backends` has the network of each address.  Call after `settled`.
         """

@@ -20,7 +20,7 @@ MARK = 0x5D00_0000
 MARK_MASK = 0xFF00_0000
 #: A VIP without backends: the nat chain, which may not reject, marks; the filter chain answers.
 REFUSED = MARK | 0x00FF_FFFF
-#: Marks datagrams of a flow that was moved off a removed backend (`lingering`).
+#: Marks datagrams of a flow that was moved off a removed backend (`udp_flows`).
 LED_ON = 0x5E00_0000
 #: Marks what has come to the host from another node, through an overlay network (`guards`).
 FROM_NODE = 0x5B00_0000
@@ -36,7 +36,7 @@ ROUTE_PROTOCOL = 93
 BACK_ADDRESS = "169.254.186.1"
 BACK_MAC = "02:42:00:00:00:fe"
 
-#: IPv6 clients are redirected to this port (`relay`), at an address whose last two bytes are the
+#: IPv6 clients are redirected to this port (`ingress.ipv6_relay.main`), at an address whose last two bytes are the
 #: published port.  These addresses are local, but on no interface.
 RELAY_PORT = 7954
 RELAY_NET = "fd73:7761:7236::/112"

@@ -7,8 +7,8 @@ import msgspec
 from swarmd.ingress.balance import IPV4, NO_TARGETS, Targets
 from swarmd.lib.layered import Members, changed_keys, edited
 from swarmd.model.dataplane import Backend, DataPlane, PlanePort
+from swarmd.model.dataplane_diff import Derived
 from swarmd.model.ids import ServiceID
-from swarmd.model.planechanges import Derived
 from swarmd.model.port_addresses import Addresses
 
 #: ("tcp", 8080)

@@ -20,8 +20,8 @@ from swarmd.ingress.marks import (
     RULE_PREFERENCE,
 )
 from swarmd.model.dataplane import NO_TASK, DataPlane, Endpoint
+from swarmd.model.dataplane_diff import moved_tasks
 from swarmd.model.devices import BRIDGE_PREFIX, bridge_name, vxlan_name
-from swarmd.model.planechanges import moved_tasks
 from swarmd.ports import MAIN_TABLE, Route, RoutingRule
 
 _RULE = f"pref {RULE_PREFERENCE} fwmark {MARK:#x}/{MARK_MASK:#x} lookup {ROUTE_TABLE}"

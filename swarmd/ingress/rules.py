@@ -27,7 +27,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.ingress.balance import IPV4, ipv4, to_ports
-from swarmd.ingress.entering import entry_chains, unserved
+from swarmd.ingress.entry_rules import entry_chains, unserved
 from swarmd.ingress.guards import from_nodes, ipv4_guards, ipv6_guards
 from swarmd.ingress.marks import (
     COUNTER_PREFIX,
@@ -47,8 +47,9 @@ from swarmd.ingress.published import (
     Way,
 )
 from swarmd.lib.layered import Members, changed_keys, edited
-from swarmd.lib.ruleset import Chain, Counter, Part, Set, Table, hook
+from swarmd.linux.ruleset import Chain, Counter, Part, Set, Table, hook
 from swarmd.model.dataplane import NO_TASK, DataPlane, Endpoint, PlaneNetwork, PlanePort
+from swarmd.model.dataplane_diff import TasksHere, is_same_but_tasks, tasks_here
 from swarmd.model.devices import (
     BRIDGE_PREFIX,
     RESOLVER_PORT,
@@ -57,7 +58,6 @@ from swarmd.model.devices import (
     vxlan_name,
 )
 from swarmd.model.ids import ServiceID
-from swarmd.model.planechanges import TasksHere, is_same_but_tasks, tasks_here
 from swarmd.model.port_addresses import of_family
 
 
@@ -254,7 +254,7 @@ def _translation(
 def _cluster_sources(plane: DataPlane) -> list[str]:
     """Cluster networks and nodes; each once and none within another, as a set of intervals wants.
 
-    A network that overlaps the nodes' own stands nowhere (`overlay.clash`): its addresses are those
+    A network that overlaps the nodes' own stands nowhere (`overlay.subnet_conflicts`): its addresses are those
     of clients outside.
     """
     texts = (address for node in plane.nodes for address in (node.data_path, *node.addresses))

@@ -10,7 +10,7 @@ asked for, one by one.
 
 from collections.abc import Mapping
 
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.model.base import Record
 from swarmd.model.cluster import Demoted
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version

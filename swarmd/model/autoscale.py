@@ -13,7 +13,7 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds, size_bytes
-from swarmd.lib.remembered import Remembered
+from swarmd.lib.memo import Remembered
 from swarmd.model import settings
 from swarmd.model.mode import ModeKind, Replicated, ServiceMode
 from swarmd.model.names import PREDEFINED_NETWORKS

@@ -3,7 +3,7 @@
 import msgspec
 
 from swarmd.defaults import VXLAN_PORT
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.meta import Meta

@@ -1,7 +1,7 @@
 """The data plane of one node: the input of its overlay, mesh, VIPs and resolver.
 
 The leader computes it from the committed state and sends it to the node.  The node only removes
-backends that it knows to be dead (`daemon.serving`).  A node that reaches no manager keeps its last data
+backends that it knows to be dead (`dataplane.backend_filter`).  A node that reaches no manager keeps its last data
 plane.
 
 Addresses are text without prefix length, in tuples with at most one per family.
@@ -10,7 +10,7 @@ Addresses are text without prefix length, in tuples with at most one per family.
 from collections.abc import Mapping
 
 from swarmd.defaults import TUNNEL_PORT, VXLAN_PORT
-from swarmd.lib.remembered import Remembered
+from swarmd.lib.memo import Remembered
 from swarmd.model.base import Record
 from swarmd.model.devices import tunnel_address
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID

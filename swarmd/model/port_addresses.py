@@ -12,7 +12,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.remembered import Remembered
+from swarmd.lib.memo import Remembered
 from swarmd.model.settings import PUBLISH_ON
 
 if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import

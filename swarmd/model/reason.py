@@ -1,7 +1,7 @@
 """Reasons: why the leader made a change.
 
 Passes attach them to their changes, and the history stores them.  They contain no sentences:
-`dispatcher.event_text` makes those when somebody asks.
+`explain.event_text` makes those when somebody asks.
 """
 
 from enum import StrEnum

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 import msgspec
 
-from swarmd.lib.remembered import Remembered
+from swarmd.lib.memo import Remembered
 from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.spec import (
     ContainerSpec,

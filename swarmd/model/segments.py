@@ -10,7 +10,7 @@ from functools import lru_cache, partial
 
 from msgspec.structs import replace
 
-from swarmd.lib.remembered import Remembered
+from swarmd.lib.memo import Remembered
 from swarmd.model.dataplane import DataPlane, Endpoint, LocalTask, PlaneNetwork
 from swarmd.model.devices import engine_name, mac_of
 from swarmd.model.ids import NetworkID, NodeID

@@ -5,7 +5,7 @@ from enum import StrEnum
 
 import msgspec
 
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.model.base import Record
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.meta import Meta

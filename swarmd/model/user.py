@@ -2,7 +2,7 @@
 
 import enum
 
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.model.base import Record
 
 

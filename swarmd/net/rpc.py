@@ -21,7 +21,7 @@ import msgspec
 from swarmd import errors
 from swarmd.errors import InvalidArgumentError, SwarmError, WireError
 from swarmd.lib.decoding import UNREADABLE
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.net.frames import MAX_FRAME_BYTES
 
 #: How far a stream may be ahead of its reader.

@@ -23,12 +23,12 @@ from ipaddress import ip_address
 from typing import cast
 
 from swarmd.errors import WireError
+from swarmd.linux.netlink import own_addresses
 from swarmd.net.addresses import split_address
+from swarmd.net.connection_limits import DEFAULTS, Limits, Quota, QuotaEntry
 from swarmd.net.contexts import client_context, peer_of, server_context
 from swarmd.net.datagrams import UDPDatagrams
 from swarmd.net.frames import FrameDecoder, frame_header
-from swarmd.net.guests import DEFAULTS, Limits, Quota, QuotaEntry
-from swarmd.net.netlink import own_addresses
 from swarmd.net.tls import TLSProtocol
 from swarmd.ports import Address, Connection, Credentials, Peer, Seconds
 

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork
+from swarmd.model.dataplane_diff import moved_tasks
 from swarmd.model.devices import mac_of, vxlan_name
-from swarmd.model.planechanges import moved_tasks
 
 
 def forwarding_lines(

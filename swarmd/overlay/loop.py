@@ -14,16 +14,16 @@ import msgspec
 
 from swarmd.errors import EngineError
 from swarmd.lib.bell import Bell, Broadcast
-from swarmd.lib.upkeep import Pace, Upkeep
+from swarmd.lib.repairs import Pace, Upkeep
 from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.segments import by_segment, without_segment
+from swarmd.overlay.apply import Outcome, carry_out, look_at_host, observe
 from swarmd.overlay.attach import task_endpoint, task_networks
-from swarmd.overlay.carry import Outcome, carry_out, look_at_host, observe
 from swarmd.overlay.entries import moved
+from swarmd.overlay.host_ranges import Host, hidden, host_addresses, host_subnets
 from swarmd.overlay.plan import Work, mended, plan
 from swarmd.overlay.quirks import Quirks, quirks_of
-from swarmd.overlay.reach import Host, hidden, host_addresses, host_subnets
 from swarmd.overlay.routing import write_rules
 from swarmd.overlay.tunnel import Tunnel
 from swarmd.ports import Engine, Kernel, Seconds

@@ -29,12 +29,12 @@ from swarmd.model.devices import (
 )
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import MTU_OPTION
-from swarmd.overlay.clash import clash
-from swarmd.overlay.ends import address_lines, cut_off, rebuilt
 from swarmd.overlay.entries import forwarding_lines, neighbour_lines
-from swarmd.overlay.observe import REBUILT_ALIAS, Observed, way_mtu
+from swarmd.overlay.observed import REBUILT_ALIAS, Observed, way_mtu
 from swarmd.overlay.quirks import COMMON, Quirks
+from swarmd.overlay.subnet_conflicts import clash
 from swarmd.overlay.tunnel import link_mtu
+from swarmd.overlay.veths import address_lines, cut_off, rebuilt
 from swarmd.ports import EngineNetwork, Link, Vxlan
 from swarmd.wire.bridge import BRIDGE_OPTION, GATEWAY_MODE, OPEN, BridgeNetwork, bridge_request
 

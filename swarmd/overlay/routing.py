@@ -12,16 +12,16 @@ from collections.abc import Container, Iterator, Sequence
 from typing import NamedTuple
 
 from swarmd.lib.bell import Bell, Broadcast
-from swarmd.lib.ruleset import Chain, Table, hook
-from swarmd.lib.upkeep import Pace
+from swarmd.lib.repairs import Pace
+from swarmd.linux.ruleset import Chain, Table, hook
+from swarmd.linux.table_writer import TableWriter
 from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
 from swarmd.model.devices import ACCEPT_ROUTED, NETWORK_LABEL, ROUTED_MARK, bridge_name
 from swarmd.model.ids import TaskID
 from swarmd.model.network import Segment, segment_index
 from swarmd.model.segments import gateways, without_segment
-from swarmd.net.table_writer import TableWriter
-from swarmd.overlay.clash import clash
-from swarmd.overlay.observe import Observed
+from swarmd.overlay.observed import Observed
+from swarmd.overlay.subnet_conflicts import clash
 from swarmd.ports import MAIN_TABLE, Kernel, Route, Seconds
 
 log = logging.getLogger(__name__)

@@ -13,12 +13,12 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from swarmd.defaults import TUNNEL_PORT
-from swarmd.lib.ruleset import Chain, Table, hook, removal
+from swarmd.linux.ruleset import Chain, Table, hook, removal
+from swarmd.linux.table_writer import TableWriter
 from swarmd.model.dataplane import DataPlane, PlaneNetwork, PlaneNode
 from swarmd.model.devices import TUNNEL, TUNNEL_PREFIX, tunnel_address
-from swarmd.net.table_writer import TableWriter
-from swarmd.overlay.observe import way_mtu
-from swarmd.overlay.peers import Peers
+from swarmd.overlay.observed import way_mtu
+from swarmd.overlay.tunnel_peers import Peers
 from swarmd.ports import Kernel, Link
 
 log = logging.getLogger(__name__)

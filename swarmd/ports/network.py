@@ -5,7 +5,7 @@ from typing import NewType, Protocol
 
 import msgspec
 
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.ports.clock import Timestamp
 
 #: "10.0.0.1:2377", "[fd00::1]:2377".

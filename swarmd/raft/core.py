@@ -21,7 +21,6 @@ from swarmd.ports import Seconds
 from swarmd.raft import messages as m
 from swarmd.raft.catchup import CatchUp
 from swarmd.raft.guard import Guard, Post
-from swarmd.raft.image import FORMAT, Head, slices
 from swarmd.raft.interface import (
     ApplyFailedError,
     ChangeInProgressError,
@@ -33,9 +32,10 @@ from swarmd.raft.interface import (
     TooLargeError,
     Witness,
 )
-from swarmd.raft.kernel import Done, Kernel, Peer
 from swarmd.raft.membership import REGULAR, Change, Configuration
 from swarmd.raft.records import Log
+from swarmd.raft.snapshot import FORMAT, Head, slices
+from swarmd.raft.syncobj import Done, Kernel, Peer
 from swarmd.raft.transfers import Transfers
 from swarmd.raft.translate import Translator
 

@@ -19,10 +19,10 @@ import msgspec
 from swarmd.ports import Seconds
 from swarmd.raft import messages as m
 from swarmd.raft.interface import ContradictionError, RaftConfig, RaftID
-from swarmd.raft.kernel import Kernel
 from swarmd.raft.membership import Entry
-from swarmd.raft.questions import Canvass, Reads
+from swarmd.raft.prevote_readindex import Canvass, Reads
 from swarmd.raft.records import Log
+from swarmd.raft.syncobj import Kernel
 from swarmd.raft.transfers import Transfers
 from swarmd.raft.translate import Translator
 

@@ -1,6 +1,6 @@
 """Refuses any pysyncobj but the exact source of 0.3.17, whose internals swarmd depends on.
 
-`kernel.py`, the only importer of pysyncobj, calls `check` when it is imported; a test does so too.
+`syncobj.py`, the only importer of pysyncobj, calls `check` when it is imported; a test does so too.
 To upgrade: read the difference between the two versions, method by method, take the digest that
 the error names, and run everything under `tests/sim/raft` for a night.
 """

@@ -1,8 +1,8 @@
 """Reconciles log and snapshot at start, since a crash may have come between their writes."""
 
-from swarmd.raft.image import Head
 from swarmd.raft.interface import CorruptError
 from swarmd.raft.records import Log
+from swarmd.raft.snapshot import Head
 
 
 def reconcile(log: Log, head: Head | None, keep_entries: int) -> None:

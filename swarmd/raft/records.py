@@ -16,7 +16,7 @@ from typing import overload
 
 import msgspec
 
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.raft.interface import CorruptError, RaftID
 from swarmd.raft.keys import MARK, NO_KEYS, Keys, put_back, taken_out
 from swarmd.raft.membership import Entry, Tracker

@@ -18,7 +18,10 @@ import msgspec
 
 from swarmd.errors import WireError
 from swarmd.ports import Disk, DiskFile
-from swarmd.raft.image import (
+from swarmd.raft.interface import CorruptError
+from swarmd.raft.keys import NO_KEYS, Keys, taken_out
+from swarmd.raft.seal import SALT_BYTES, Sealer
+from swarmd.raft.snapshot import (
     Head,
     bare_head,
     decode_head,
@@ -28,9 +31,6 @@ from swarmd.raft.image import (
     join,
     split,
 )
-from swarmd.raft.interface import CorruptError
-from swarmd.raft.keys import NO_KEYS, Keys, taken_out
-from swarmd.raft.seal import SALT_BYTES, Sealer
 
 NAME = "raft/snapshot"
 _MAGIC = b"SWSNAP1\n"

@@ -12,8 +12,8 @@ from functools import partial
 
 from swarmd.ports import Disk, Seconds
 from swarmd.raft.core import Core
-from swarmd.raft.image import Head
 from swarmd.raft.interface import CorruptError, RaftConfig
+from swarmd.raft.snapshot import Head
 from swarmd.raft.storage import Storage
 
 log = logging.getLogger(__name__)

@@ -12,13 +12,13 @@ from functools import partial
 from swarmd.errors import WireError
 from swarmd.ports import Disk, Random
 from swarmd.ports.disk import is_full
-from swarmd.raft.image import keys_in
 from swarmd.raft.interface import CorruptError, JournalError, RaftConfig
 from swarmd.raft.journalfile import JournalFile, NoSpaceError, segments
 from swarmd.raft.keys import KeyFile
 from swarmd.raft.reconcile import reconcile
 from swarmd.raft.records import Batch, Log
 from swarmd.raft.seal import SALT_BYTES, Sealer
+from swarmd.raft.snapshot import keys_in
 from swarmd.raft.snapshotfile import (
     SnapshotWriter,
     Stored,

@@ -15,9 +15,9 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from swarmd.errors import WireError
-from swarmd.raft.image import Head, head_of
 from swarmd.raft.interface import RaftConfig, RaftID
 from swarmd.raft.messages import Piece
+from swarmd.raft.snapshot import Head, head_of
 
 
 class _Node(Protocol):

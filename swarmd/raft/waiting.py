@@ -15,8 +15,8 @@ from swarmd.raft.interface import (
     QueueFullError,
     RaftConfig,
 )
-from swarmd.raft.kernel import Done, Outcome
 from swarmd.raft.membership import Change
+from swarmd.raft.syncobj import Done, Outcome
 
 Future = asyncio.Future[bytes]
 

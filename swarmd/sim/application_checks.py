@@ -7,8 +7,6 @@ from collections.abc import Iterator, Set
 
 from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.versions import last_good
-from swarmd.dispatcher.stacks.content import open_deployment, revisions
-from swarmd.dispatcher.stacks.progress import State, judged
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.spec import SECOND, ServiceSpec, UpdateOrder
@@ -18,6 +16,8 @@ from swarmd.ports import Container
 from swarmd.sim.application import DB, DUMP, DUMP_LIMIT_S, MIGRATE, NEEDS, STACK, WEB, WORKER
 from swarmd.sim.engine_state import SICK
 from swarmd.sim.world import Machine, World
+from swarmd.stacks.content import open_deployment, revisions
+from swarmd.stacks.progress import State, judged
 from swarmd.store.view import View
 
 #: After a power cut, the first states may hold decisions from before it.

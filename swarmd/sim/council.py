@@ -9,8 +9,8 @@ from random import Random
 
 import msgspec
 
-from swarmd.daemon.manager import RaftLog
 from swarmd.errors import SwarmError
+from swarmd.manager.manager import RaftLog
 from swarmd.ports import Address, CertificateFacts, Connection, Credentials, Seconds
 from swarmd.raft import identity
 from swarmd.raft.interface import RaftID

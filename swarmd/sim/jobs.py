@@ -9,7 +9,7 @@ from random import Random
 
 import msgspec
 
-from swarmd.api.services import counted
+from swarmd.api.docker.services import counted
 from swarmd.errors import NotFoundError, SwarmError
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.node import Availability, NodeState

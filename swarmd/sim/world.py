@@ -11,12 +11,12 @@ from random import Random
 
 from swarmd.agent.description import NodeFacts
 from swarmd.daemon.daemon import Daemon
-from swarmd.daemon.manager import Manager
-from swarmd.daemon.node_settings import NodeSettings
-from swarmd.daemon.ports import Ports
 from swarmd.errors import StateError
 from swarmd.lib.tasks import leaves
+from swarmd.manager.manager import Manager
+from swarmd.node.settings import NodeSettings
 from swarmd.ports import Container
+from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import RaftConfig
 from swarmd.sim.chance import SimClock, SimRandom
 from swarmd.sim.crypto import SimCrypto

@@ -19,10 +19,10 @@ from swarmd.model.ids import RequestID, TaskID, Version
 from swarmd.model.network import Network
 from swarmd.model.node import Node
 from swarmd.model.payload import Config, Secret
-from swarmd.model.plain import PlainContainer
 from swarmd.model.reason import Reason
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
+from swarmd.model.standalone import PlainContainer
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys

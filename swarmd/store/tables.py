@@ -24,9 +24,9 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import Network
 from swarmd.model.node import Node
 from swarmd.model.payload import Config, Payload, Secret, payload_ids
-from swarmd.model.plain import PlainContainer
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision, stack_in
+from swarmd.model.standalone import PlainContainer
 from swarmd.model.task import Task
 from swarmd.store.stacks import with_content
 from swarmd.store.usage import UNUSED, reservations

@@ -24,10 +24,10 @@ from swarmd.model.ids import (
 from swarmd.model.network import Network
 from swarmd.model.node import Node
 from swarmd.model.payload import Config, Payload, Secret
-from swarmd.model.plain import PlainContainer
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
+from swarmd.model.standalone import PlainContainer
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.history import NO_OBJECT_HISTORY, NO_TASK_HISTORY

@@ -4,5 +4,5 @@
     recorder    turns one node's counters into rates, and keeps a day of them (core)
 
 Each node keeps its own figures in memory.  They never enter the Raft log; a manager collects them
-when a client asks (`daemon.measuring`).
+when a client asks (`usage.collector`).
 """

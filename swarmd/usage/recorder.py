@@ -7,8 +7,8 @@ from collections.abc import Mapping
 import msgspec
 
 from swarmd.model.ids import ServiceID, TaskID
+from swarmd.model.usage import POINTS, STEP_S, Current, Load, Series
 from swarmd.ports import DiskSpace, Reading, Seconds
-from swarmd.usage.reports import POINTS, STEP_S, Current, Load, Series
 
 #: Series are kept for so many services that no longer use this node.  A full one takes 17 KiB.
 MOST_IDLE = 100
@@ -33,7 +33,7 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     tasks: Mapping[TaskID, TaskReading] = {}
     #: connections that entered the mesh on this node so far
     connections: Mapping[ServiceID, int] = {}
-    #: the totals of `ingress.counting`
+    #: the totals of `ingress.virtual_ips.counters`
     vip_connections: Mapping[ServiceID, int] = {}
     packets: Mapping[ServiceID, int] = {}
 

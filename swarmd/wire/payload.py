@@ -9,7 +9,7 @@ import re
 import msgspec
 
 from swarmd.errors import BadRequestError
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.payload import Config, Payload, PayloadSpec
 from swarmd.model.spec import Driver

@@ -11,7 +11,7 @@ import msgspec
 
 from swarmd.defaults import RESTART_DELAY, STOP_GRACE, UPDATE_MONITOR, UPDATE_PARALLELISM
 from swarmd.errors import BadRequestError, UnsupportedError
-from swarmd.lib.remembered import Remembered
+from swarmd.lib.memo import Remembered
 from swarmd.model.container_options import MEMORY_SWAP
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import Network

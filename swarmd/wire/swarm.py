@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from swarmd.errors import BadRequestError
-from swarmd.lib.discreet import discreet
+from swarmd.lib.redact import discreet
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.base import Record
 from swarmd.model.cluster import CFSSL, Cluster, ClusterSpec, EncryptionConfig, Lock

@@ -8,7 +8,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from swarmd.ca.crypto import X509Crypto
-from swarmd.net.clock import SystemClock
+from swarmd.linux.clock import SystemClock
 from tests.compat.twins import Twin, Twins
 from tests.unit.ca.test_roots import own
 

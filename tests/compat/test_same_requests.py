@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from swarmd.ca.crypto import X509Crypto
-from swarmd.net.clock import SystemClock
+from swarmd.linux.clock import SystemClock
 from tests.compat.twins import CLI_29, Twin, Twins, found_anew
 from tools.lab.lab import Lab
 

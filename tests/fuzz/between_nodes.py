@@ -8,28 +8,29 @@ from hypothesis import strategies as st
 
 from swarmd.agent.actions import Pull
 from swarmd.api.leader import ForwardedRequest, ForwardedResponse
-from swarmd.daemon.anew import Summoned, Summons
-from swarmd.daemon.authority import Issued, JoinCall, RenewCall
-from swarmd.daemon.enlisting import EnlistCall
-from swarmd.daemon.following import Directory
-from swarmd.daemon.image_copies import Offer
-from swarmd.daemon.image_source import Search, Source
-from swarmd.daemon.inventory import _Listing
-from swarmd.daemon.mailboxes import Notice
-from swarmd.daemon.withdrawals import Withdrawn
+from swarmd.dataplane.withdrawal_delivery import Notice
+from swarmd.dataplane.withdrawals import Withdrawn
 from swarmd.doctor.facts import Asked, Examined
 from swarmd.errors import WireError
 from swarmd.gossip import wire as gossip
 from swarmd.gossip.keyring import keyring
-from swarmd.model import assignment, plain
+from swarmd.images.copies import Offer
+from swarmd.images.sources import Search, Source
+from swarmd.manager.ca_server import Issued, JoinCall, RenewCall
+from swarmd.manager.raft_join import EnlistCall
+from swarmd.manager.recovery import Summoned, Summons
+from swarmd.model import assignment, standalone
 from swarmd.model.cluster import Lock
+from swarmd.model.dataplane_delta import PlaneChange
 from swarmd.model.history import Event
 from swarmd.model.node import NodeDescription
-from swarmd.model.planeparts import PlaneChange
+from swarmd.model.usage import Current, Series
 from swarmd.net import rpc
 from swarmd.net.frames import FrameDecoder, frame_header
-from swarmd.raft import image
+from swarmd.node.container_inventory import _Listing
+from swarmd.peers.manager_picker import Directory
 from swarmd.raft import messages as raft
+from swarmd.raft import snapshot
 from swarmd.raft.membership import Configuration
 from swarmd.store import apply as store
 from swarmd.store.entry import (
@@ -44,7 +45,6 @@ from swarmd.store.entry import (
 )
 from swarmd.store.history import NO_TASK_HISTORY, Chunk, _Head
 from swarmd.store.tables import Tables
-from swarmd.usage.reports import Current, Series
 from swarmd.wire.packed import unpack
 from tests.fuzz.damage import damaged, json, packed
 from tests.fuzz.decoder import Decoder
@@ -62,7 +62,12 @@ PAYLOADS: tuple[Any, ...] = (
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
     *(Notice, list[Notice], frozenset[Notice]),
     *(Offer, Source, Search, list[bytes], _Listing),
-    *(plain.AttachRequest, plain.Attached, plain.PlainContainers, plain.Misplaced),
+    *(
+        standalone.AttachRequest,
+        standalone.Attached,
+        standalone.PlainContainers,
+        standalone.Misplaced,
+    ),
     *(assignment.SessionRequest, assignment.SessionMessage, assignment.Heartbeat),
     *(assignment.Assignments, assignment.PayloadRequest, assignment.PayloadData),
     *(assignment.StatusReport, assignment.LogSubscription, assignment.LogBatch),
@@ -87,8 +92,8 @@ def _image() -> bytes:
     tables = Tables()
     store.apply(tables, 7, records.entry(*_changes(), request_id="r"))
     first, last = (b"\0a", 6, 2), (b"\0b", 7, 2)
-    head = image.Head(image.FORMAT, first, last, Configuration(("1",), ("2",)))
-    return image.join([image.encode_head(head), *store.snapshot(tables.view())])
+    head = snapshot.Head(snapshot.FORMAT, first, last, Configuration(("1",), ("2",)))
+    return snapshot.join([snapshot.encode_head(head), *store.snapshot(tables.view())])
 
 
 def _raft(frame: bytes) -> None:
@@ -105,8 +110,8 @@ def _frames(data: bytes) -> None:
 
 
 def _snapshot(data: bytes) -> None:
-    image.head_of(data)
-    store.restore(image.slices(data))
+    snapshot.head_of(data)
+    store.restore(snapshot.slices(data))
 
 
 def _history(head: bytes) -> None:

@@ -48,7 +48,7 @@ def _read(reader: Callable[[str], object], data: bytes) -> None:
 
 
 def _signed_by_root(text: str) -> None:
-    """As `daemon.issuing` checks the answer of an external CA."""
+    """As `manager.signer` checks the answer of an external CA."""
     if _CRYPTO.issuer(text, _ROOT[0]) is not None:
         _CRYPTO.profile_problem(text, is_ca=False)
         _CRYPTO.facts(text)

@@ -7,15 +7,15 @@ from functools import partial
 from hypothesis import strategies as st
 
 from swarmd.doctor import firewall
-from swarmd.doctor.look import tunnels
+from swarmd.doctor.collect import tunnels
 from swarmd.doctor.nftables import read_drops
 from swarmd.engine.streams import LogSplitter
 from swarmd.errors import EngineError
 from swarmd.ingress.firewall import changes
-from swarmd.lib.ruleset import read_table
+from swarmd.linux import netlink
+from swarmd.linux.ruleset import read_table
 from swarmd.model.dataplane import DataPlane
-from swarmd.net import netlink
-from swarmd.overlay.peers import Peers
+from swarmd.overlay.tunnel_peers import Peers
 from tests.fuzz.damage import damaged, json
 from tests.fuzz.decoder import Decoder
 from tests.unit.doctor.test_nftables import ACCEPT, NEW_STATES, PORTS, meta, port, tables

@@ -6,14 +6,13 @@ from types import SimpleNamespace
 import msgspec
 from hypothesis import strategies as st
 
-from swarmd.api import inherited, routes
+from swarmd.api import routes, socket_activation
 from swarmd.api.read import parse_filters
 from swarmd.ca.locks import parse_unlock_key
 from swarmd.ca.tokens import join_token, parse_token
 from swarmd.compose import ComposeError, load, specs
 from swarmd.compose.envfile import parse_env_file, parse_service_env
 from swarmd.compose.render import render
-from swarmd.daemon import identity
 from swarmd.dns import packets
 from swarmd.dns.sockets import take_packets
 from swarmd.errors import BadRequestError, InvalidArgumentError, StateError, SwarmError, WireError
@@ -21,6 +20,7 @@ from swarmd.model.cluster import ClusterSpec
 from swarmd.model.network import NetworkSpec
 from swarmd.model.node import NodeSpec
 from swarmd.model.spec import ServiceSpec
+from swarmd.peers import identity
 from swarmd.store import apply as store
 from swarmd.wire import backup, network, node, payload, service, swarm
 from swarmd.wire.codec import decode
@@ -76,7 +76,7 @@ def _restored(data: bytes) -> None:
 def _environment(data: bytes) -> None:
     names = ("LISTEN_FDS", "LISTEN_FDNAMES")
     given = dict(zip(names, data.decode("latin-1").split("\n"), strict=False))
-    inherited.descriptors({"LISTEN_PID": "7", **given}, 7)
+    socket_activation.descriptors({"LISTEN_PID": "7", **given}, 7)
 
 
 DECODERS = (

@@ -8,12 +8,12 @@ from typing import Any
 
 import msgspec
 
-from swarmd.api import job_runs, stacks, users
 from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.extensions import job_runs, stacks, users
+from swarmd.api.extensions.offline import Offline
+from swarmd.api.extensions.plan import Planning
+from swarmd.api.extensions.saved_plans import SavedPlans
 from swarmd.api.message import Request
-from swarmd.api.offline import Offline
-from swarmd.api.planning import Planning
-from swarmd.api.saved_plans import SavedPlans
 from swarmd.api.versions import ApiVersion
 from swarmd.ca.crypto import X509Crypto
 from swarmd.console import actions, server

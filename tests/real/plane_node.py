@@ -14,11 +14,11 @@ from swarmd.engine.client import DockerEngine
 from swarmd.errors import EngineError
 from swarmd.ingress import loop as mesh_loop
 from swarmd.ingress.loop import MeshLoop
-from swarmd.ingress.vips import VipLoop
+from swarmd.ingress.virtual_ips.loop import VipLoop
+from swarmd.linux.kernel import LinuxKernel
 from swarmd.model.dataplane import DataPlane, LocalTask
 from swarmd.model.ids import NetworkID, TaskID
-from swarmd.net.kernel import LinuxKernel
-from swarmd.overlay import carry
+from swarmd.overlay import apply
 from swarmd.overlay.loop import OverlayLoop
 from swarmd.wire.task_networks import TaskNetworks
 
@@ -89,7 +89,7 @@ class PlaneNode:
                 except EngineError as error:
                     return Done(error=str(error))
             case Leave():
-                await carry.leave(self.engine, self.kernel)
+                await apply.leave(self.engine, self.kernel)
                 await mesh_loop.leave(self.kernel)
         return Done()
 

@@ -17,12 +17,12 @@ from swarmd.api import respond
 from swarmd.api.message import Request, Response
 from swarmd.model.assignment import LogBatch, LogMessage
 from swarmd.model.task import TaskState, TaskStatus
+from swarmd.model.usage import POINTS, STEP_S, Current
 from swarmd.store.entry import PatchTask, PutNode
-from swarmd.usage.reports import POINTS, STEP_S, Current
 from swarmd.wire.swarm import Standing
 from tests.browser import SET_HIDDEN, checked_page, chromium, confirm, console, follow, press, sees
 from tests.real.swarm import LONGEST_S
-from tests.unit.api_nouns.parts import request, service, worker
+from tests.unit.api.fake_cluster import request, service, worker
 from tests.unit.console.parts import Daemon
 
 pytestmark = pytest.mark.real

@@ -6,7 +6,7 @@ import sys
 import pytest
 from msgspec.structs import replace
 
-from swarmd.lib.ruleset import changes
+from swarmd.linux.ruleset import changes
 from swarmd.overlay import tunnel
 from tests.planes import HostTables, plane
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import docker
 import pytest
 
-from swarmd.daemon.image_pruning import PERIOD_S
+from swarmd.images.prune import PERIOD_S
 from tests.real.registry import PASSWORD, USER, registry
 from tests.real.swarm import SLEEP, RealSwarm
 

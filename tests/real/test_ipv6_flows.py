@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.ingress.balance import IPV6, to_addresses
-from swarmd.ingress.lingering import lead_silent, leading_rules
-from swarmd.ingress.vips import VipLoop
-from swarmd.lib.ruleset import Chain, Table, changes, hook
+from swarmd.ingress.udp_flows import lead_silent, leading_rules
+from swarmd.ingress.virtual_ips.loop import VipLoop
+from swarmd.linux.ruleset import Chain, Table, changes, hook
 from tests.beside import beside
 from tests.real.test_netlink_writes import new_namespace, run
 from tests.real.test_table_writer import inside  # noqa: F401  a fixture

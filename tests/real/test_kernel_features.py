@@ -2,8 +2,8 @@
 
 import pytest
 
-from swarmd.doctor.look import missing_features
-from swarmd.net.kernel import LinuxKernel
+from swarmd.doctor.collect import missing_features
+from swarmd.linux.kernel import LinuxKernel
 
 pytestmark = pytest.mark.real
 

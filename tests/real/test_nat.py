@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from swarmd.daemon.withdrawals import TOLD_S
+from swarmd.dataplane.withdrawals import TOLD_S
 from tests.real.swarm import WEB, RealSwarm
 from tools.lab.shell import ip_batch
 

@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from swarmd.net import listings
-from swarmd.net.listening import port_users
+from swarmd.linux import listings
+from swarmd.linux.port_users import port_users
 from swarmd.ports import Entry, Route, RoutingRule, Vxlan
 from tests.real.test_netlink_writes import new_namespace, run
 

@@ -5,7 +5,7 @@ import contextlib
 
 import pytest
 
-from swarmd.net import netlink
+from swarmd.linux import netlink
 from tests.real.test_netlink_writes import new_namespace, run
 
 pytestmark = pytest.mark.real

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from swarmd.ingress.vips import VipLoop
+from swarmd.ingress.virtual_ips.loop import VipLoop
 from tests.beside import beside
 from tests.real.test_table_writer import inside  # noqa: F401  a fixture
 from tests.unit.ingress.test_dual_stack import dual_stack

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.ca.crypto import X509Crypto
-from swarmd.net.clock import SystemClock
+from swarmd.linux.clock import SystemClock
 from swarmd.ports import CertificateFacts
 from tests.real.runbook import Runbook
 from tests.real.swarm import SLEEP, RealSwarm

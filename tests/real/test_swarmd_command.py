@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.cli.output import parse_time
+from swarmd.cli.format.tables import parse_time
 from tests.real.swarm import BRIEFLY, COMMAND_S, SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real

@@ -7,8 +7,8 @@ from random import Random
 import pytest
 
 from tests.sim.test_succession import post
+from tests.unit.autoscale.test_scaler import RECORDED
 from tests.unit.daemon.swarm import Swarm
-from tests.unit.dispatcher.test_autoscaler import RECORDED
 
 QUERY = 'sum(queued{a="1",b="2"}) / 30'
 SPEC = {

@@ -8,12 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.agent.actions import Pull
-from swarmd.daemon import methods, pre_pull
-from swarmd.daemon.image_copies import Offer
 from swarmd.engine.archive import digest_of
 from swarmd.errors import EngineError, NotPermittedError
+from swarmd.images import pre_pull
+from swarmd.images.copies import Offer
 from swarmd.model.node import Role
 from swarmd.model.task import Task
+from swarmd.peers import methods
 from swarmd.ports import DiskSpace
 from swarmd.ports.engine import EngineImage, EngineInfo
 from swarmd.sim.client import Client

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from swarmd.dispatcher.explain_task import explain_task
+from swarmd.explain.task import explain_task
 from swarmd.ports import Reading
 from swarmd.sim.meters import IdleMeters
 from tests.sim.test_succession import post

@@ -22,7 +22,7 @@ from swarmd.dispatcher.control.ipv6_pools import by_family, ipv6_subnet
 from swarmd.dispatcher.control.pools import subnet_beside
 from swarmd.dispatcher.control.published import own_ports
 from swarmd.dispatcher.control.step import CHANGE_TASKS
-from swarmd.lib.remembered import Remembered
+from swarmd.lib.memo import Remembered
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.network import VNIS, IPAMConfig, Network
 from swarmd.model.node import Node, NodeAddress

@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
-from swarmd.dispatcher.autoscaler.demand import Usage
-from swarmd.dispatcher.control.agenda import Agenda
-from swarmd.dispatcher.control.control import Plan, control
+from swarmd.autoscale.demand import Usage
+from swarmd.dispatcher.control.passes import Plan, control
+from swarmd.dispatcher.control.work_queue import Agenda
 from swarmd.errors import SwarmError
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.spec import SECOND

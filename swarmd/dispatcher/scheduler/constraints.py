@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import TypeAlias
 
-from swarmd.lib.remembered import Remembered
+from swarmd.lib.memo import Remembered
 from swarmd.model.constraints import MAX_TERMS, NUMBER, Term, parse, placement_excess
 from swarmd.model.node import Node
 from swarmd.model.patterns import is_like

@@ -16,7 +16,7 @@ from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.dispatcher.scheduler.topology import Tally
-from swarmd.lib.remembered import Remembered
+from swarmd.lib.memo import Remembered
 from swarmd.model.constraints import Term, placement_excess, spread_keys, topology_terms
 from swarmd.model.container_options import options_of
 from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL, feature_level_needed

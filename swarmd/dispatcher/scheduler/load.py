@@ -2,7 +2,7 @@
 
 import math
 
-from swarmd.dispatcher.autoscaler.demand import Usage
+from swarmd.autoscale.demand import Usage
 from swarmd.dispatcher.scheduler.filters import Candidate
 from swarmd.model.ids import ServiceID
 from swarmd.model.spec import Reservations

@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from swarmd.dispatcher.autoscaler.demand import Usage
+from swarmd.autoscale.demand import Usage
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.scheduler.filters import (
     Candidate,

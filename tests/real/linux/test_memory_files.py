@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.net.memory_files import MountedFiles, root_for
-from swarmd.net.mounts import is_memory, mount_memory, unmount
+from swarmd.linux.memory_files import MountedFiles, root_for
+from swarmd.linux.mounts import is_memory, mount_memory, unmount
 from swarmd.ports import MemoryFile
 
 pytestmark = pytest.mark.real

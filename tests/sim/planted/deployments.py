@@ -3,12 +3,12 @@
 import pytest
 
 from swarmd.agent.worker import Worker
-from swarmd.api import decide_atomic
+from swarmd.api.writes import atomic as decide_atomic
 from swarmd.dispatcher.control import jobs, monitor, restart, update, versions
 from swarmd.dispatcher.scheduler import readiness
 from swarmd.dispatcher.server import Dispatcher
-from swarmd.dispatcher.stacks import progress
 from swarmd.sim.outcome import Mix
+from swarmd.stacks import progress
 from tests.sim.planted.bug import Seed, breaks
 
 

@@ -3,14 +3,14 @@
 import msgspec
 import pytest
 
-from swarmd.raft import kernel as kernels
 from swarmd.raft import messages as m
+from swarmd.raft import syncobj as kernels
 from swarmd.raft.core import Core
 from swarmd.raft.guard import Guard, Post
 from swarmd.raft.interface import RaftID
-from swarmd.raft.kernel import Kernel, Outcome
-from swarmd.raft.questions import Reads
+from swarmd.raft.prevote_readindex import Reads
 from swarmd.raft.records import Log
+from swarmd.raft.syncobj import Kernel, Outcome
 from swarmd.raft.transfers import Transfers
 from swarmd.raft.translate import Translator
 from tests.sim.planted.bug import Schedule, Transcript, breaks

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from swarmd.api import services
+from swarmd.api.docker import services
 from swarmd.dispatcher import server
 from swarmd.dispatcher.assignments import AssignmentFeed
 from swarmd.dispatcher.control import jobs

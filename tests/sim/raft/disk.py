@@ -4,10 +4,10 @@ import hashlib
 import random
 from typing import Protocol
 
-from swarmd.raft.image import Head, encode_head, head_of, join, slices
 from swarmd.raft.interface import RaftID
 from swarmd.raft.membership import founding_entries
 from swarmd.raft.records import Batch, Log, encode_entry, encode_state, parse_records
+from swarmd.raft.snapshot import Head, encode_head, head_of, join, slices
 
 
 class Machine(Protocol):

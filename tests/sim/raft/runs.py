@@ -8,7 +8,7 @@ import sys
 
 from swarmd.errors import SwarmError
 from swarmd.raft.interface import ContradictionError, RaftID
-from swarmd.raft.kernel import Outcome
+from swarmd.raft.syncobj import Outcome
 from tests.sim.raft.world import World
 
 MIXES = (

@@ -20,9 +20,9 @@ from swarmd.raft import messages as m
 from swarmd.raft.core import Core, CoreHooks
 from swarmd.raft.guard import Post
 from swarmd.raft.interface import RaftConfig, RaftID
-from swarmd.raft.kernel import Outcome
 from swarmd.raft.membership import Change
 from swarmd.raft.reconcile import reconcile
+from swarmd.raft.syncobj import Outcome
 from tests.sim.raft.disk import SimDisk
 
 CONFIG = RaftConfig(

@@ -6,6 +6,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from tests.unit.api.fake_cluster import Api, FakeCluster
 from tests.unit.api.parts import Swarm, serving
 from tests.unit.engine.fake import FakeEngine
 
@@ -36,3 +37,17 @@ async def client(
         aiohttp.ClientSession("http://d", connector=aiohttp.UnixConnector(socket)) as session,
     ):
         yield session
+
+
+@pytest.fixture
+async def api() -> Api:
+    """One manager that leads alone."""
+    cluster = FakeCluster()
+    await cluster.found()
+    return Api(cluster)
+
+
+@pytest.fixture(autouse=True)
+def _no_manager_connects(monkeypatch: pytest.MonkeyPatch) -> None:
+    """These tests run in real time, so they do not wait for one."""
+    monkeypatch.setattr("swarmd.api.extensions.leadership.CONNECTING_S", 0.0)

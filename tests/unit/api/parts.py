@@ -6,22 +6,22 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 import msgspec
 
 from swarmd.api import respond, routes
-from swarmd.api.attaching import Attaching, PlainNode
-from swarmd.api.container_lookup import Inventory
-from swarmd.api.elsewhere import Elsewhere
-from swarmd.api.events import EventLog
-from swarmd.api.front import Front
-from swarmd.api.inherited import Inherited
-from swarmd.api.known_networks import KnownNetworks
-from swarmd.api.merged import Merged
-from swarmd.api.merged_containers import MergedContainers
-from swarmd.api.merged_events import MergedEvents
-from swarmd.api.merged_networks import MergedNetworks
+from swarmd.api.audit import Trace
+from swarmd.api.dispatch import Front
+from swarmd.api.docker.events import EventLog
 from swarmd.api.message import Handler, Request, Response
-from swarmd.api.secret_guard import SecretGuard
+from swarmd.api.proxy.container_lookup import Inventory
+from swarmd.api.proxy.containers import MergedContainers
+from swarmd.api.proxy.events import MergedEvents
+from swarmd.api.proxy.network_connect import Attaching, PlainNode
+from swarmd.api.proxy.network_names import KnownNetworks
+from swarmd.api.proxy.networks import MergedNetworks
+from swarmd.api.proxy.remote_containers import Elsewhere
+from swarmd.api.proxy.secret_guard import SecretGuard
+from swarmd.api.proxy.system import Merged
+from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.server import Guards, Server
-from swarmd.api.trace import Trace
-from swarmd.api.upstream import Upstream
+from swarmd.api.socket_activation import Inherited
 from swarmd.doctor.facts import Limits
 from swarmd.errors import NotManagerError
 from swarmd.model.dataplane import PlaneNetwork

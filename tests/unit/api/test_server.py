@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from swarmd.api import respond, routes
-from swarmd.api.front import Front
+from swarmd.api.dispatch import Front
 from swarmd.api.message import Request, Response
 from swarmd.api.server import MAX_BODY_BYTES
 from swarmd.api.versions import EngineFacts

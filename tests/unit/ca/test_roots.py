@@ -19,7 +19,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from swarmd.ca.crypto import X509Crypto
 from swarmd.ca.rotate import needs_renewal
 from swarmd.errors import InvalidArgumentError
-from swarmd.net.clock import SystemClock
+from swarmd.linux.clock import SystemClock
 from swarmd.net.contexts import client_context, server_context
 from swarmd.ports import CertificateFacts, Credentials
 

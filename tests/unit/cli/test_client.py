@@ -87,6 +87,6 @@ def test_a_command_imports_nothing_that_is_slow_to_import(tmp_path: Path, args: 
 
 
 def test_a_deployment_imports_yaml_and_nothing_else_that_is_slow() -> None:
-    code = f"import sys, swarmd.cli.stack_deploy; print(*sorted({HEAVY!r} & set(sys.modules)))"
+    code = f"import sys, swarmd.cli.commands.stack.deploy; print(*sorted({HEAVY!r} & set(sys.modules)))"
     ran = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert ran.stdout == "yaml\n"

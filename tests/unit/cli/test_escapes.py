@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from swarmd.cli.output import json_text
-from swarmd.cli.payload_commands import pretty_view
-from swarmd.cli.pretty import pretty_node, pretty_service
-from swarmd.cli.rows import rendered
-from swarmd.cli.service import show_warnings
+from swarmd.cli.commands.payloads import pretty_view
+from swarmd.cli.commands.service.manage import show_warnings
+from swarmd.cli.format.pretty import pretty_node, pretty_service
+from swarmd.cli.format.rows import rendered
+from swarmd.cli.format.tables import json_text
 
 RAW, SHOWN = "a\x1b[2K\x9b2K\r", r"a\x1b[2K\x9b2K\r"
 

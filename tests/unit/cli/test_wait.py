@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 import pytest
 
-from swarmd.cli.progress import Line
-from swarmd.cli.stack_wait import Board
+from swarmd.cli.commands.stack.wait import Board
+from swarmd.cli.format.progress import Line
 from swarmd.cli.wait import Display
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli

@@ -1,6 +1,6 @@
 import pytest
 
-from swarmd.cli.parse import env_file
+from swarmd.cli.flags.parse import env_file
 from swarmd.compose import Variables, load, parse_env_file
 from swarmd.compose.envfile import parse_service_env
 from swarmd.errors import InvalidArgumentError

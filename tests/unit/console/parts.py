@@ -11,7 +11,7 @@ from aiohttp import web
 from swarmd.api import respond, routes
 from swarmd.api.message import Request, Response
 from swarmd.engine.version import NEWEST_API
-from tests.unit.api_nouns.parts import Api, FakeCluster
+from tests.unit.api.fake_cluster import Api, FakeCluster
 
 #: What needs an engine or real nodes.
 _CANNED = {

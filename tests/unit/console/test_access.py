@@ -15,7 +15,7 @@ from swarmd.console.sessions import ATTEMPTS_S, LINK_S, MAX_ATTEMPTS, SESSION_S,
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.store.entry import PutCluster
 from swarmd.wire.swarm import Standing
-from tests.unit.api_nouns.parts import service
+from tests.unit.api.fake_cluster import service
 from tests.unit.console.parts import Daemon, Page
 
 PASSWORD = "correct horse battery"

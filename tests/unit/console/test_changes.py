@@ -5,12 +5,12 @@ import msgspec
 import pytest
 
 from swarmd.console.client import Client, HttpError
-from swarmd.dispatcher.history import rewind
+from swarmd.explain.history import rewind
 from swarmd.model.features import TERMINALS_LEVEL
 from swarmd.model.service import Scaling
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.store.entry import PatchTask, PutCluster, PutService
-from tests.unit.api_nouns.parts import service
+from tests.unit.api.fake_cluster import service
 from tests.unit.console.parts import Daemon, Page
 
 WEB = "services:\n  web:\n    image: busybox\n"

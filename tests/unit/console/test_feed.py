@@ -10,13 +10,13 @@ from swarmd.console.client import Client
 from swarmd.console.logs import Decoder
 from swarmd.console.mirror import Mirror
 from swarmd.console.summary import ListedTask
-from swarmd.dispatcher.control.control import control
+from swarmd.dispatcher.control.passes import control
 from swarmd.model.service import Scaling
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.store.entry import Delete, Kind, PatchTask, PutNode, PutService
 from swarmd.wire.logs import frame
 from swarmd.wire.swarm import Standing
-from tests.unit.api_nouns.parts import service, worker
+from tests.unit.api.fake_cluster import service, worker
 from tests.unit.console.parts import Daemon, Page
 
 

@@ -12,14 +12,14 @@ from swarmd.agent import state as agent_state
 from swarmd.api import routes
 from swarmd.ca.crypto import X509Crypto
 from swarmd.ca.locks import KEY_BYTES, parse_unlock_key
-from swarmd.daemon.sealing import opened
 from swarmd.errors import WrongKeyError
+from swarmd.linux.disk import FileDisk
 from swarmd.model.features import LOCK_LEVEL
 from swarmd.model.payload import payload_ids, unseal
-from swarmd.net.disk import FileDisk
+from swarmd.peers.sealed_keys import opened
 from tests.real.record_stack import data_of
 from tests.real.versions import FIRST, LATEST, RECORDED, SAID, STATE, WITH_STACK, unpacked
-from tests.unit.api_nouns.parts import Api, request
+from tests.unit.api.fake_cluster import Api, request
 from tests.unit.daemon.test_earlier_state import Json, Reopened, changed, identity_on, replayed
 
 

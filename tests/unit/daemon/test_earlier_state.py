@@ -10,12 +10,12 @@ import pytest
 
 from swarmd.agent import state as agent_state
 from swarmd.ca.crypto import X509Crypto
-from swarmd.daemon.identity import Identity, load
+from swarmd.linux.clock import SystemClock, SystemRandom
+from swarmd.linux.disk import FileDisk
 from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.node import Role
 from swarmd.model.task import TaskState
-from swarmd.net.clock import SystemClock, SystemRandom
-from swarmd.net.disk import FileDisk
+from swarmd.peers.identity import Identity, load
 from swarmd.ports import CertificateFacts
 from swarmd.raft.core import Core, CoreHooks
 from swarmd.raft.interface import RaftConfig, RaftID
@@ -25,7 +25,7 @@ from swarmd.store.store import Store
 from swarmd.store.tables import Tables
 from swarmd.wire.node import ManagerStatus
 from tests.real.versions import LATEST, RECORDED, SAID, STATE, unpacked
-from tests.unit.api_nouns.parts import Api, FakeCluster
+from tests.unit.api.fake_cluster import Api, FakeCluster
 
 Json = Any
 #: Docker names a pool that nobody chose, and says nothing of an endpoint without addresses.

@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarmd.api.info import SwarmInfo
-from swarmd.daemon import examining
-from swarmd.daemon.exporting import _Exporter
+from swarmd.api.proxy.info import SwarmInfo
+from swarmd.daemon.metrics_server import _Exporter
+from swarmd.doctor import checks
 from swarmd.doctor.facts import HostFacts
-from swarmd.doctor.host import findings
+from swarmd.doctor.host_findings import findings
 from swarmd.sim.kernel import SimKernel
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
 
@@ -66,9 +66,9 @@ def test_a_loop_that_keeps_crashing_shows_in_info_the_doctor_and_the_metrics(mon
         assert await swarm.world.until(lambda: "WARNING" not in warnings(), 620)
 
     monkeypatch.setattr(SimKernel, "list_neighbours", crash)
-    monkeypatch.setattr(examining, "look", look)
+    monkeypatch.setattr(checks, "look", look)
     monkeypatch.setattr(
-        "swarmd.daemon.exporting.X509Crypto.facts", lambda *_: SimpleNamespace(not_after=0)
+        "swarmd.daemon.metrics_server.X509Crypto.facts", lambda *_: SimpleNamespace(not_after=0)
     )
     swarm = Swarm()
     try:

@@ -8,9 +8,9 @@ from swarmd.ca.locks import parse_unlock_key
 from swarmd.model.node import NodeState, Role
 from swarmd.sim.world import Machine
 from tests.unit.daemon.asking import ask, key_of, lock
+from tests.unit.daemon.lifecycle.test_recover import FORCE, back_as_worker, force, managers
+from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
-from tests.unit.daemon.test_recovering import FORCE, back_as_worker, force, managers
-from tests.unit.daemon.test_restoring import bring_back, empty, taken
 
 
 async def restart(swarm: Swarm, *machines: Machine, later_s: float = 0) -> None:

@@ -5,25 +5,25 @@ import base64
 
 import pytest
 
-from swarmd.daemon import methods
-from swarmd.daemon.gossip_keys import due_at
 from swarmd.daemon.logs import JsonFormatter
 from swarmd.errors import InvalidArgumentError, NotPermittedError, SwarmError
+from swarmd.manager.gossip_keys import due_at
 from swarmd.model.cluster import HOUR
 from swarmd.model.node import NodeDescription, Role
-from swarmd.usage.reports import Current, Load
+from swarmd.model.usage import Current, Load
+from swarmd.peers import methods
 from swarmd.wire.packed import pack
 from swarmd.wire.swarm import JoinRequest
 from tests.unit.daemon.asking import ask, inspected, lock, remove, rotate
 from tests.unit.daemon.swarm import Swarm
-from tests.unit.daemon.test_who_may import certificate_of, node_of
+from tests.unit.peers.test_methods import certificate_of, node_of
 
 SPREAD_S = 5.0
 
 
 @pytest.fixture
 def quick_rotations(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("swarmd.daemon.gossip_keys.SPREAD_S", SPREAD_S)
+    monkeypatch.setattr("swarmd.manager.gossip_keys.SPREAD_S", SPREAD_S)
 
 
 def test_the_debug_log_holds_no_token_key_or_secret(

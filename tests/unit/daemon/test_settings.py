@@ -7,9 +7,9 @@ from functools import partial
 import msgspec
 
 from swarmd.daemon.daemon import Daemon
-from swarmd.daemon.gossip_keys import PERIOD, SPREAD_S
 from swarmd.dispatcher.sessions import TICK_S
 from swarmd.gossip.keyring import keyring
+from swarmd.manager.gossip_keys import PERIOD, SPREAD_S
 from swarmd.model.cluster import HOUR, CAConfig, DispatcherSettings, RaftSettings
 from swarmd.model.ids import RequestID
 from swarmd.model.node import NodeState

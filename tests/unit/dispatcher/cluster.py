@@ -7,12 +7,12 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from swarmd.api import decide_service
-from swarmd.dispatcher.control.agenda import Agenda
-from swarmd.dispatcher.control.control import Docket, Plan, control
+from swarmd.api.writes import service as decide_service
+from swarmd.dispatcher.control.passes import Docket, Plan, control
 from swarmd.dispatcher.control.revisions import ahead_since
 from swarmd.dispatcher.control.versions import successor, untried
-from swarmd.dispatcher.forecast import next_state
+from swarmd.dispatcher.control.work_queue import Agenda
+from swarmd.explain.forecast import next_state
 from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.cluster import ClusterSpec, JoinSecrets
 from swarmd.model.features import HISTORY_LEVEL

@@ -2,8 +2,8 @@
 
 import msgspec
 
-from swarmd.api import decide_service
-from swarmd.dispatcher.forecast import next_state
+from swarmd.api.writes import service as decide_service
+from swarmd.explain.forecast import next_state
 from swarmd.model.node import NodeState
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.settings import DEPENDS_ON, ONE_SHOT
@@ -20,7 +20,7 @@ from swarmd.model.spec import (
 )
 from swarmd.model.task import Task, TaskState
 from tests.unit.dispatcher.cluster import no_delay, spec
-from tests.unit.dispatcher.test_relations import Checked
+from tests.unit.dispatcher.scheduler.test_relations import Checked
 
 PAUSE, ROLLBACK = FailureAction.PAUSE, FailureAction.ROLLBACK
 STOP_FIRST, START_FIRST = UpdateOrder.STOP_FIRST, UpdateOrder.START_FIRST

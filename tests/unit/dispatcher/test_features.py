@@ -10,7 +10,7 @@ from swarmd.model.features import FIRST_LEVEL, PAYLOADS_LEVEL, feature_level_nee
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ConfigReference, ContainerSpec, SecretReference, ServiceSpec
 from tests.unit.dispatcher.cluster import Cluster, spec
-from tests.unit.dispatcher.test_place import reasons
+from tests.unit.dispatcher.scheduler.test_place import reasons
 
 NEEDY = ContainerSpec(image="busybox", configs=(ConfigReference(config_id="c", config_name="c"),))
 

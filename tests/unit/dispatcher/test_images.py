@@ -3,15 +3,15 @@
 import msgspec
 import pytest
 
-from swarmd.daemon.image_source import permitted_spec
-from swarmd.daemon.pre_pull import planned_nodes
 from swarmd.dispatcher.images import credentials, needed, pre_pull_ended, references
 from swarmd.errors import InvalidArgumentError, NotPermittedError
+from swarmd.images.pre_pull import planned_nodes
+from swarmd.images.sources import permitted_spec
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.settings import PRE_PULL, PRUNE_IMAGES, SHARE_IMAGE, check_settings
 from swarmd.model.spec import FailureAction
 from tests.unit.dispatcher.cluster import Cluster
-from tests.unit.dispatcher.test_update import config, deployed, images, status_of, version
+from tests.unit.dispatcher.control.test_update import config, deployed, images, status_of, version
 
 
 def updated(cluster: Cluster, image: str = "v2", share: str = "yes", **parts: object) -> Service:

@@ -17,7 +17,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import NodeDescription, NodeState, Resources, TLSInfo
 from swarmd.model.spec import generic_resource
 from tests.unit.dispatcher.cluster import Cluster, spec
-from tests.unit.dispatcher.follower import plane_of
+from tests.unit.dispatcher.feed.follower import plane_of
 
 N1 = NodeID("n1")
 

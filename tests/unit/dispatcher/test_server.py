@@ -10,16 +10,16 @@ import pytest
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.ca.former import with_demoted
+from swarmd.dispatcher.down_checks import Answer
 from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
 from swarmd.dispatcher.session_facts import announced_role
 from swarmd.dispatcher.sessions import GRACE_PERIODS
-from swarmd.dispatcher.witness import Answer
 from swarmd.errors import InvalidArgumentError, NoLeaderError, NotPermittedError
+from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.model.assignment import Heartbeat, SessionMessage, SessionRequest
+from swarmd.model.dataplane_delta import PlaneChange
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import EngineDescription, Node, NodeDescription, NodeState, Role
-from swarmd.model.planeparts import PlaneChange
-from swarmd.net.clock import SystemClock, SystemRandom
 from swarmd.ports import Clock, Peer
 from swarmd.store.entry import Change, PutCluster, PutNetwork, PutNode
 from swarmd.store.sequencer import Write

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.daemon.nameservers import nameservers
+from swarmd.dataplane.nameservers import nameservers
 from swarmd.dns.upstreams import Upstreams, upstreams
 
 RESOLVED = "# made by dhcp\nsearch lan\nnameserver 127.0.0.53\noptions edns0 trust-ad\n"

@@ -5,9 +5,9 @@ import shlex
 import msgspec
 import pytest
 
-from swarmd.api.doctor import report
-from swarmd.cli.doctor import told
-from swarmd.doctor import between, host
+from swarmd.api.extensions.doctor import report
+from swarmd.cli.commands.doctor import told
+from swarmd.doctor import host_findings, swarm_findings
 from swarmd.doctor.facts import (
     Answered,
     Drops,
@@ -20,7 +20,7 @@ from swarmd.doctor.facts import (
     Taken,
 )
 from swarmd.errors import WireError
-from swarmd.lib.upkeep import Kept, Repair
+from swarmd.lib.repairs import Kept, Repair
 from swarmd.ports import EngineInfo
 from swarmd.wire.packed import pack, unpack
 
@@ -90,8 +90,8 @@ def of_engine(**changes: object) -> dict[str, object]:
 def test_a_host_is_told_what_is_wrong_and_what_helps(
     facts: dict[str, object], words: str, remedy: str
 ) -> None:
-    assert host.findings(WELL) == []
-    (found,) = host.findings(msgspec.structs.replace(WELL, **facts))
+    assert host_findings.findings(WELL) == []
+    (found,) = host_findings.findings(msgspec.structs.replace(WELL, **facts))
     assert words in found.text
     assert remedy in found.remedy
     assert bool(remedy) == bool(found.remedy)
@@ -100,7 +100,7 @@ def test_a_host_is_told_what_is_wrong_and_what_helps(
 def test_nobody_is_told_to_end_an_engine_for_the_ports_of_its_own_swarm() -> None:
     taken = (Taken("2377/tcp", "dockerd (pid 2) on *"), Taken("7946/udp", "nginx (pid 7)"))
     facts = msgspec.structs.replace(WELL, taken=taken, **of_engine(swarm_state="active"))
-    assert ["dockerd" in one.text for one in host.findings(facts)] == [False, False]
+    assert ["dockerd" in one.text for one in host_findings.findings(facts)] == [False, False]
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_firewalld_may_let_the_swarm_in_by_its_name_or_all_that_the_nodes_send(
     services: str,
 ) -> None:
     rules = f"public (active)\n  services: {services}"
-    assert host.findings(msgspec.structs.replace(WELL, firewalld=rules)) == []
+    assert host_findings.findings(msgspec.structs.replace(WELL, firewalld=rules)) == []
 
 
 def node(name: str, *reaches: Reach, ahead_s: float = 0.0, **facts: object) -> Answered:
@@ -145,7 +145,7 @@ def node(name: str, *reaches: Reach, ahead_s: float = 0.0, **facts: object) -> A
     ],
 )  # fmt: skip
 def test_what_lies_between_nodes_is_told_once(nodes: list[Answered], texts: list[str]) -> None:
-    found = between.findings(nodes)
+    found = swarm_findings.findings(nodes)
     assert len(found) == len(texts)
     assert all(text in one.text for text, one in zip(texts, found, strict=True))
 
@@ -153,7 +153,7 @@ def test_what_lies_between_nodes_is_told_once(nodes: list[Answered], texts: list
 def test_machines_with_one_hostname_are_told_apart() -> None:
     nodes = [node(name, Reach(node_id=other, small=False)) for name, other in ("ab", "ba")]
     copied = [msgspec.structs.replace(one, hostname="debian") for one in nodes]
-    (found,) = between.findings(between.told_apart([*copied, node("c")]))
+    (found,) = swarm_findings.findings(swarm_findings.told_apart([*copied, node("c")]))
     assert found.text.startswith("Between debian (a) and debian (b): no packet")
 
 
@@ -169,12 +169,12 @@ def test_machines_with_one_hostname_are_told_apart() -> None:
     ],
 )
 def test_advice_fits_how_a_port_is_silent(error: str, advice: str) -> None:
-    (found,) = between.findings([node("a", Reach(node_id="b", port_error=error)), node("b")])
+    (found,) = swarm_findings.findings([node("a", Reach(node_id="b", port_error=error)), node("b")])
     assert advice in found.text
 
 
 def test_a_manager_that_is_cut_off_gets_no_command_that_parts_it_from_the_swarm() -> None:
-    (found,) = between.findings([msgspec.structs.replace(node("a"), is_leaderless=True)])
+    (found,) = swarm_findings.findings([msgspec.structs.replace(node("a"), is_leaderless=True)])
     assert "Only if they are lost for good" in found.text
     assert found.remedy == ""
 
@@ -216,7 +216,9 @@ def test_a_node_cannot_write_the_command_that_is_advised(facts: dict[str, object
 
 
 def test_the_name_of_a_chain_stays_inside_the_argument_of_nft() -> None:
-    (found,) = host.findings(msgspec.structs.replace(WELL, drops=Drops(names="a'; echo 'b")))
+    (found,) = host_findings.findings(
+        msgspec.structs.replace(WELL, drops=Drops(names="a'; echo 'b"))
+    )
     assert len(shlex.split(found.remedy)) == 2
 
 
@@ -236,8 +238,8 @@ def test_the_problems_of_all_nodes_come_before_any_warning() -> None:
 
 def test_an_engine_with_nftables_needs_a_way_out_through_ufw() -> None:
     facts = msgspec.structs.replace(WELL, rules="-P FORWARD DROP", has_ufw=True)
-    assert host.findings(facts) == []
+    assert host_findings.findings(facts) == []
     facts = msgspec.structs.replace(facts, **of_engine(has_nftables=True))
-    assert [one.remedy for one in host.findings(facts)] == ["ufw route allow in on swb+"]
+    assert [one.remedy for one in host_findings.findings(facts)] == ["ufw route allow in on swb+"]
     opened = f"{facts.rules}\n-A ufw-user-forward -i swb+ -j ACCEPT"
-    assert host.findings(msgspec.structs.replace(facts, rules=opened)) == []
+    assert host_findings.findings(msgspec.structs.replace(facts, rules=opened)) == []

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarmd.doctor.look import missing_features
+from swarmd.doctor.collect import missing_features
 
 
 @pytest.mark.parametrize(

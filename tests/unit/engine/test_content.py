@@ -8,10 +8,10 @@ from random import Random
 import pytest
 
 from swarmd.agent.actions import Pull
-from swarmd.daemon.image_pruning import Pruner
 from swarmd.engine import content
 from swarmd.engine.archive import digest_of
 from swarmd.engine.client import DockerEngine
+from swarmd.images.prune import Pruner
 from swarmd.ports import DiskSpace
 from swarmd.ports.engine import EngineImage
 from swarmd.sim.disk import DiskState, SimDisk

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from swarmd.gossip.awareness import WORST_SCORE, Awareness
 from swarmd.gossip.broadcast import Broadcasts
 from swarmd.gossip.messages import MOST_INCARNATION, MOST_META_BYTES, GossipMember, Status
-from swarmd.gossip.patience import BREATH_S, MOST_BREATHS, TOLERANCE_S, Patience
 from swarmd.gossip.probing import RoundRobin, some
 from swarmd.gossip.settings import DEFAULTS
+from swarmd.gossip.stall_clock import BREATH_S, MOST_BREATHS, TOLERANCE_S, Patience
 from swarmd.gossip.suspects import Suspects
 from swarmd.gossip.suspicion import expected_confirmations, shortest_s, timeout_s
 from swarmd.gossip.table import Table

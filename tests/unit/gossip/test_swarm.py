@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from swarmd.gossip.belief import MOST_AHEAD_S
+from swarmd.gossip.incarnations import MOST_AHEAD_S
 from swarmd.gossip.messages import MOST_INCARNATION, MOST_REFUTED, GossipMember, Status
 from tests.unit.gossip.swarm import BEGAN_S, Swarm, address_of
 

@@ -5,13 +5,13 @@ import itertools
 from msgspec.structs import replace
 
 from swarmd.dns.zone import Zones, resolve
-from swarmd.ingress.vip import ContainerRules
+from swarmd.ingress.virtual_ips.rules import ContainerRules
+from swarmd.linux.nft_batch import encode_batch
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.network import with_ipv6
-from swarmd.net.nft_batch import encode_batch
 from tests.planes import CLIENT_3, INGRESS, WEB_1, WEB_2, plane, without_tasks
 from tests.unit.ingress.test_loops import Recorder, task
-from tests.unit.ingress.test_vips import Sender, written
+from tests.unit.ingress.virtual_ips.test_loop import Sender, written
 
 
 def dual_stack(*, has_ipv6_vip: bool = True, **settings: object) -> DataPlane:

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from swarmd.ingress.loop import MeshLoop, leave
-from swarmd.ingress.vips import VipLoop
+from swarmd.ingress.virtual_ips.loop import VipLoop
 from swarmd.model.dataplane import DataPlane, LocalTask
 from swarmd.model.ids import ServiceID, TaskID
 from swarmd.ports import Kernel, Link, PortUser
@@ -459,7 +459,7 @@ async def test_nobody_waits_for_the_table_of_a_container_that_is_gone(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Another node wants to stop a task, just when one of ours has ended by itself."""
-    monkeypatch.setattr("swarmd.ingress.vips.AGAIN_S", 1000.0)
+    monkeypatch.setattr("swarmd.ingress.virtual_ips.loop.AGAIN_S", 1000.0)
     recorder = Recorder()
     recorder.gone = {8}
     vips = VipLoop(kernel(recorder))

@@ -8,13 +8,13 @@ import msgspec
 import pytest
 
 from swarmd.ingress.loop import MeshLoop
-from swarmd.ingress.vips import GATHER_S, REST_S, VipLoop
+from swarmd.ingress.virtual_ips.loop import GATHER_S, REST_S, VipLoop
 from swarmd.model.dataplane import DataPlane
 from swarmd.ports import Kernel
 from swarmd.sim.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, WEB_1, WEB_2, plane, without_tasks
-from tests.unit.daemon.test_plane_changes import meaning
+from tests.unit.dataplane.test_plane_changes import meaning
 from tests.unit.ingress.test_loops import Recorder, task
 from tests.unit.ingress.test_rules import container_rules
 from tests.virtual import in_virtual_time

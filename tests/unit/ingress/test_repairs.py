@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.ingress.loop import PERIOD_S, MeshLoop
-from swarmd.lib.upkeep import Upkeep
+from swarmd.lib.repairs import Upkeep
 from tests.beside import beside
 from tests.planes import plane
 from tests.unit.ingress.test_loops import Recorder, kernel

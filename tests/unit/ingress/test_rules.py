@@ -7,8 +7,8 @@ import pytest
 
 from swarmd.ingress.guards import ipv6_guards
 from swarmd.ingress.published import NONE_TAKEN, Taken
-from swarmd.ingress.vip import ContainerRules
-from swarmd.lib.ruleset import changes
+from swarmd.ingress.virtual_ips.rules import ContainerRules
+from swarmd.linux.ruleset import changes
 from swarmd.model.dataplane import (
     DataPlane,
     LocalTask,

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from swarmd.lib.ruleset import Set, Table
+from swarmd.linux.ruleset import Set, Table
 from swarmd.model.dataplane import Endpoint
 from swarmd.model.ids import TaskID
 from tests.planes import NODES, HostTables, plane

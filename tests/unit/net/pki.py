@@ -3,7 +3,7 @@
 import functools
 
 from swarmd.ca.crypto import X509Crypto
-from swarmd.net.clock import SystemClock
+from swarmd.linux.clock import SystemClock
 from swarmd.ports import CertificateFacts, Credentials, Timestamp
 
 HOUR: Timestamp = 3600 * 1_000_000_000

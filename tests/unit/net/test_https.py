@@ -11,10 +11,10 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from swarmd.ca.cfssl import certificate_in, cross_sign_request, sign_request
 from swarmd.ca.crypto import X509Crypto
-from swarmd.daemon.issuing import Issuing
 from swarmd.errors import InvalidArgumentError, UnavailableError
+from swarmd.linux.clock import SystemClock
+from swarmd.manager.signer import Issuing
 from swarmd.model.cluster import CAConfig, Cluster, ClusterSpec, ExternalCA, JoinSecrets
-from swarmd.net.clock import SystemClock
 from swarmd.net.https import HTTPSigners
 from swarmd.ports import CertificateFacts, Credentials
 from tests.cfssl import CA, serving

@@ -6,12 +6,12 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from swarmd.api.external_ca import prepared
+from swarmd.api.docker.external_ca import prepared
 from swarmd.ca.rotate import Wish
-from swarmd.daemon.issuing import Issuing
 from swarmd.errors import UnavailableError
+from swarmd.linux.clock import SystemClock
+from swarmd.manager.signer import Issuing
 from swarmd.model.cluster import CAConfig, Cluster, ClusterSpec, ExternalCA, JoinSecrets
-from swarmd.net.clock import SystemClock
 from tests.cfssl import CA
 from tests.unit.net.test_https import CRYPTO, FACTS, NOW, ROOT, SHOWN
 

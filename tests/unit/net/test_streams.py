@@ -9,8 +9,8 @@ import pytest
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.net import streams, tls
+from swarmd.net.connection_limits import DEFAULTS, Limits
 from swarmd.net.frames import MAX_FRAME_BYTES
-from swarmd.net.guests import DEFAULTS, Limits
 from swarmd.net.streams import TLSNetwork
 from swarmd.ports import Address, Connection, Credentials, Peer
 from tests.unit.net.pki import HOUR, anonymous, credentials

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from swarmd.ingress.host import HostMesh
 from swarmd.ingress.loop import MeshLoop
-from swarmd.overlay.carry import carry_out, observe
+from swarmd.overlay.apply import carry_out, observe
 from swarmd.overlay.loop import OverlayLoop
 from swarmd.overlay.plan import plan
 from swarmd.overlay.quirks import Quirks, quirks_of

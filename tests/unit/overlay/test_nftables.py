@@ -5,7 +5,7 @@ import pytest
 
 from swarmd.model.dataplane import LocalTask
 from swarmd.model.ids import ServiceID, TaskID
-from swarmd.overlay.carry import carry_out, observe
+from swarmd.overlay.apply import carry_out, observe
 from swarmd.overlay.plan import plan
 from swarmd.overlay.quirks import quirks_of
 from swarmd.wire.bridge import GATEWAY_MODE

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from swarmd.errors import EngineError
 from swarmd.model.dataplane import DataPlane, Endpoint, LocalTask, PlaneNetwork, PlaneNode
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
-from swarmd.overlay.carry import carry_out, leave, observe
-from swarmd.overlay.observe import Observed
+from swarmd.overlay.apply import carry_out, leave, observe
+from swarmd.overlay.observed import Observed
 from swarmd.overlay.plan import Work, mended, plan
 from swarmd.ports import Link, Vxlan
 from tests.planes import INGRESS, NODES, STACK, plane

@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from swarmd.overlay.observe import Observed
+from swarmd.overlay.observed import Observed
 from swarmd.overlay.plan import plan
 from swarmd.overlay.quirks import Quirks, quirks_of
 from tests.planes import plane

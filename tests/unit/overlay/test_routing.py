@@ -6,7 +6,7 @@ from swarmd.model.dataplane import DataPlane, PlaneNetwork
 from swarmd.model.devices import ROUTED_MARK, bridge_name
 from swarmd.model.network import Segment
 from swarmd.model.segments import split
-from swarmd.overlay.observe import Observed
+from swarmd.overlay.observed import Observed
 from swarmd.overlay.routing import _rule_number, refused_segments, rules
 from swarmd.ports import Link
 

@@ -3,14 +3,14 @@
 import msgspec
 import pytest
 
-from swarmd.lib.ruleset import changes
+from swarmd.linux.ruleset import changes
 from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork, PlaneNode
 from swarmd.model.devices import tunnel_address
 from swarmd.model.ids import NetworkID, NodeID
-from swarmd.overlay.observe import Observed
-from swarmd.overlay.peers import STALE_S, Peers
+from swarmd.overlay.observed import Observed
 from swarmd.overlay.plan import CANNOT_ENCRYPT, plan
 from swarmd.overlay.tunnel import Tunnel, encrypted_vnis, link_mtu, rules
+from swarmd.overlay.tunnel_peers import STALE_S, Peers
 from swarmd.ports import Kernel, Link, Vxlan
 
 ONE, TWO, THREE = (NodeID(f"node{n}") for n in (1, 2, 3))

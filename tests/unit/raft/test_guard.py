@@ -3,9 +3,9 @@
 import hashlib
 
 from swarmd.raft import messages as m
-from swarmd.raft.image import FORMAT, Head, encode_head, join
 from swarmd.raft.interface import ContradictionError, RaftID
 from swarmd.raft.membership import Configuration
+from swarmd.raft.snapshot import FORMAT, Head, encode_head, join
 from tests.sim.raft.script import drain, elect, rounds
 from tests.sim.raft.world import World
 from tests.unit.raft.memory import raises

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.ca.crypto import X509Crypto
-from swarmd.net.disk import FileDisk
+from swarmd.linux.disk import FileDisk
 from swarmd.raft.interface import CorruptError, JournalError
 from swarmd.raft.journal import FIRST_BATCH, HEAD_BYTES
 from swarmd.raft.journalfile import PREFIX, JournalFile, NoSpaceError
@@ -330,7 +330,7 @@ def test_no_batch_goes_to_a_segment_that_a_failed_reseal_replaced(
     ):
         log = Log()
         journal.write(log.take(), bytes(16))
-        monkeypatch.setattr("swarmd.net.disk._sync_folder", fail)
+        monkeypatch.setattr("swarmd.linux.disk._sync_folder", fail)
         with pytest.raises((OSError, JournalError)):
             journal.reseal(FIRST)
         log.add(b"\0command", 1, 1)

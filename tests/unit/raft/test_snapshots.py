@@ -9,13 +9,13 @@ import pytest
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import WireError
-from swarmd.raft.image import FORMAT, Head, encode_head, head_of, join, slices
 from swarmd.raft.interface import CorruptError, RaftConfig, RaftID
 from swarmd.raft.membership import Configuration
 from swarmd.raft.messages import Piece
 from swarmd.raft.reconcile import reconcile
 from swarmd.raft.records import Log
 from swarmd.raft.seal import KeySealer, Sealer
+from swarmd.raft.snapshot import FORMAT, Head, encode_head, head_of, join, slices
 from swarmd.raft.snapshotfile import NAME, SnapshotWriter, read_snapshot, write_image
 from swarmd.raft.transfers import Transfers
 from tests.unit.raft.cluster import Cluster, PlainSealer

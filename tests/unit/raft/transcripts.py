@@ -4,8 +4,8 @@ import collections
 
 from swarmd.raft import messages as m
 from swarmd.raft.interface import RaftID
-from swarmd.raft.kernel import Outcome
 from swarmd.raft.membership import Change
+from swarmd.raft.syncobj import Outcome
 from tests.sim.raft.runs import heal
 from tests.sim.raft.script import drain, elect, flush, held, ids, pump, rounds, spin
 from tests.sim.raft.world import World

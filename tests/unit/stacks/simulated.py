@@ -12,10 +12,11 @@ from typing import Any
 import pytest
 
 from swarmd.api import message, respond, routes
-from swarmd.cli import stack_wait, wait
+from swarmd.cli import wait
 from swarmd.cli.client import ApiError, Client, Response
+from swarmd.cli.commands.stack import wait as stack_wait
 from swarmd.cli.main import run
-from swarmd.cli.planned import JsonResponse
+from swarmd.cli.plan.client import JsonResponse
 from swarmd.errors import SwarmError
 from swarmd.model.spec import ServiceSpec
 from swarmd.sim.client import answer

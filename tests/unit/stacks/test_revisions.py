@@ -3,15 +3,15 @@
 import pytest
 from msgspec.structs import replace
 
-from swarmd.api.decide_cleanup import REMOVED_FOR, cleanup
-from swarmd.dispatcher.stacks.content import forked
-from swarmd.dispatcher.stacks.recording import KEPT
+from swarmd.api.writes.cleanup import REMOVED_FOR, cleanup
 from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.sim.engine_state import BROKEN
+from swarmd.stacks.content import forked
+from swarmd.stacks.recording import KEPT
 from swarmd.store.apply import restore, snapshot
 from swarmd.store.entry import PutCluster
-from tests.unit.api_nouns.parts import Api, FakeCluster, service
+from tests.unit.api.fake_cluster import Api, FakeCluster, service
 from tests.unit.stacks.simulated import Shop
 
 WITH_CONFIG = {"web": {"configs": ["page"]}}
@@ -61,7 +61,9 @@ def test_a_deployment_that_is_refused_halfway_has_failed(shop: Shop) -> None:
 
 
 def test_an_automatic_rollback_is_a_revision(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("swarmd.cli.stack_deploy.tagged", lambda spec: spec)  # BROKEN has no tag
+    monkeypatch.setattr(
+        "swarmd.cli.commands.stack.deploy.tagged", lambda spec: spec
+    )  # BROKEN has no tag
     shop.deploy({"web": {}})
     shop.wait(5)
     good = shop.state()

@@ -90,8 +90,8 @@ def test_a_retry_gets_the_first_answer(shop: Shop) -> None:
 
 
 def test_plans_are_bounded_and_expire(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("swarmd.api.saved_plans.LIFETIME", 3 * SECOND)
-    monkeypatch.setattr("swarmd.api.saved_plans.KEPT", 2)
+    monkeypatch.setattr("swarmd.api.extensions.saved_plans.LIFETIME", 3 * SECOND)
+    monkeypatch.setattr("swarmd.api.extensions.saved_plans.KEPT", 2)
     for _ in range(3):
         shop.plan(THREE)
     assert len(shop.view.plans()) == 2

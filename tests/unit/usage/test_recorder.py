@@ -3,9 +3,9 @@
 import pytest
 
 from swarmd.errors import WireError
+from swarmd.model.usage import POINTS, STEP_S, Load, Series
 from swarmd.ports import Reading
 from swarmd.usage.recorder import MOST_IDLE, Recorder, Sample, TaskReading
-from swarmd.usage.reports import POINTS, STEP_S, Load, Series
 from swarmd.wire.packed import pack, unpack
 
 

@@ -1,0 +1,131 @@
+"""The cluster's part of `/networks`, behind `api.proxy.networks`."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.docker.network_members import members
+from swarmd.api.leader import Forwarder
+from swarmd.api.listing import encoded_list
+from swarmd.api.message import Request, Response
+from swarmd.api.proxy.network_views import SERVICE_NETWORKS
+from swarmd.api.read import read_json
+from swarmd.api.writes import network as decide_network
+from swarmd.defaults import DEPLOYMENT_HEADER
+from swarmd.errors import NotManagerError
+from swarmd.model.dataplane import PlaneNetwork
+from swarmd.model.network import ENCRYPTED, IPAMConfig, Network, NetworkSpec
+from swarmd.wire.network import decode_create, encode, encode_predefined
+
+
+async def list_(call: Call) -> Response:
+    """List the cluster's networks.
+
+    A client that looks up a network for a service passes `scope=swarm`.  The list then includes the
+    engine's predefined networks, which every node has.
+    """
+    version = call.request.version
+    networks = call.view.networks().values()
+    found = (encode(network, version, _members(call, network)) for network in networks)
+    cluster = call.view.cluster
+    if cluster is None or call.request.query.get("scope") != "swarm":
+        return await encoded_list(found)
+    created_at = cluster.meta.created_at
+    every_engines = (encode_predefined(name, created_at, version) for name in SERVICE_NETWORKS)
+    return await encoded_list((*found, *every_engines))
+
+
+def _members(call: Call, network: Network) -> Mapping[str, Any]:
+    """Of the one that is inspected."""
+    reference = call.request.params.get("id", "")
+    if not reference or not (network.spec.name == reference or network.id.startswith(reference)):
+        return {}
+    return members(call.view, network.id, is_verbose=call.request.flag("verbose"))
+
+
+async def create(call: Call) -> Response:
+    """Create a network, and respond 201 with its id, which derives from the request id."""
+    version = call.request.version
+    spec = read_json(
+        call.request, lambda body: decode_create(body, version), NetworkSpec(name="", labels={})
+    )
+    decide_network.check(spec)
+    warning = decide_network.warning(call.view, call.request_id, spec)
+    await call.write(decide_network.create(call.request_id, spec))
+    identity = decide_network.network_id(call.request_id)
+    return respond.json({"Id": identity, "Warning": warning}, status=201)
+
+
+async def remove(call: Call) -> Response:
+    """Remove a network (204), unless it is in use."""
+    await call.write(decide_network.remove(call.request.params["id"]))
+    return respond.empty(204)
+
+
+#: Not names of routes: reached through `ForwardedNetworks`, here or at the leader.
+HANDLERS: Mapping[str, CallHandler] = {
+    "cluster_network_list": list_,
+    "cluster_network_create": create,
+    "cluster_network_remove": remove,
+}
+
+#: Handlers for dry runs, which call no engine; keyed by the route names of `api.proxy.networks`.
+PLANNED: Mapping[str, CallHandler] = {"network_create": create}
+
+
+class ForwardedNetworks:
+    """`api.proxy.networks.ClusterNetworks`, by way of the leader."""
+
+    def __init__(self, forwarder: Forwarder, here: Callable[[], Sequence[PlaneNetwork]]) -> None:
+        self._forwarder, self._here = forwarder, here
+
+    async def list(self, request: Request) -> Sequence[bytes]:
+        """As `ClusterNetworks.list`; a worker knows those in which it has tasks."""
+        try:
+            answer = await self._forwarder.run("cluster_network_list", _without_body(request))
+        except NotManagerError:
+            here = self._here()
+            if not here:
+                raise
+            return [encode(as_told(network), request.version) for network in here]
+        assert isinstance(answer.body, bytes)
+        return [bytes(one) for one in msgspec.json.decode(answer.body, type=list[msgspec.Raw])]
+
+    async def create(self, request: Request) -> Response:
+        """As `ClusterNetworks.create`."""
+        return await self._forwarder.run("cluster_network_create", request)
+
+    async def remove(self, network_id: str, request: Request) -> Response:
+        """As `ClusterNetworks.remove`."""
+        asked = msgspec.structs.replace(_without_body(request), params={"id": network_id})
+        return await self._forwarder.run("cluster_network_remove", asked)
+
+
+def _without_body(request: Request) -> Request:
+    """Asked on behalf of another request, possibly several times: neither its body nor its id."""
+    kept = {name: value for name, value in request.headers.items() if name == DEPLOYMENT_HEADER}
+    return msgspec.structs.replace(request, body=b"", headers=kept)
+
+
+def as_told(network: PlaneNetwork) -> Network:
+    """Build a network record from the data plane, which lacks the user's labels and most options."""
+    more = (segment.subnets[0] for segment in network.segments[1:])
+    return Network(
+        id=network.id,
+        spec=NetworkSpec(
+            name=network.name,
+            labels={},
+            internal=network.is_internal,
+            attachable=network.is_attachable,
+            ingress=network.is_ingress,
+            driver=network.driver,
+            options={ENCRYPTED: ""} if network.is_encrypted else {},
+            enable_ipv6=any(":" in subnet for subnet in network.subnets),
+        ),
+        vni=network.vni,
+        more_vnis=tuple(segment.vni for segment in network.segments[1:]),
+        subnets=tuple(IPAMConfig(subnet=subnet) for subnet in (*network.subnets, *more)),
+    )

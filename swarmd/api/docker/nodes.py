@@ -1,0 +1,104 @@
+"""`/nodes`: list, inspect, update, remove; and `/swarmd/versions`."""
+
+from collections.abc import Iterator, Mapping
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler, Cluster
+from swarmd.api.extensions.leadership import await_managers
+from swarmd.api.listing import encoded_list
+from swarmd.api.message import Handler, Request, Response
+from swarmd.api.read import Filters, read_filters, read_json, read_object_version
+from swarmd.api.writes import node as decide_node
+from swarmd.dispatcher.nodes import left
+from swarmd.model.features import RELEASES
+from swarmd.model.node import NodeDescription
+from swarmd.store.entry import level_of
+from swarmd.store.find import find_node
+from swarmd.wire.filters import NODE_KEYS, check_node_filters, node_matches
+from swarmd.wire.node import decode_spec, encode
+
+
+async def list_(call: Call) -> Response:
+    """List the nodes that match the filters."""
+    filters = read_filters(call.request, NODE_KEYS)
+    check_node_filters(filters)
+    return await encoded_list(_matching(call, filters))
+
+
+def _matching(call: Call, filters: Filters) -> Iterator[bytes | None]:
+    managers, root = call.cluster.manager_statuses(), _root(call)
+    for node in call.view.nodes().values():
+        yield encode(node, managers.get(node.id), root) if node_matches(node, filters) else None
+
+
+def _root(call: Call) -> str:
+    return call.view.cluster.root_certificate if call.view.cluster else ""
+
+
+async def inspect(call: Call) -> Response:
+    """One node, by id, host name or prefix of an id."""
+    node = find_node(call.view, call.request.params["id"])
+    manager = call.cluster.manager_statuses().get(node.id)
+    return respond.encoded(encode(node, manager, _root(call)))
+
+
+async def update(call: Call) -> Response:
+    """Update a node's labels, availability and role."""
+    version = read_object_version(call.request, "node")
+    spec = read_json(call.request, decode_spec, None) or decode_spec(b"{}")
+    reference = call.request.params["id"]
+    managers = await await_managers(
+        call.cluster, lambda seen: decide_node.lacks_managers(call.view, reference, spec, seen)
+    )
+    await call.write(decide_node.update(reference, version, spec, managers))
+    return respond.empty()
+
+
+async def remove(call: Call) -> Response:
+    """Remove a worker that is down, or any worker with `force`."""
+    force = call.request.flag("force")
+    await call.write(decide_node.remove(call.request.params["id"], force=force))
+    return respond.empty()
+
+
+async def leave(call: Call) -> Response:
+    """Record that the node in the query has left, as the leader would.  Only for plans."""
+    node = find_node(call.view, call.request.query.get("node", ""))
+    await call.write(lambda view, now: left(view, node.id, now))
+    return respond.empty()
+
+
+def versions(cluster: Cluster) -> Mapping[str, Handler]:
+    """The handler that lists each node's swarmd version, by its route's name.
+
+    It reads this manager's own records: in an upgrade, the leader is often too old to answer.
+    """
+
+    async def handle(_: Request) -> Response:
+        cluster.require_manager()
+        view = cluster.view()
+        nodes = {
+            node.id: {"Version": _version(node.description), "FeatureLevel": node.feature_level}
+            for node in view.nodes().values()
+            if node.description is not None
+        }
+        return respond.json({"FeatureLevel": level_of(view.cluster), "Nodes": nodes})
+
+    return {"node_versions": handle}
+
+
+def _version(description: NodeDescription) -> str:
+    """Where the record has no version, the feature level gives all but the patch number."""
+    release = RELEASES.get(description.feature_level)
+    return description.swarmd_version or (f"{release}.x" if release else "")
+
+
+#: Handlers that stand in for a node's own in a plan.
+PLANNED: Mapping[str, CallHandler] = {"swarm_leave": leave}
+
+HANDLERS: Mapping[str, CallHandler] = {
+    "node_list": list_,
+    "node_inspect": inspect,
+    "node_update": update,
+    "node_remove": remove,
+}

@@ -1,0 +1,108 @@
+"""`/secrets` and `/configs`: create, list, inspect, update, remove."""
+
+from collections.abc import Iterator, Mapping
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.listing import encoded_list
+from swarmd.api.message import Response
+from swarmd.api.read import Filters, read_filters, read_json, read_object_version
+from swarmd.api.writes import payload as decide_payload
+from swarmd.errors import BadRequestError
+from swarmd.model.ids import ConfigID, SecretID
+from swarmd.model.payload import KEY_BYTES, Config, Payload, PayloadSpec, Secret, seal
+from swarmd.ports import Crypto
+from swarmd.store.entry import Kind
+from swarmd.store.find import find_payload
+from swarmd.store.view import View
+from swarmd.wire.filters import PAYLOAD_KEYS, payload_matches
+from swarmd.wire.payload import Asked, decode_spec, encode
+
+_TEMPLATING_SINCE = (1, 37)
+
+
+class Payloads:
+    """The handlers of one kind: of secrets, or of configs."""
+
+    def __init__(self, kind: Kind, crypto: Crypto) -> None:
+        self._kind, self._crypto = kind, crypto
+
+    def handlers(self) -> Mapping[str, CallHandler]:
+        """The handlers by route name."""
+        return {
+            f"{self._kind}_list": self._list,
+            f"{self._kind}_create": self._create,
+            f"{self._kind}_inspect": self._inspect,
+            f"{self._kind}_update": self._update,
+            f"{self._kind}_remove": self._remove,
+        }
+
+    async def _list(self, call: Call) -> Response:
+        """All names that match, each with its newest revision."""
+        filters = read_filters(call.request, PAYLOAD_KEYS)
+        return await encoded_list(self._matching(call.view, filters))
+
+    def _matching(self, view: View, filters: Filters) -> Iterator[bytes | None]:
+        payloads: Mapping[SecretID, Secret] | Mapping[ConfigID, Config]
+        payloads = view.secrets() if self._kind is Kind.SECRET else view.configs()
+        for payload in payloads.values():
+            is_shown = payload_matches(payload, filters) and view.newest(payload).id == payload.id
+            yield encode(payload) if is_shown else None
+
+    async def _create(self, call: Call) -> Response:
+        """201 with the id, which follows from the request."""
+        asked = self._read(call)
+        decide_payload.check(self._kind, asked)
+        created = self._made(call, asked)
+        await call.write(decide_payload.create(self._kind, created))
+        return respond.json({"ID": created.id}, status=201)
+
+    async def _inspect(self, call: Call) -> Response:
+        """One by id, name or prefix of an id; an older revision by its id."""
+        payload = find_payload(call.view, self._kind, call.request.params["id"])
+        return respond.encoded(encode(payload))
+
+    async def _update(self, call: Call) -> Response:
+        """New labels, or new data under the same name."""
+        version = self._version(call)
+        asked = self._read(call)
+        decide_payload.check_update(self._kind, asked)
+        wanted = self._made(call, asked)
+        reference = call.request.params["id"]
+        await call.write(
+            decide_payload.update(self._kind, reference, version, wanted, self._crypto)
+        )
+        return respond.empty()
+
+    async def _remove(self, call: Call) -> Response:
+        """204; refused while a service uses it."""
+        await call.write(decide_payload.remove(self._kind, call.request.params["id"]))
+        return respond.empty(204)
+
+    def _version(self, call: Call) -> int:
+        try:
+            return read_object_version(call.request, self._kind)
+        except BadRequestError as error:
+            # Docker says less of it here than elsewhere.
+            raise BadRequestError(f"invalid {self._kind} version") from error
+
+    def _read(self, call: Call) -> Asked:
+        nothing = Asked(spec=PayloadSpec(name="", labels={}))
+        asked = read_json(call.request, decode_spec, nothing)
+        version = call.request.version
+        if asked.spec.templating is not None and version < _TEMPLATING_SINCE:
+            raise BadRequestError(
+                f"{self._kind} templating is not supported on the specified API version: {version}"
+            )
+        return asked
+
+    def _made(self, call: Call, asked: Asked) -> Payload:
+        """A revision as the client describes it; a secret is sealed before anybody else sees it."""
+        identity = decide_payload.payload_id(self._kind, call.request_id)
+        if self._kind is Kind.CONFIG:
+            return Config(id=ConfigID(identity), spec=asked.spec, data=asked.data)
+        if not asked.data:
+            return Secret(id=SecretID(identity), spec=asked.spec)
+        key = call.cluster.token(KEY_BYTES)
+        sealed = seal(self._crypto, key, asked.data)
+        return Secret(id=SecretID(identity), spec=asked.spec, sealed=sealed, key=key)

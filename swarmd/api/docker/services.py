@@ -1,0 +1,299 @@
+"""`/services`: create, list, inspect, update, remove."""
+
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.listing import encoded_list
+from swarmd.api.message import Request, Response
+from swarmd.api.read import Filters, read_filters, read_json, read_object_version
+from swarmd.api.writes import payload_refs as decide_payload_refs
+from swarmd.api.writes import service as decide_service
+from swarmd.dispatcher.control.jobs import is_before_its_first_run
+from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
+from swarmd.dispatcher.control.versions import last_good, previous
+from swarmd.errors import InvalidArgumentError, UnclassifiedError
+from swarmd.model.autoscale import policy_of
+from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
+from swarmd.model.node import NodeState
+from swarmd.model.pitfalls import pitfalls
+from swarmd.model.port_addresses import opened
+from swarmd.model.schedule import is_scheduled, schedule_of
+from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import autoscaled_hint
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.spec_size import body_problem, size_problem
+from swarmd.model.task import TaskState
+from swarmd.model.validate import check_service, normalised
+from swarmd.store.find import find_service
+from swarmd.store.view import View
+from swarmd.wire.container import check_templates
+from swarmd.wire.filters import SERVICE_KEYS, service_matches
+from swarmd.wire.service import ServiceCounts, decode_spec, encode, with_defaults
+
+
+async def create(call: Call) -> Response:
+    """Create a service (201).  Its id derives from the request id, so a retry is safe."""
+    request = call.request
+    spec = _read_spec(request)
+    # Checked with a name, though the one that it gets is chosen where the others are known.
+    invented = invented_name(call.request_id, 0)
+    _check(msgspec.structs.replace(spec, name=spec.name or invented))
+    await call.write(decide_service.create(call.request_id, spec, _registry_auth(request)))
+    identity = decide_service.service_id(call.request_id)
+    warnings = [*pitfalls(spec), *_first_run(call, identity)]
+    return respond.json({"ID": identity, "Warnings": warnings or None}, status=201)
+
+
+def _first_run(call: Call, identity: str) -> list[str]:
+    """What the client of a scheduled job should know: nothing runs before it is due."""
+    view = call.view
+    service = view.service(identity)
+    plan = None if service is None else schedule_of(view.spec(service).labels)
+    if service is None or service.job is None or plan is None:
+        return []
+    due = plan.next_after(service.job.started_at)
+    if due is None:  # the zone's rules have changed, so that it skips all the times
+        return [f"no run of {service.name} is due any more in {plan.zone}: choose another hour"]
+    return [f"the first run of {service.name} is due at {plan.told(due)}{_wait(call.request)}"]
+
+
+def _wait(request: Request) -> str:
+    """For the docker command alone, which does not know that a job may run later."""
+    is_docker = request.header("User-Agent").startswith("Docker-Client/")
+    return "; the docker command waits for it unless you add --detach" if is_docker else ""
+
+
+async def inspect(call: Call) -> Response:
+    """One service, by id, name or prefix of an id."""
+    service = find_service(call.view, call.request.params["id"])
+    fill = call.request.flag("insertDefaults")
+    return respond.encoded(_encode(call.view, service, fill_defaults=fill))
+
+
+async def list_(call: Call) -> Response:
+    """List the services that match the filters, with task counts if requested."""
+    filters = read_filters(call.request, SERVICE_KEYS)
+    with_status = call.request.flag("status") and call.request.version >= (1, 41)
+    return await encoded_list(_matching(call.view, filters, with_status=with_status))
+
+
+def _matching(view: View, filters: Filters, *, with_status: bool) -> Iterator[bytes | None]:
+    for service in view.services().values():
+        if service_matches(service, view.spec(service), filters):
+            counts = counted(view, service) if with_status else None
+            yield _encode(view, service, counts=counts)
+        else:
+            yield None
+
+
+async def update(call: Call) -> Response:
+    """Update a service's spec, unless it has changed since the client read it."""
+    request = call.request
+    version = read_object_version(request, "service")
+    spec = _read_spec(request)
+    is_rollback = _is_rollback(request)
+    auth_from = request.query.get("registryAuthFrom", "") or "spec"
+    if auth_from not in ("spec", "previous-spec"):
+        raise UnclassifiedError("unsupported registryAuthFrom value")
+    view = call.view
+    service = view.service_named(spec.name)
+    stored = view.spec(service) if service else None
+    if not is_rollback:
+        _check(spec, stored)
+    elif not size_problem(spec):  # the client sends the current spec, which may predate the limits
+        check_service(spec, stored)
+    warnings = (
+        _untried_previous(view, service)
+        if is_rollback
+        else [*pitfalls(spec), *_ignored_replicas(view, service, spec)]
+    )
+    before = previous(view, service) if service and is_rollback else None
+    if service:
+        warnings += opened(view.spec(service), before.spec if before else spec)
+    reference = request.params["id"]
+    decide = (
+        decide_service.roll_back(reference, version)
+        if is_rollback
+        else decide_service.update(
+            reference, version, spec, _registry_auth(request), auth_from=auth_from
+        )
+    )
+    await call.write(decide)
+    warnings += _no_run(call, service)
+    return respond.json({"Warnings": warnings or None})
+
+
+def _untried_previous(view: View, service: Service | None) -> list[str]:
+    """A warning for a client that rolls back to a spec which has never worked."""
+    before, good = (previous(view, service), last_good(view, service)) if service else (None, None)
+    if not (service and before and good and before.is_untried) or is_scheduled(before.spec.labels):
+        return []
+    warning = (
+        f"the previous spec of {service.name} has never worked. To return to the last one that did "
+        f"({short_image(good.spec.image)}): swarmd service rollback --last-good {service.name}"
+    )
+    return [warning]
+
+
+async def roll_back(call: Call) -> Response:
+    """Return a service to its last good version."""
+    version = read_object_version(call.request, "service")
+    service = find_service(call.view, call.request.params["id"])
+    good = last_good(call.view, service)
+    warnings = opened(call.view.spec(service), good.spec) if good else []
+    await call.write(decide_service.return_to_last_good(service.id, version))
+    return respond.json({"Warnings": warnings or None})
+
+
+async def versions(call: Call) -> Response:
+    """A service's current, previous and last good version; null for one that it lacks."""
+    view = call.view
+    service = find_service(view, call.request.params["id"])
+    found = {
+        "Current": view.current(service),
+        "Previous": previous(view, service),
+        "LastGood": last_good(view, service),
+    }
+    return respond.json({name: one and _version(one) for name, one in found.items()})
+
+
+def _version(stored: StoredSpec) -> Mapping[str, object]:
+    return {
+        "Number": stored.version,
+        "Image": stored.spec.image,
+        "Digest": stored.digest,
+        "LocalImages": stored.local_images,
+        "HasWorked": None if stored.proven_at is None else bool(stored.proven_at),
+    }
+
+
+def _no_run(call: Call, before: Service | None) -> list[str]:
+    """What the client of a job without a schedule and without a run should know."""
+    service = call.view.service(before.id) if before else None
+    if not (service and service.job and service.job.awaits_run):
+        return []
+    run = f"`swarmd service run {service.name}`"
+    return [f"the job has no schedule: nothing runs until {run}{_wait(call.request)}"]
+
+
+def _ignored_replicas(view: View, service: Service | None, sent: ServiceSpec) -> list[str]:
+    """A warning for a client that tries to scale an autoscaled service."""
+    if not (service and policy_of(view.spec(service)) and policy_of(sent)):
+        return []
+    is_redeployed = NAMESPACE_LABEL in sent.labels and sent.replicas == view.spec(service).replicas
+    if is_redeployed or sent.replicas == view.scaled_spec(service).replicas:
+        return []
+    return [f"the number of replicas is ignored: {autoscaled_hint(service.name)}"]
+
+
+def _is_rollback(request: Request) -> bool:
+    match request.query.get("rollback", ""):
+        case "" | "none":
+            return False
+        case "previous":
+            return True
+        case other:
+            raise UnclassifiedError(f"unrecognized rollback option {other}")
+
+
+async def remove(call: Call) -> Response:
+    """Remove a service at once.  Its tasks stop afterwards."""
+    await call.write(decide_service.remove(call.request.params["id"]))
+    return respond.empty()
+
+
+HANDLERS: Mapping[str, CallHandler] = {
+    "service_list": list_,
+    "service_create": create,
+    "service_inspect": inspect,
+    "service_update": update,
+    "service_remove": remove,
+    "service_rollback": roll_back,
+    "service_versions": versions,
+}
+
+
+def _read_spec(request: Request) -> ServiceSpec:
+    version = request.version
+
+    def read(body: bytes) -> ServiceSpec:
+        if problem := body_problem(body):
+            raise InvalidArgumentError(problem)
+        return normalised(decode_spec(body, version))
+
+    return read_json(request, read, None) or read(b"{}")
+
+
+def _check(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
+    check_service(spec, stored)
+    decide_payload_refs.check_form(spec)
+    check_templates(spec)
+
+
+def _registry_auth(request: Request) -> str:
+    """As it came, in base64: agents hand it to their engines, which read it."""
+    return request.header("X-Registry-Auth")
+
+
+def _encode(
+    view: View,
+    service: Service,
+    *,
+    fill_defaults: bool = False,
+    counts: ServiceCounts | None = None,
+) -> bytes:
+    spec = view.scaled_spec(service)
+    before = previous(view, service)
+    return encode(
+        service,
+        with_defaults(spec) if fill_defaults else spec,
+        None if before is None else before.spec,
+        view.networks(),
+        counts,
+    )
+
+
+def counted(view: View, service: Service) -> ServiceCounts:
+    """Count a service's running and desired tasks, and a job's completed slots."""
+    if service.job is None:
+        return _serving(view, service)
+    clean = Cleanliness(view, service)
+    tasks = [task for task in view.tasks_of(service.id).values() if clean.is_clean(task)]
+    done = {key_of(task) for task in tasks if task.has_completed}
+    left = {key_of(task) for task in tasks if task.is_wanted} - done
+    failed = {key_of(t) for t in tasks if t.has_failed}
+    mode = view.spec(service).mode.replicated_job
+    return ServiceCounts(
+        running_tasks=sum(task.is_running and task.is_wanted for task in tasks),
+        desired_tasks=len(left) if mode is None else mode.max_concurrent or 0,
+        completed_tasks=len(done),
+        job_state=_job_state(view, service, failed - done, left) or msgspec.UNSET,
+    )
+
+
+def _job_state(view: View, service: Service, failed: set[SlotKey], left: set[SlotKey]) -> str:
+    if is_before_its_first_run(view, service):
+        return "not run yet"
+    if failed:
+        return "retrying" if failed <= left else "failed"
+    return ""
+
+
+def _serving(view: View, service: Service) -> ServiceCounts:
+    """How many tasks run, and how many are to run: of a global service, one a live node has."""
+    running = wanted = 0
+    for task in view.tasks_of(service.id).values():
+        if task.desired_state is not TaskState.RUNNING:
+            continue
+        running += task.is_running
+        node = view.node(task.node_id)
+        wanted += node is not None and node.status.state is not NodeState.DOWN
+    slots = view.scaled_spec(service).slots
+    return ServiceCounts(
+        running_tasks=running,
+        desired_tasks=wanted if slots is None else slots,
+        missing_metric=(service.scaling and service.scaling.problem) or msgspec.UNSET,
+    )

@@ -1,0 +1,197 @@
+"""`/swarm`: init, join, unlock and leave, which the local node answers."""
+
+import ipaddress
+from collections.abc import Mapping
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.cluster import Cluster
+from swarmd.api.message import Handler, Request, Response
+from swarmd.api.read import read_json
+from swarmd.api.writes import swarm as decide_swarm
+from swarmd.api.writes.subnet_checks import check_ipv6_pool
+from swarmd.ca.locks import parse_unlock_key
+from swarmd.ca.rotate import KEY_ALONE
+from swarmd.errors import (
+    BadRequestError,
+    ConflictError,
+    InvalidArgumentError,
+    SwarmError,
+    UnavailableError,
+    UnclassifiedError,
+    UnsupportedError,
+)
+from swarmd.model.cluster import ClusterSpec
+from swarmd.wire.codec import decode
+from swarmd.wire.errors import IN_SWARM, message_of
+from swarmd.wire.swarm import (
+    InitRequest,
+    JoinRequest,
+    SpecChange,
+    UnlockRequest,
+    decode_init,
+    update_after_recovery,
+)
+
+_NOT_IN_SWARM = "This node is not part of a swarm"
+_LOCKED = (
+    "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this message."
+)
+_LEAVING = "You are attempting to leave the swarm on a node that is participating as a manager. "
+_LAST = (
+    "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this "
+    "message. "
+)
+_RESTORE = (
+    "The only way to restore a swarm that has lost consensus is to reinitialize it with "
+    "`--force-new-cluster`. Use `--force` to suppress this message."
+)
+_CONSENSUS = "Doing so may lose the consensus of your cluster. " + _RESTORE
+_EXTERNAL_CA_LATER = (
+    "a new swarm needs the key of its root certificate, and cannot begin with an external CA: "
+    "after `swarm init`, run `swarm ca --rotate --ca-cert FILE --external-ca ...`"
+)
+_SETTINGS_STAY = (
+    "the swarm is recovered, but its settings were not changed: {}. Change them with `swarm update`"
+)
+_PORTS = range(1024, 49152)
+_MAX_SUBNET_SIZE = 29
+
+
+class SwarmHandlers:
+    """Handlers for swarm init, join, unlock and leave."""
+
+    def __init__(self, cluster: Cluster, update: Handler) -> None:
+        self._cluster = cluster
+        #: answers `POST /swarm/update`
+        self._update = update
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """The handlers by route name."""
+        return {
+            "swarm_init": self.init,
+            "swarm_join": self.join,
+            "swarm_leave": self.leave,
+            "swarm_unlock": self.unlock,
+        }
+
+    async def init(self, request: Request) -> Response:
+        """Create a swarm, or recover this manager's swarm.  Responds with this node's id."""
+        asked, change = read_json(request, decode_init, decode_init(b"{}"))
+        is_in_swarm = self._cluster.standing().state != "inactive"
+        if not asked.force_new_cluster:
+            self._require_outside()
+        elif self._cluster.standing().state == "locked":
+            self._cluster.require_manager()
+        _check_settings(asked.spec)
+        if asked.data_path_port and asked.data_path_port not in _PORTS:
+            raise BadRequestError(
+                f"Datapath port number is not in valid range (1024-49151) : {asked.data_path_port}"
+            )
+        _check_pools(asked.default_addr_pool, asked.subnet_size)
+        if not is_in_swarm:
+            _check_root(asked)
+        node_id = await self._cluster.init(asked)
+        if is_in_swarm:
+            await self._change_settings(request, change)
+        return respond.json(node_id)
+
+    async def _change_settings(self, request: Request, change: SpecChange) -> None:
+        """Update the recovered swarm with the settings that the request names."""
+        cluster = self._cluster.view().cluster
+        assert cluster is not None
+        if body := update_after_recovery(change, cluster.spec):
+            query = {"version": str(cluster.meta.version)}
+            try:
+                await self._update(msgspec.structs.replace(request, query=query, body=body))
+            except SwarmError as error:
+                raise UnclassifiedError(_SETTINGS_STAY.format(message_of(error))) from error
+
+    async def join(self, request: Request) -> Response:
+        """Join the swarm of the managers named, in the role that the token is for."""
+        asked = read_json(request, lambda body: decode(body, JoinRequest), JoinRequest())
+        self._require_outside()
+        if not asked.remote_addrs:
+            raise BadRequestError("at least 1 RemoteAddr is required to join")
+        if not asked.join_token:
+            raise BadRequestError("A valid join token is necessary to join this cluster")
+        await self._cluster.join(asked)
+        return respond.empty()
+
+    async def leave(self, request: Request) -> Response:
+        """Leave the swarm.  A manager needs `force`, because the swarm's state may be lost."""
+        standing = self._cluster.standing()
+        if standing.state == "inactive":
+            raise UnavailableError(_NOT_IN_SWARM)
+        if standing.state == "locked" and not request.flag("force"):
+            raise UnavailableError(_LOCKED)
+        if (standing.is_manager or standing.has_log) and not request.flag("force"):
+            raise UnavailableError(_LEAVING + self._what_is_lost())
+        await self._cluster.leave()
+        return respond.empty()
+
+    async def unlock(self, request: Request) -> Response:
+        """Unlock this manager with the unlock key."""
+        asked = read_json(request, lambda body: decode(body, UnlockRequest), UnlockRequest())
+        if self._cluster.standing().state != "locked":
+            self._cluster.require_manager()
+            raise ConflictError("swarm is not locked")
+        await self._cluster.unlock(parse_unlock_key(asked.unlock_key))
+        return respond.empty()
+
+    def _require_outside(self) -> None:
+        if self._cluster.standing().state != "inactive":
+            raise UnavailableError(IN_SWARM)
+
+    def _what_is_lost(self) -> str:
+        """What Docker says of the managers that would remain."""
+        statuses = self._cluster.manager_statuses().values()
+        reachable = sum(status.is_reachable for status in statuses)
+        unreachable = len(statuses) - reachable
+        if not reachable:  # the store is older than this manager's own membership
+            return _CONSENSUS
+        if len(statuses) <= 1:
+            return _LAST
+        if reachable - 2 <= unreachable:
+            return (
+                f"Removing this node leaves {reachable - 1} managers out of {len(statuses)}. "
+                "Without a Raft quorum your swarm will be inaccessible. " + _RESTORE
+            )
+        return _CONSENSUS
+
+
+def _check_root(asked: InitRequest) -> None:
+    """Raise unless a new swarm can sign its first certificate itself."""
+    if asked.spec.ca_config.external_cas or (asked.root_certificate and not asked.root_key):
+        raise UnsupportedError(_EXTERNAL_CA_LATER)
+    if asked.root_key and not asked.root_certificate:
+        raise InvalidArgumentError(KEY_ALONE)
+
+
+def _check_settings(spec: ClusterSpec) -> None:
+    """Docker founds the swarm first, and then says that it could not update it."""
+    try:
+        decide_swarm.check_spec(spec)
+    except BadRequestError:
+        raise
+    except InvalidArgumentError as error:
+        message = f"error updating cluster settings: {message_of(error)}"
+        raise UnclassifiedError(message) from error
+
+
+def _check_pools(pools: tuple[str, ...], size: int) -> None:
+    """Raise unless every pool is CIDR and holds at least one subnet of that size."""
+    if size > _MAX_SUBNET_SIZE or size < 0:
+        raise BadRequestError(f"subnet size is out of range: {size}")
+    for pool in pools:
+        try:
+            network = ipaddress.ip_network(pool)
+        except ValueError:
+            raise BadRequestError(f'invalid CIDR: "{pool}"') from None
+        if isinstance(network, ipaddress.IPv6Network):
+            check_ipv6_pool(network)
+        elif size and network.prefixlen > size:
+            raise BadRequestError(
+                f'invalid CIDR: "{pool}". Subnet size is too small for pool: {size}'
+            )

@@ -1,0 +1,80 @@
+"""`/swarm`: inspect and change, on the leader: settings, join tokens, the unlock key, the root certificate."""
+
+from collections.abc import Mapping
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.docker.external_ca import prepared
+from swarmd.api.message import Response
+from swarmd.api.read import read_json, read_object_version
+from swarmd.api.writes import swarm as decide_swarm
+from swarmd.ca.locks import KEY_BYTES, unlock_key
+from swarmd.ca.tokens import SECRET_BYTES, join_token, new_secret
+from swarmd.errors import UnavailableError
+from swarmd.model.cluster import Cluster
+from swarmd.ports import Crypto
+from swarmd.wire.swarm import SpecChange, cluster_info, decode_update
+
+
+class Settings:
+    """Handlers that run on the leader."""
+
+    def __init__(self, crypto: Crypto) -> None:
+        self._crypto = crypto
+
+    def handlers(self) -> Mapping[str, CallHandler]:
+        """The handlers by route name."""
+        return {
+            "swarm_inspect": self.inspect,
+            "swarm_update": self.update,
+            "swarm_unlock_key": self.show_unlock_key,
+        }
+
+    async def inspect(self, call: Call) -> Response:
+        """The swarm's settings and join tokens."""
+        cluster = _cluster(call)
+        tokens = {
+            "Worker": join_token(cluster.root_certificate, cluster.join_secrets.worker),
+            "Manager": join_token(cluster.root_certificate, cluster.join_secrets.manager),
+        }
+        info = cluster_info(cluster, call.cluster.root_facts())
+        return respond.json({**info, "JoinTokens": tokens})
+
+    async def update(self, call: Call) -> Response:
+        """Update the settings.  Rotate join tokens, unlock key or root certificate on request."""
+        request, token = call.request, call.cluster.token
+        version = read_object_version(request, "swarm")
+        change = read_json(request, decode_update, SpecChange({}))
+        secrets = {
+            role: new_secret(token(SECRET_BYTES)) if request.flag(flag) else ""
+            for role, flag in (("worker", "rotateWorkerToken"), ("manager", "rotateManagerToken"))
+        }
+        renewal = decide_swarm.Renewal(
+            **secrets,
+            unlock_key=token(KEY_BYTES),
+            rotates_unlock_key=request.flag("rotateManagerUnlockKey"),
+        )
+        cluster = _cluster(call)
+        wanted = msgspec.structs.replace(cluster, spec=change.over(cluster.spec))
+        decide_swarm.check_spec(wanted.spec)
+        wish = decide_swarm.wish_of(change, cluster)
+        wish = await prepared(call, wanted, wish, self._crypto)
+        await call.write(decide_swarm.update(version, change, renewal, wish, self._crypto))
+        return respond.empty()
+
+    async def show_unlock_key(self, call: Call) -> Response:
+        """Respond with the unlock key, which is empty if autolock is off."""
+        lock, cluster = call.cluster.standing().lock, call.view.cluster
+        # After a restart without a majority the store is older than the key that unlocked it.
+        if not lock.key or (cluster is not None and cluster.lock.number >= lock.number):
+            lock = _cluster(call).lock
+        return respond.json({"UnlockKey": unlock_key(lock)})
+
+
+def _cluster(call: Call) -> Cluster:
+    cluster = call.view.cluster
+    if cluster is None:
+        raise UnavailableError("this manager has not caught up yet")
+    return cluster

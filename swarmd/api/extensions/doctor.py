@@ -1,0 +1,122 @@
+"""`GET /swarmd/doctor`: diagnoses this node or the whole swarm, and suggests fixes.
+
+    {"Nodes": ["host1", "host2"],
+     "InLine": ["host2"],
+     "Findings": [{"Node": "host1", "Severity": "problem", "Text": "…", "Remedy": "ufw allow …"}]}
+
+`InLine` are the nodes whose part of the swarm's networks is as the managers want it.  A manager asks all
+nodes; `?local=1` is about the node that is asked alone, as is any answer of a
+worker or of a daemon without a swarm.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Protocol, TypeAlias
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.message import Handler, Request, Response
+from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.doctor import host_findings, swarm_findings
+from swarmd.doctor.facts import Answered, Finding, Severity
+from swarmd.model.node import Node, NodeState
+from swarmd.model.task import TaskState
+from swarmd.store.view import View
+from swarmd.wire.swarm import Standing
+
+#: A finding and the node that it is about, or "" for several.
+Told: TypeAlias = tuple[str, Finding]
+
+
+class Examination(Protocol):
+    """Runs the doctor's checks on nodes.  The daemon implements it, along with `Cluster`."""
+
+    async def examine(self, *, is_local: bool) -> Sequence[Answered]:
+        """Check every node that can be asked, or only this one if `is_local`."""
+        ...
+
+    def standing(self) -> Standing:
+        """This node's swarm status and role."""
+        ...
+
+    def view(self) -> View:
+        """The committed state.  Managers only."""
+        ...
+
+
+class Doctor:
+    """The handler for `/swarmd/doctor`."""
+
+    def __init__(self, examination: Examination) -> None:
+        self._examination = examination
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """The handlers by route name."""
+        return {"doctor": self.examine}
+
+    async def examine(self, request: Request) -> Response:
+        """Respond with the findings for the swarm, or for this node if `local` is set."""
+        is_local = request.flag("local")
+        nodes = await self._examination.examine(is_local=is_local)
+        standing = self._examination.standing()
+        if all(node.node_id != standing.node_id for node in nodes):
+            # The leader has not heard it yet.
+            nodes = [*await self._examination.examine(is_local=True), *nodes]
+        nodes = swarm_findings.told_apart(nodes)
+        if standing.state == "error":
+            error = Finding(severity=Severity.PROBLEM, text=standing.error)
+            return respond.json(report(nodes, [("", error)]))
+        lost = down(self._examination.view()) if standing.is_manager and not is_local else []
+        return respond.json(report(nodes, lost))
+
+
+def down(view: View) -> list[Told]:
+    """A finding for each node that is down or never reported, unless it left the swarm."""
+    nodes = [node for node in view.nodes().values() if not node.status.has_left]
+    return [
+        *(
+            (
+                "",
+                swarm_findings.down(
+                    node.hostname, node.id, _waiting(view, node), is_manager=bool(node.member)
+                ),
+            )
+            for node in nodes
+            if node.status.state is NodeState.DOWN
+        ),
+        *(("", swarm_findings.unheard(node.id)) for node in nodes if not node.hostname),
+    ]
+
+
+def _waiting(view: View, node: Node) -> list[str]:
+    """The sticky slots that wait for a node."""
+    pending = (t for t in view.tasks() if t.is_wanted and t.state is TaskState.PENDING)
+    return sorted(t.short_name(view.spec_of(t).name) for t in pending if node in homes(view, t))
+
+
+def report(nodes: Sequence[Answered], more: Sequence[Told] = ()) -> Mapping[str, object]:
+    """Build the response document, with problems before warnings."""
+    own = [
+        _of(node.hostname, finding)
+        for node in nodes
+        if node.examined is not None
+        for finding in host_findings.findings(node.examined.host)
+    ]
+    shared = [_of("", finding) for finding in swarm_findings.findings(nodes)]
+    others = [_of(hostname, finding) for hostname, finding in more]
+    return {
+        "Nodes": [node.hostname for node in nodes],
+        "InLine": [node.hostname for node in nodes if _is_in_line(node)],
+        "Findings": sorted(
+            [*own, *shared, *others], key=lambda one: one["Severity"] != Severity.PROBLEM
+        ),
+    }
+
+
+def _is_in_line(node: Answered) -> bool:
+    kept = node.examined.host.kept if node.examined else None
+    return kept is not None and not kept.failures
+
+
+def _of(hostname: str, finding: Finding) -> Mapping[str, object]:
+    return {"Node": hostname, **msgspec.to_builtins(finding)}

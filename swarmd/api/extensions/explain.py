@@ -1,0 +1,41 @@
+"""`GET /swarmd/services/{id}/explain` and `GET /swarmd/tasks/{id}/explain`."""
+
+from collections.abc import Mapping
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.extensions.history import newest
+from swarmd.api.message import Response
+from swarmd.explain.history import EventQuery
+from swarmd.explain.service import explain, with_next_run
+from swarmd.explain.task import explain_task
+from swarmd.store.entry import Kind
+from swarmd.store.find import find_named_task, find_service
+from swarmd.store.recording import subject_of
+
+#: Events of a slot that are shown: those of about ten tasks.
+_EVENTS = 40
+
+
+async def service(call: Call) -> Response:
+    """Explain a service, given by id, name or id prefix."""
+    now = await call.time()
+    view = call.view
+    found = find_service(view, call.request.params["id"])
+    explanation = explain(view, found, now)
+    if found.job is not None:
+        explanation = with_next_run(explanation, view.spec(found).labels, now)
+    return respond.json(explanation)
+
+
+async def task(call: Call) -> Response:
+    """Explain a task, given by id, id prefix, name or slot."""
+    view = call.view
+    found = find_named_task(view, call.request.params["id"])
+    name = subject_of(view, Kind.TASK, found).name.lower()
+    events = await newest(view, EventQuery(object=name, kinds=frozenset({Kind.TASK})), _EVENTS)
+    own = [event for event in events if event.subject.service_id == found.service_id]
+    return respond.json(explain_task(view, found, own))
+
+
+HANDLERS: Mapping[str, CallHandler] = {"service_explain": service, "task_explain": task}

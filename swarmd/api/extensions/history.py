@@ -1,0 +1,219 @@
+"""`GET /swarmd/history` and `/swarmd/history/state`: what happened, and the cluster as it was."""
+
+import asyncio
+import heapq
+import re
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.message import Request, Response
+from swarmd.api.writes.levels import check_level
+from swarmd.errors import BadRequestError
+from swarmd.explain.event_text import shown
+from swarmd.explain.history import EventQuery, Objects, rewind, search
+from swarmd.model.features import ACCESS_LEVEL, HISTORY_LEVEL
+from swarmd.model.history import (
+    Event,
+    NetworkSummary,
+    NodeSummary,
+    PayloadSummary,
+    ServiceSummary,
+    Subject,
+    Summary,
+    TaskSummary,
+)
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.task import UNPLACED_STATES, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, Kind, PatchTask, PutNode
+from swarmd.store.find import find_node, find_task
+from swarmd.store.recording import SUMMARIES
+from swarmd.store.view import View
+from swarmd.wire.times import parse_rfc3339, rfc3339
+
+DEFAULT_LIMIT = 100
+MAX_LIMIT = 1_000
+#: Events and objects described between two turns of the loop.
+_EVENTS_PER_TURN = 25
+_OBJECTS_PER_TURN = 2_000
+_UNIX_TIME = re.compile(r"(-?\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)
+_LATEST = (1 << 63) - 1
+
+
+async def events(call: Call) -> Response:
+    """Respond with the newest events that the query selects, oldest first."""
+    view = _recording(call.view)
+    limit = _number(call.request, "limit") or DEFAULT_LIMIT
+    if limit > MAX_LIMIT:
+        raise BadRequestError(f"limit is at most {MAX_LIMIT}: use before to get older events")
+    found = await newest(view, _query(call.request), limit + 1)
+    described = []
+    for count, event in enumerate(found[-limit:], 1):
+        described.append(shown(view, event))
+        if count % _EVENTS_PER_TURN == 0:
+            await asyncio.sleep(0)
+    return respond.json({"Events": described, "HasMore": len(found) > limit, **_reach(view)})
+
+
+async def newest(view: View, query: EventQuery, limit: int) -> list[Event]:
+    """The newest `limit` selected events, oldest first.  Other work runs during the search."""
+    found: list[Event] = []
+    for batch in search(view, query, limit):
+        found += batch
+        await asyncio.sleep(0)
+    return heapq.nlargest(limit, found, key=lambda event: event.number)[::-1]
+
+
+async def state(call: Call) -> Response:
+    """Respond with the objects that existed at the time `at`."""
+    view, at, query = _recording(call.view), _time(call.request, "at"), _query(call.request)
+    if at is None:
+        raise BadRequestError("name a time with the parameter at")
+    start = view.object_history.complete_since or view.time
+    if at < start:
+        raise BadRequestError(f"the history begins at {rfc3339(start)}: name a later time")
+    objects: Objects = {}
+    for _ in rewind(view, at, objects):
+        await asyncio.sleep(0)
+    has_tasks = at >= view.task_history.complete_since
+    running = _running(objects) if has_tasks else None
+    rows: dict[str, list[object]] = {kind: [] for kind in SUMMARIES if kind is not Kind.CLUSTER}
+    for count, (subject, summary) in enumerate(objects.values(), 1):
+        # Such a task had no node yet, even if the event that was undone names one.
+        is_unplaced = isinstance(summary, TaskSummary) and summary.state in UNPLACED_STATES
+        placed = (
+            msgspec.structs.replace(subject, node_id="", hostname="") if is_unplaced else subject
+        )
+        if subject.kind in rows and query.selects(placed):
+            details = _details(placed, summary, running)
+            rows[subject.kind].append({"ID": subject.id, "Name": subject.name, **details})
+        if count % _OBJECTS_PER_TURN == 0:
+            await asyncio.sleep(0)
+    lists = {f"{kind.capitalize()}s": found for kind, found in rows.items()}
+    return respond.json({"At": rfc3339(at), "HasTasks": has_tasks, **_reach(view), **lists})
+
+
+def _running(objects: Objects) -> Counter[str]:
+    """By service id, the tasks that ran and were not asked to stop."""
+    return Counter(
+        subject.service_id
+        for subject, one in objects.values()
+        if isinstance(one, TaskSummary)
+        and one.state is TaskState.RUNNING
+        and one.desired_state.rank < TaskState.SHUTDOWN.rank
+    )
+
+
+def _details(subject: Subject, summary: Summary, running: Counter[str] | None) -> dict[str, object]:
+    match summary:
+        case TaskSummary():
+            return {
+                "ServiceID": subject.service_id,
+                "NodeID": subject.node_id,
+                "Hostname": subject.hostname,
+                "State": summary.state,
+                "DesiredState": summary.desired_state,
+                "Error": summary.error,
+            }
+        case ServiceSummary(spec=spec):
+            return {
+                "Image": spec.image,
+                "Mode": spec.mode.kind,
+                "Replicas": (summary.scaling or spec).replicas if spec.mode.replicated else None,
+                "Running": None if running is None else running[subject.id],
+                "Update": summary.update or "",
+            }
+        case NodeSummary(spec=node):
+            return {
+                "State": summary.state,
+                "Availability": node.availability,
+                "Role": node.role,
+                "Labels": node.labels,
+            }
+        case NetworkSummary():
+            return {"Driver": summary.spec.driver}
+        case _:
+            assert isinstance(summary, PayloadSummary), summary
+            return {"Revision": summary.revision}
+
+
+async def record_exec(call: Call) -> Response:
+    """Record that the caller runs a command in a task (204)."""
+    reference, reason = call.request.params["id"], Reason(Cause.EXEC)
+    return await _record(
+        call, lambda view: PatchTask(id=find_task(view, reference).id, reason=reason)
+    )
+
+
+async def record_backup(call: Call) -> Response:
+    """Record that the caller takes a backup on a node (204)."""
+    reference, reason = call.request.params["id"], Reason(Cause.BACKUP)
+    return await _record(
+        call, lambda view: PutNode(record=find_node(view, reference), reason=reason)
+    )
+
+
+async def _record(call: Call, access: Callable[[View], Change]) -> Response:
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        check_level(view, ACCESS_LEVEL, "backups and commands in the history")
+        return [access(view)]
+
+    await call.write(decide)
+    return respond.empty(204)
+
+
+def _recording(view: View) -> View:
+    check_level(view, HISTORY_LEVEL, "the history")
+    return view
+
+
+def _reach(view: View) -> dict[str, str]:
+    return {
+        "Since": rfc3339(view.object_history.complete_since or view.time),
+        "TasksSince": rfc3339(view.task_history.complete_since or view.time),
+    }
+
+
+def _query(request: Request) -> EventQuery:
+    kinds = frozenset(filter(None, request.query.get("kind", "").split(",")))
+    if unknown := kinds.difference(SUMMARIES):
+        raise BadRequestError(f"unknown kind {min(unknown)}: use one of {', '.join(SUMMARIES)}")
+    return EventQuery(
+        object=request.query.get("object", "").lower(),
+        node=request.query.get("node", "").lower(),
+        kinds=kinds,
+        since=_time(request, "since") or 0,
+        until=_time(request, "until"),
+        before=_number(request, "before"),
+    )
+
+
+def _number(request: Request, key: str) -> int | None:
+    text = request.query.get(key, "")
+    if text and not re.fullmatch(r"[1-9][0-9]{0,17}", text):
+        raise BadRequestError(f"invalid {key} {text}: use a positive whole number")
+    return int(text) if text else None
+
+
+def _time(request: Request, key: str) -> Timestamp | None:
+    text = request.query.get(key, "")
+    if not text:
+        return None
+    unix = _UNIX_TIME.fullmatch(text)
+    try:
+        at = int(unix[1] + (unix[2] or "").ljust(9, "0")) if unix else parse_rfc3339(text)
+    except ValueError as error:
+        raise BadRequestError(f"invalid {key} {text}: use Unix seconds or RFC 3339") from error
+    return min(max(at, 0), _LATEST)
+
+
+HANDLERS: Mapping[str, CallHandler] = {
+    "history": events,
+    "history_state": state,
+    "history_exec": record_exec,
+    "history_backup": record_backup,
+}

@@ -1,0 +1,101 @@
+"""`POST /swarmd/transfer-leadership`: makes another manager the leader, without downtime.
+
+The old leader's response may be lost, and the request is then retried on the new leader.  So the
+first manager records who was the leader.  If the leader has changed since, the transfer is done.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler, Cluster
+from swarmd.api.leader import Forwarder
+from swarmd.api.message import Handler, Request, Response
+from swarmd.api.writes.node import Managers
+from swarmd.errors import BadRequestError, ConflictError
+from swarmd.model.ids import NodeID
+from swarmd.store.find import find_node
+from swarmd.store.view import View
+
+_PART = "leadership"
+#: Two managers that run are connected within this time (`raft.links`).
+CONNECTING_S = 4.0
+_LOOK_S = 0.05
+
+
+class LeadershipHandler:
+    """Handles a leadership transfer on the manager that received the request."""
+
+    def __init__(self, cluster: Cluster, forwarder: Forwarder) -> None:
+        self._cluster, self._forwarder = cluster, forwarder
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """The handlers by route name."""
+        return {"transfer_leadership": self.transfer}
+
+    async def transfer(self, request: Request) -> Response:
+        """Transfer leadership to the manager named in `to`, or to the most up-to-date one."""
+        self._cluster.require_manager()
+        query = {"to": request.query.get("to", ""), "from": _leader(self._cluster) or ""}
+        return await self._forwarder.run(_PART, msgspec.structs.replace(request, query=query))
+
+
+async def _transfer(call: Call) -> Response:
+    """On the leader."""
+    cluster, query, view = call.cluster, call.request.query, call.view
+    leader = _leader(cluster)
+    if query["to"]:
+        to = find_node(view, query["to"]).id
+        is_done = to == leader
+    else:
+        to, is_done = None, query["from"] not in ("", leader)
+    if is_done and leader is not None:
+        return _answer(view, leader)
+    if to is not None:
+        seen = await await_managers(cluster, lambda now: to in now and not now[to].is_reachable)
+        _check(view, seen, to)
+    try:
+        return _answer(view, await cluster.hand_over(to))
+    except ConflictError as error:
+        outcome = f"{_name(view, leader)} is still the leader" if leader else "nothing has changed"
+        whom = f" to {_name(view, to)}" if to else ""
+        raise ConflictError(f"leadership was not handed over{whom}: {error}. {outcome}") from error
+
+
+async def await_managers(cluster: Cluster, is_lacking: Callable[[Managers], bool]) -> Managers:
+    """Return the managers' statuses, after waiting briefly for required ones to connect."""
+    for _ in range(round(CONNECTING_S / _LOOK_S)):
+        if not is_lacking(cluster.manager_statuses()):
+            break
+        await asyncio.sleep(_LOOK_S)
+    return cluster.manager_statuses()
+
+
+def _check(view: View, managers: Managers, to: NodeID) -> None:
+    """Raises BadRequestError, ConflictError for one that cannot lead."""
+    name, status = _name(view, to), managers.get(to)
+    if status is None:
+        raise BadRequestError(f"{name} cannot lead: it is not a manager. Promote it first")
+    if not status.is_reachable:
+        raise ConflictError(f"{name} cannot lead: the current leader cannot reach it")
+
+
+def _leader(cluster: Cluster) -> NodeID | None:
+    """As this manager knows it."""
+    statuses = cluster.manager_statuses().items()
+    return next((node_id for node_id, status in statuses if status.is_leader), None)
+
+
+def _answer(view: View, leader: NodeID) -> Response:
+    return respond.json({"ID": leader, "Hostname": _name(view, leader)})
+
+
+def _name(view: View, node_id: NodeID) -> str:
+    node = view.node(node_id)
+    return node.hostname if node is not None and node.hostname else node_id
+
+
+#: Runs on the leader.
+HANDLERS: Mapping[str, CallHandler] = {_PART: _transfer}

@@ -1,0 +1,101 @@
+"""A node's figures as Prometheus metrics.  docs/monitoring.md lists them."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from prometheus_client import Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+
+import swarmd
+from swarmd.api.docker.services import counted
+from swarmd.model.ids import ServiceID
+from swarmd.model.node import NodeState
+from swarmd.model.task import TaskState
+from swarmd.ports import Timestamp
+from swarmd.raft.interface import Status
+from swarmd.store.view import View
+from swarmd.usage.recorder import Sample
+from swarmd.wire.swarm import Standing
+
+
+def _metric(
+    name: str, text: str, labels: str, rows: Iterable[tuple[Sequence[str], float]]
+) -> Metric:
+    kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
+    family = kind(f"swarmd_{name}", text, labels=labels.split())
+    for values, value in rows:
+        family.add_metric(values, value)
+    return family
+
+
+def _single(name: str, text: str, value: float) -> Metric:
+    return _metric(name, text, "", [((), value)])
+
+
+def of_daemon(standing: Standing, expires_at: Timestamp) -> Iterator[Metric]:
+    """What every daemon reports, also outside a swarm, where `expires_at` is 0."""
+    about = (swarmd.__version__, standing.node_id, standing.state)
+    yield _metric("info", "The daemon's version and state.", "version node_id state", [(about, 1)])
+    yield _single("network_warnings", "Network warnings in `docker info`.", len(standing.warnings))
+    if expires_at:
+        text = "When the node's certificate expires."
+        yield _single("certificate_expiry_timestamp_seconds", text, expires_at / 1e9)
+
+
+def of_crashes(counts: Mapping[str, int], standing: Standing) -> Iterator[Metric]:
+    """The crashes of the daemon's loops; `counts` has them by loop."""
+    rows = [([loop], count) for loop, count in counts.items()]
+    yield _metric("loop_crashes_total", "Internal errors that restarted a loop.", "loop", rows)
+    yield _single("crashing_loops", "Loops that keep crashing.", len(standing.crashing))
+
+
+def of_sample(sample: Sample, names: Mapping[ServiceID, str]) -> Iterator[Metric]:
+    """The counters of a node and its tasks.  `names` has the services with published ports."""
+    host, disk = sample.host, sample.disk
+    yield _single("host_cpu_seconds_total", "CPU time that the host used.", host.cpu_ns / 1e9)
+    yield _single("host_memory_bytes", "Memory that the host uses.", host.memory_bytes)
+    if disk.total_bytes:
+        yield _single("host_disk_used_bytes", "Used space on the engine's disk.", disk.used_bytes)
+        yield _single("host_disk_size_bytes", "The size of the engine's disk.", disk.total_bytes)
+    labels = "service task task_id"
+    tasks = [((one.service_name, one.name, i), one.reading) for i, one in sample.tasks.items()]
+    cpu = [(task, reading.cpu_ns / 1e9) for task, reading in tasks]
+    yield _metric("task_cpu_seconds_total", "CPU time that a task used.", labels, cpu)
+    memory = [(task, reading.memory_bytes) for task, reading in tasks]
+    yield _metric("task_memory_bytes", "Memory that a task uses.", labels, memory)
+    yield _metric(
+        "mesh_connections_total",
+        "Connections to a service's published ports on this node.",
+        "service",
+        [([names[i]], count) for i, count in sample.connections.items() if i in names],
+    )
+
+
+def of_manager(status: Status, *, hears_leader: bool) -> Iterator[Metric]:
+    """A manager's part in Raft."""
+    yield _single("raft_is_leader", "1 on the leader.", status.is_leader)
+    yield _single("raft_has_leader", "1 if the manager leads or hears the leader.", hears_leader)
+    yield _single("raft_term", "The Raft term, which rises with each election.", status.term)
+    yield _single("raft_applied_index", "The last applied entry of the log.", status.applied)
+    if status.is_leader:
+        lost = sum(member.is_voter and not member.is_connected for member in status.members)
+        yield _single("raft_unreachable_managers", "Managers that the leader cannot reach.", lost)
+
+
+def of_cluster(view: View) -> Iterator[Metric]:
+    """The state of nodes and services.  Only the leader reports it, so sums count nothing twice."""
+    nodes = [((n.hostname, n.id), n) for n in view.nodes().values() if not n.status.has_left]
+    ready = [(labels, node.status.state is NodeState.READY) for labels, node in nodes]
+    yield _metric("node_ready", "1 if the node is ready.", "hostname node_id", ready)
+    counts = [
+        ([view.spec(service).name], counted(view, service))
+        for service in view.services().values()
+        if service.job is None
+    ]
+    desired = [(name, count.desired_tasks) for name, count in counts]
+    yield _metric("service_desired_tasks", "Tasks that should run.", "service", desired)
+    running = [(name, count.running_tasks) for name, count in counts]
+    yield _metric("service_running_tasks", "Tasks that run.", "service", running)
+    states = Counter(task.state for task in view.tasks())
+    tasks = [([state.value], states[state]) for state in TaskState]
+    yield _metric("tasks", "Tasks by state, including ended ones that are kept.", "state", tasks)

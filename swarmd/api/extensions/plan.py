@@ -1,0 +1,203 @@
+"""`POST /swarmd/plan`: what requests would do, without carrying them out.
+
+The regular handlers run on a fork of the state, and each request sees the effects of the earlier
+ones.  Then the control passes run on the fork until it converges.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from swarmd.api import respond, routes
+from swarmd.api.cluster import Call, CallHandler, Cluster, Decide
+from swarmd.api.message import Request, Response
+from swarmd.api.read import read_json
+from swarmd.api.writes.transaction import releasing_ports
+from swarmd.errors import BadRequestError, SwarmError
+from swarmd.explain.differences import Difference, beyond, differences
+from swarmd.explain.fast_forward import hastened
+from swarmd.explain.forecast import HORIZON, Forecast
+from swarmd.model.ids import RequestID, id_from
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change
+from swarmd.store.view import View
+
+#: Objects and fields compared between two turns of the loop.
+_SLICE = 250
+#: What an updated object counts for.
+_UPDATE = 125
+
+
+class Asked(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """One request, as it would be sent."""
+
+    method: str
+    #: without version and query
+    path: str
+    query: Mapping[str, str] = {}
+    headers: Mapping[str, str] = {}
+    body: msgspec.Raw = msgspec.Raw()
+
+
+class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    requests: tuple[Asked, ...] = ()
+    #: the ids of new objects derive from it
+    seed: str = ""
+
+
+class Answer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """The response that a request would get."""
+
+    status: int
+    body: msgspec.Raw | None
+
+
+class Planned(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """The responses in order, and the changes that the requests would cause."""
+
+    answers: Sequence[Answer]
+    differences: Sequence[Difference] = ()
+    #: whether each task would be on the node that is named; else on one like it
+    is_exact: bool = True
+
+
+class _PlannedCall(Call):
+    """A call whose state is a fork: what it writes is seen by nobody else."""
+
+    def __init__(
+        self, cluster: Cluster, request: Request, request_id: RequestID, forecast: Forecast
+    ) -> None:
+        super().__init__(cluster, request, request_id)
+        self._forecast = forecast
+
+    @property
+    def view(self) -> View:
+        """The fork, as of now."""
+        return self._forecast.view()
+
+    async def write(self, decide: Decide) -> None:
+        """Into the fork."""
+        view = self.view
+        self._forecast.change(*releasing_ports(view, decide(view, self._forecast.now)))
+        self.index = self.view.index
+
+
+class Planning:
+    """The plan handler.  `parts` maps route names to handlers that use only a call's view."""
+
+    def __init__(self, parts: Mapping[str, CallHandler]) -> None:
+        self._parts = parts
+
+    def handlers(self) -> Mapping[str, CallHandler]:
+        """The handlers by route name."""
+        return {"plan": self.plan}
+
+    async def plan(self, call: Call) -> Response:
+        """Simulate the requests.  `answers=1` returns only responses, for a partial plan."""
+        body = read_json(call.request, _decode, _Body())
+        now = await call.time()
+        before = call.view
+        forecast = Forecast(before, now)
+        is_whole = not call.request.flag("answers")
+        answers = []
+        for number, one in enumerate(body.requests):
+            answers.append(await self._answer(call, forecast, planned_id(body.seed, number), one))
+            await asyncio.sleep(0)  # the leader has a cluster to lead
+            for _ in forecast.decide() if is_whole else ():
+                await asyncio.sleep(0)
+        if not is_whole:
+            return respond.json(Planned(answers=answers))
+        found, is_exact = await _outcome(before, now, forecast)
+        return respond.json(Planned(answers=answers, differences=found, is_exact=is_exact))
+
+    async def apply_requests(self, call: Call, forecast: Forecast) -> None:
+        """Carry out the call's requests on the copy.  Raises the error of the first that fails."""
+        body = read_json(call.request, _decode, _Body())
+        for number, asked in enumerate(body.requests):
+            handler, request = self.route(call.request, asked)
+            request_id = planned_id(body.seed, number)
+            await handler(_PlannedCall(call.cluster, request, request_id, forecast))
+            await asyncio.sleep(0)
+
+    async def _answer(
+        self, call: Call, forecast: Forecast, request_id: RequestID, asked: Asked
+    ) -> Answer:
+        try:
+            handler, request = self.route(call.request, asked)
+            response = await handler(_PlannedCall(call.cluster, request, request_id, forecast))
+        except SwarmError as error:
+            response = respond.refusal(error)
+        assert isinstance(response.body, bytes)
+        body = msgspec.Raw(response.body) if response.body.strip() else None
+        return Answer(status=response.status, body=body)
+
+    def route(self, around: Request, asked: Asked) -> tuple[CallHandler, Request]:
+        """The handler and the request for one part of a plan.  Raises BadRequestError."""
+        match = routes.find(asked.method, asked.path)
+        if match.name not in self._parts:
+            raise BadRequestError(f"{asked.method} {asked.path} cannot be planned")
+        request = msgspec.structs.replace(
+            around,
+            method=asked.method,
+            target=asked.path,
+            params=match.params,
+            query=asked.query,
+            headers={
+                "content-type": "application/json",
+                **{name.lower(): value for name, value in asked.headers.items()},
+            },
+            body=bytes(asked.body),
+        )
+        return self._parts[match.name], request
+
+
+def planned_id(seed: str, number: int) -> RequestID:
+    """The id of a planned request.  It is stable, so a client can name what the request creates."""
+    return RequestID(id_from(f"planned{seed}", number))
+
+
+async def forecast_of(
+    view: View, now: Timestamp, changes: Sequence[Change]
+) -> tuple[Sequence[Difference], bool]:
+    """The differences that one write would cause, and whether the placement is exact."""
+    forecast = Forecast(view, now)
+    forecast.change(*changes)
+    for _ in forecast.decide():
+        await asyncio.sleep(0)
+    return await _outcome(view, now, forecast)
+
+
+def _decode(body: bytes) -> _Body:
+    return msgspec.json.decode(body, type=_Body)
+
+
+async def _outcome(
+    before: View, now: Timestamp, forecast: Forecast
+) -> tuple[Sequence[Difference], bool]:
+    """What would be otherwise because of the requests, and whether down to the single node."""
+    found, is_exact = await _run(before, forecast)
+    if all(one.action for one in found):
+        return found, is_exact
+    usual, _ = await _run(before, Forecast(before, now))
+    return beyond(found, usual), is_exact
+
+
+async def _run(before: View, forecast: Forecast) -> tuple[Sequence[Difference], bool]:
+    asked = forecast.view()
+    shorter, is_exact = hastened(asked, HORIZON)
+    if shorter:
+        forecast.change(*shorter)
+    for _ in forecast.run():
+        await asyncio.sleep(0)
+    found, compared = [], 0
+    for one in differences(before, asked, forecast.view(), forecast.least):
+        compared += 1
+        if one is not None:
+            found.append(one)
+            # An update compares all fields of the spec, however few have changed.
+            compared += _UPDATE if one.action == "update" else len(one.fields)
+        if compared >= _SLICE:
+            compared = 0
+            await asyncio.sleep(0)
+    return found, is_exact

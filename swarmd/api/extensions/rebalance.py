@@ -1,0 +1,63 @@
+"""`/swarmd/rebalance`: POST rebalances services once, and GET shows what that would do."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.message import Response
+from swarmd.api.writes.levels import check_level
+from swarmd.dispatcher.control.rebalance import followed_by, obstacle
+from swarmd.explain.forecast import Forecast, compared
+from swarmd.model.features import SCALING_LEVEL
+from swarmd.model.service import Service
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutService
+from swarmd.store.find import find_service
+from swarmd.store.view import View
+
+
+async def rebalance(call: Call) -> Response:
+    """Respond with the forecast, and with the services that cannot be moved."""
+    now = await call.time()
+    view = call.view
+    check_level(view, SCALING_LEVEL, "rebalancing")
+    names = filter(None, call.request.query.get("services", "").split(","))
+    services = [find_service(view, name) for name in names] or [
+        one for one in view.services().values() if view.spec(one).mode.replicated
+    ]
+    services.sort(key=lambda one: one.id)  # the order in which waiting services get their turn
+    followed = followed_by(view)
+    skipped: dict[str, str] = {}
+    for service in services:
+        if why := obstacle(view, service, now) or followed.get(service.name.lower()):
+            skipped[service.name] = why
+        await asyncio.sleep(0)
+
+    def decide(newest: View, _now: Timestamp) -> Sequence[Change]:
+        found = (newest.service(one.id) for one in services if one.name not in skipped)
+        return [_requested(one) for one in found if one]
+
+    requested = {one.name for one in services} - skipped.keys()
+    forecast = Forecast(view, now)
+    # One after the other, as the budget makes them: simulating their waits would be quadratic.
+    for service in services:
+        if service.name in requested:
+            forecast.change(_requested(service))
+            for _ in forecast.run():
+                await asyncio.sleep(0)
+    if call.request.method == "POST":
+        await call.write(decide)
+    # A service that merely has pending tasks is no move.
+    moves = [one for one in compared(view, forecast.view()) if one.moves or one.before != one.after]
+    moves = [one for one in moves if one.service in requested]
+    return respond.json({"Services": moves, "Skipped": skipped})
+
+
+def _requested(service: Service) -> Change:
+    return PutService(record=msgspec.structs.replace(service, is_rebalancing=True))
+
+
+HANDLERS: Mapping[str, CallHandler] = {"rebalance": rebalance}

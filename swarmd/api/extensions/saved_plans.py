@@ -1,0 +1,204 @@
+"""Saved plans: the requests of a deployment, kept for an hour and then applied in one write.
+
+The requests hold secrets and credentials.  So a plan is sealed with a key of its own, which every
+manager destroys when the plan is deleted.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler, Decide
+from swarmd.api.extensions.plan import Asked, Planning, forecast_of, planned_id
+from swarmd.api.extensions.stacks import check_files, written
+from swarmd.api.message import Request, Response
+from swarmd.api.read import read_json
+from swarmd.api.writes.levels import check_level
+from swarmd.api.writes.transaction import Transaction
+from swarmd.engine.version import ApiVersion
+from swarmd.errors import BadRequestError, ConflictError, NotFoundError
+from swarmd.model.features import STACKS_LEVEL
+from swarmd.model.ids import RequestID, id_from
+from swarmd.model.payload import KEY_BYTES, NONCE, seal
+from swarmd.model.spec import SECOND
+from swarmd.model.stack import AtomicState, SavedPlan, StackFile
+from swarmd.ports import Crypto, Timestamp
+from swarmd.stacks.basis import Basis, basis_of, changed_since
+from swarmd.stacks.content import forked
+from swarmd.stacks.recording import touched_stacks
+from swarmd.store.entry import Change, Delete, Kind, PutPlan
+from swarmd.store.find import check_new
+from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
+
+LIFETIME = 3600 * SECOND
+#: Plans kept by a cluster; the oldest makes room.
+KEPT = 64
+_ID_LENGTH = 6
+
+
+class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    requests: tuple[Asked, ...] = ()
+    seed: str = ""
+    files: tuple[StackFile, ...] = ()
+
+
+class _Sealed(msgspec.Struct, frozen=True, kw_only=True):
+    """The content of a plan, stored as JSON."""
+
+    #: the JSON of a `_Body`, and the API version that it was sent with
+    body: msgspec.Raw
+    version: tuple[int, int]
+    basis: Basis
+    #: service → its tasks that the plan showed without a node
+    waiting: Mapping[str, int]
+
+
+class _CollectedCall(Call):
+    """A call whose write is added to a list and not carried out."""
+
+    def __init__(
+        self, around: Call, request: Request, request_id: RequestID, writes: list[Decide]
+    ) -> None:
+        super().__init__(around.cluster, request, request_id)
+        self._writes = writes
+
+    async def write(self, decide: Decide) -> None:
+        """Add the write to the list."""
+        self._writes.append(decide)
+
+
+class SavedPlans:
+    """The handlers that save and apply plans."""
+
+    def __init__(self, planning: Planning, crypto: Crypto) -> None:
+        self._planning, self._crypto = planning, crypto
+
+    def handlers(self) -> Mapping[str, CallHandler]:
+        """The handlers by route name."""
+        return {"stack_plan": self._save, "stack_apply": self._apply}
+
+    async def _save(self, call: Call) -> Response:
+        """Respond with the forecast of the requests, and save them if they change anything."""
+        stack, version = call.request.params["id"], call.request.version
+        body = read_json(call.request, _decode, _Body())
+        check_files(body.files)
+        if not body.seed:
+            raise BadRequestError("a saved plan needs a Seed: send a random text")
+        now, view = await call.time(), call.view
+        check_level(view, STACKS_LEVEL, "saved plans")
+        changes = (await self._as_one_write(call, body, version))(view, now)
+        found, is_exact = await forecast_of(view, now, changes)
+        answer = {"ID": "", "Differences": found, "IsExact": is_exact}
+        if not any(one.action for one in found):
+            return respond.json(answer)
+        hosts = {task.after for one in found for task in one.tasks if task.after}
+        content = _Sealed(
+            body=msgspec.Raw(call.request.body),
+            version=(version.major, version.minor),
+            basis=basis_of(view, forked(view, changes, now), stack, hosts),
+            waiting={one.name: one.waiting for one in found if one.waiting},
+        )
+        key = call.cluster.token(KEY_BYTES)
+        plan = SavedPlan(
+            id=id_from("plan", call.request_id)[-_ID_LENGTH:],
+            stack=stack,
+            expires_at=now + LIFETIME,
+            sealed=seal(self._crypto, key, msgspec.json.encode(content)),
+            key=key,
+        )
+        await call.write(lambda view, _now: _stored(view, plan))
+        return respond.json({**answer, "ID": plan.id, "ExpiresAt": rfc3339(plan.expires_at)})
+
+    async def _apply(self, call: Call) -> Response:
+        """Carry out a plan and delete it, unless something that it depends on has changed."""
+        now, view = await call.time(), call.view
+        if (index := view.answered(call.request_id)) is not None:  # a retry
+            call.index = index
+            return written(call)
+        plan = _find(view, now, call.request)
+        content = msgspec.json.decode(
+            self._crypto.unseal(plan.key, NONCE, plan.sealed), type=_Sealed
+        )
+        _refuse(plan, changed_since(view, plan.stack, content.basis))
+        body = _rebased(_decode(bytes(content.body)), view)
+        write = await self._as_one_write(call, body, ApiVersion(*content.version))
+        found, _ = await forecast_of(view, now, write(view, now))
+        unfit = [
+            one for one in found if one.action and one.waiting > content.waiting.get(one.name, 0)
+        ]
+        _refuse(plan, [f"service {one.name} no longer fits: {one.reason}" for one in unfit])
+
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            # Other writes may have come during the forecast.
+            _refuse(_find(view, now, call.request), changed_since(view, plan.stack, content.basis))
+            return [*write(view, now), Delete(kind=Kind.PLAN, id=plan.id)]
+
+        call.author = call.author._replace(
+            deployment=call.request_id,
+            action=f"deploy of plan {plan.id}",
+            files=body.files,
+            atomic=call.author.atomic and AtomicState.WATCHED,
+        )
+        await call.write(decide)
+        return written(call)
+
+    async def _as_one_write(self, call: Call, body: _Body, version: ApiVersion) -> Decide:
+        """Run the requests' handlers, and combine their writes."""
+        stack = call.request.params["id"]
+        writes: list[Decide] = []
+        for number, asked in enumerate(body.requests):
+            handler, request = self._planning.route(replace(call.request, version=version), asked)
+            await handler(_CollectedCall(call, request, planned_id(body.seed, number), writes))
+            await asyncio.sleep(0)  # the leader has a cluster to lead
+
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            transaction = Transaction(view, now)
+            for write in writes:
+                changes = write(transaction.view, now)
+                touched = touched_stacks(transaction.view, changes)
+                if changes and all(name != stack for name, _ in touched):
+                    raise BadRequestError(f"this plan can change only objects of stack {stack}")
+                transaction.add(changes)
+            return transaction.changes
+
+        return decide
+
+
+def _decode(body: bytes) -> _Body:
+    return msgspec.json.decode(body, type=_Body)
+
+
+def _rebased(body: _Body, view: View) -> _Body:
+    """With current versions: an update that changed no field does not make a plan outdated."""
+    version = {"version": str(view.index)}
+    requests = tuple(replace(one, query={**one.query, **version}) for one in body.requests)
+    return replace(body, requests=requests)
+
+
+def _stored(view: View, plan: SavedPlan) -> Sequence[Change]:
+    check_new(view, Kind.PLAN, plan.id)
+    oldest = list(view.plans())[: 1 - KEPT]
+    return [PutPlan(record=plan), *(Delete(kind=Kind.PLAN, id=identity) for identity in oldest)]
+
+
+def _find(view: View, now: Timestamp, request: Request) -> SavedPlan:
+    stack, identity = request.params["id"], request.query.get("plan", "")
+    plan = view.plans().get(identity)
+    if plan is None or plan.expires_at <= now or not plan.key:
+        raise NotFoundError(Kind.PLAN, identity)
+    if plan.stack != stack:
+        raise BadRequestError(f"plan {identity} is for stack {plan.stack}, not for {stack}")
+    return plan
+
+
+def _refuse(plan: SavedPlan, reasons: Sequence[str]) -> None:
+    if reasons:
+        lines = "".join(f"\n  {reason}" for reason in reasons)
+        raise ConflictError(
+            f"plan {plan.id} is out of date, and nothing was changed:{lines}\n"
+            "Run `swarmd stack plan` again."
+        )

@@ -1,0 +1,253 @@
+"""`/swarmd/stacks`: the revisions of stacks, their differences, and rollback."""
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.extensions.plan import forecast_of
+from swarmd.api.message import Response
+from swarmd.api.read import read_json
+from swarmd.api.writes.atomic import failed
+from swarmd.api.writes.levels import check_level
+from swarmd.api.writes.rollback import RollbackDecision
+from swarmd.errors import BadRequestError, ConflictError, NotFoundError
+from swarmd.model.features import DEPLOYMENTS_LEVEL, STACKS_LEVEL
+from swarmd.model.stack import AtomicState, StackFile, StackRevision
+from swarmd.ports import Timestamp
+from swarmd.stacks.compare import compared
+from swarmd.stacks.content import (
+    AUTOMATIC_ROLLBACK,
+    changed_in,
+    content_at,
+    everything,
+    find_revision,
+    forked,
+    open_deployment,
+    revisions,
+)
+from swarmd.stacks.outcome import outcome
+from swarmd.stacks.progress import judged
+from swarmd.stacks.recording import catch_up, purged
+from swarmd.store.entry import Change, Kind, PutStackRevision
+from swarmd.store.view import View
+from swarmd.wire.templates import without_values
+from swarmd.wire.times import rfc3339
+
+#: The files of a revision share a log entry with a config of up to 1,000 KiB.
+_FILES_BYTES = 256 * 1024
+_ERROR_LENGTH = 300
+_NUMBER_DIGITS = 18
+
+
+class _Report(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """What a client reports at the end of a deployment."""
+
+    files: tuple[StackFile, ...] = ()
+    error: str = ""
+
+
+async def list_(call: Call) -> Response:
+    """The stacks, also removed ones whose revisions are kept."""
+    view = call.view
+    present = {one.stack for _, one in everything(view)} - {""}
+    names = sorted({*present, *view.stacks()})
+    return respond.json([{"Name": name, "IsRemoved": name not in present} for name in names])
+
+
+async def history(call: Call) -> Response:
+    """The kept revisions of a stack, oldest first."""
+    stack = call.request.params["id"]
+    view = _current(call.view, stack)
+    return respond.json([_summary(view, one) for one in revisions(view, stack)])
+
+
+async def inspect(call: Call) -> Response:
+    """One revision, with its files and objects."""
+    stack = call.request.params["id"]
+    view = _current(call.view, stack)
+    revision = _named(view, stack, call.request.params["number"])
+    objects = [
+        {"Kind": kind, "Name": name} for kind, name in content_at(view, stack, revision.number)
+    ]
+    return respond.json({**_summary(view, revision), "Files": revision.files, "Objects": objects})
+
+
+async def diff(call: Call) -> Response:
+    """The differences between two revisions; by default, what the newest one changed."""
+    stack, query = call.request.params["id"], call.request.query
+    view = _current(call.view, stack)
+    second = _named(view, stack, query.get("to", "")).number
+    given = query.get("from") or str(second - 1)
+    first = 0 if given == "0" else _named(view, stack, given).number
+    found = list(compared(view, stack, first, second))
+    return respond.json({"From": first, "To": second, "Differences": found})
+
+
+async def plan_rollback(call: Call) -> Response:
+    """What a rollback would do, or its refusal.  Nothing is written."""
+    now, view = await call.time(), call.view
+    target, decision = _rollback(call, view, now)
+    found, is_exact = await forecast_of(view, now, decision.decide())
+    return respond.json(
+        {
+            "To": target.number,
+            "Differences": found,
+            "IsExact": is_exact,
+            "Images": sorted(set(decision.images)),
+            "Warnings": decision.warnings,
+        }
+    )
+
+
+async def rollback(call: Call) -> Response:
+    """Return a stack to a revision, in one write."""
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        target, decision = _rollback(call, view, now)
+        changes = decision.decide()
+        call.author = call.author._replace(
+            deployment=call.request_id,
+            action=f"rollback to {target.number}",
+            files=target.files,
+            retired_networks=tuple(decision.retired_networks),
+        )
+        return changes
+
+    await call.write(decide)
+    return written(call)
+
+
+def _rollback(call: Call, view: View, now: Timestamp) -> tuple[StackRevision, RollbackDecision]:
+    stack, given = call.request.params["id"], call.request.query.get("to", "")
+    view = _current(view, stack)
+    target = _named(view, stack, given) if given else _previous(view, stack)
+    keeps_secrets = call.request.flag("keep-secrets")
+    return target, RollbackDecision(view, now, target, call.request_id, keeps_secrets=keeps_secrets)
+
+
+def _previous(view: View, stack: str) -> StackRevision:
+    """The revision before a client's last change, so never a deployment that has just failed."""
+    kept = revisions(view, stack)
+    while kept and (not kept[-1].principals or kept[-1].action.startswith(AUTOMATIC_ROLLBACK)):
+        kept.pop()
+    if len(kept) < 2:
+        raise ConflictError(f"stack {stack} has no earlier revision")
+    return kept[-2]
+
+
+def written(call: Call) -> Response:
+    """Respond with the revision that this request made; `Revision` is null if nothing changed."""
+    view = call.view
+    revision = _made_by(view, call.request.params["id"], call.request_id)
+    return respond.json({"Revision": _summary(view, revision) if revision else None})
+
+
+async def report(call: Call) -> Response:
+    """Add the files, and the error if there was one, to the revision that a deployment made."""
+    told = read_json(call.request, msgspec.json.Decoder(_Report).decode, _Report())
+    check_files(told.files)
+    if not call.author.deployment:
+        raise BadRequestError("name the deployment in the header X-Swarmd-Deployment")
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        revision = _made_by(view, call.request.params["id"], call.author.deployment)
+        if revision is None:
+            return ()
+        revision, atomic = replace(revision, files=told.files), revision.atomic
+        is_sending = atomic is not None and atomic.state is AtomicState.SENDING
+        if told.error and (atomic is None or is_sending):
+            return [failed(revision, without_values(told.error)[:_ERROR_LENGTH], now)]
+        if atomic and is_sending:
+            revision = replace(revision, atomic=replace(atomic, state=AtomicState.WATCHED))
+        return [PutStackRevision(record=revision)]
+
+    await call.write(decide)
+    made = _made_by(call.view, call.request.params["id"], call.author.deployment)
+    return respond.json({"Revision": _summary(call.view, made) if made else None})
+
+
+async def progress(call: Call) -> Response:
+    """How far each service of a stack is, and `revision`: by default the one that is watched."""
+    now, view = await call.time(), call.view
+    check_level(view, DEPLOYMENTS_LEVEL, "the progress of deployments")
+    stack, number = call.request.params["id"], call.request.query.get("revision", "")
+    is_named = number and stack in view.stacks()
+    revision = _named(view, stack, number) if is_named else open_deployment(view, stack)
+    services = judged(view, view.services_in(stack), now)
+    return respond.json({"Services": services, "Revision": revision and _summary(view, revision)})
+
+
+async def purge(call: Call) -> Response:
+    """Delete all revisions of a stack, and none of its objects."""
+    await call.write(lambda view, _now: purged(view, call.request.params["id"]))
+    return respond.empty(204)
+
+
+def check_files(files: Sequence[StackFile]) -> None:
+    """Raise BadRequestError if the files are too large for a revision."""
+    if len(msgspec.msgpack.encode(files)) > _FILES_BYTES:
+        raise BadRequestError(f"the stack's files are larger than {_FILES_BYTES >> 10} KiB")
+
+
+def _current(view: View, stack: str) -> View:
+    """A fork whose newest revision is the stack as it is now.  Raises SwarmError if it has none."""
+    check_level(view, STACKS_LEVEL, "revisions of stacks")
+    fork = forked(view, catch_up(view, stack) if stack else (), view.time)
+    if stack not in fork.stacks():
+        raise NotFoundError(Kind.STACK, stack)
+    return fork
+
+
+def _named(view: View, stack: str, text: str) -> StackRevision:
+    """The revision with this number; the newest for an empty text."""
+    if not text:
+        return revisions(view, stack)[-1]
+    if not text.isdecimal() or len(text) > _NUMBER_DIGITS:
+        raise BadRequestError(
+            f'invalid revision "{text}": give a number from `swarmd stack history {stack}`'
+        )
+    return find_revision(view, stack, int(text))
+
+
+def _made_by(view: View, stack: str, deployment: str) -> StackRevision | None:
+    return next((r for r in reversed(revisions(view, stack)) if r.deployment == deployment), None)
+
+
+def _summary(view: View, revision: StackRevision) -> Mapping[str, object]:
+    changed = changed_in(view, revision)
+    return {
+        "Number": revision.number,
+        "CreatedAt": rfc3339(revision.created_at),
+        "Principals": revision.principals,
+        "Action": revision.action,
+        "FileNames": [file.name for file in revision.files],
+        "Changed": [{"Kind": one.kind, "Name": one.name, "ID": one.object_id} for one in changed],
+        "Outcome": outcome(view, revision),
+        "Message": revision.message,
+        "Images": sorted({one.service.spec.image for one in changed if one.service}),
+        "Atomic": _atomic(view, revision),
+    }
+
+
+def _atomic(view: View, revision: StackRevision) -> Mapping[str, object] | None:
+    if (atomic := revision.atomic) is None:
+        return None
+    watched = open_deployment(view, revision.stack)
+    is_replaced = atomic.state.is_open and (watched is None or watched.number != revision.number)
+    return {"State": "superseded" if is_replaced else atomic.state, "To": atomic.to}
+
+
+HANDLERS: Mapping[str, CallHandler] = {
+    "stack_list": list_,
+    "stack_history": history,
+    "stack_revision": inspect,
+    "stack_diff": diff,
+    "stack_rollback_plan": plan_rollback,
+    "stack_rollback": rollback,
+    "stack_report": report,
+    "stack_progress": progress,
+    "stack_purge": purge,
+}

@@ -1,0 +1,149 @@
+"""`/swarmd/whatif`: where tasks would run after hypothetical changes."""
+
+import asyncio
+import itertools
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.extensions.plan import Planning
+from swarmd.api.message import Response
+from swarmd.api.writes import service as decide_service
+from swarmd.errors import BadRequestError
+from swarmd.explain.differences import is_local_volume
+from swarmd.explain.fast_forward import hastened
+from swarmd.explain.forecast import HORIZON, Forecast, Move, compared
+from swarmd.model.ids import NodeID, id_from
+from swarmd.model.node import Availability, Node, NodeState, NodeStatus
+from swarmd.model.settings import autoscaled_hint, home_service, is_autoscaled
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutNode
+from swarmd.store.find import find_node, find_service
+from swarmd.store.view import View
+
+#: The copy has a record for each task.
+_MOST_REPLICAS = 100_000
+_MOST_ADDED = 1_000
+
+
+class Forecasting:
+    """The whatif handler.  `planning` carries out the requests of a POST on the copy."""
+
+    def __init__(self, planning: Planning) -> None:
+        self._planning = planning
+
+    def handlers(self) -> Mapping[str, CallHandler]:
+        """The handlers by route name."""
+        return {"whatif": self.whatif}
+
+    async def whatif(self, call: Call) -> Response:
+        """Respond with where tasks would run if all the changes happened at once (docs/api.md)."""
+        now = await call.time()
+        view = call.view
+        forecast = Forecast(view, now)
+        if call.request.method == "POST":
+            await self._planning.apply_requests(call, forecast)
+        for changes in _changes(forecast, call.request.query, now):
+            forecast.change(*changes)
+            await asyncio.sleep(0)  # the leader has a cluster to lead
+        shorter, is_exact = hastened(forecast.view(), HORIZON)
+        if shorter:
+            forecast.change(*shorter)
+        for _ in forecast.run():
+            await asyncio.sleep(0)
+        after = forecast.view()
+        moves = compared(view, after)
+        warnings = [*_left_volumes(view, moves), *_lost_quorum(after)]
+        return respond.json({"Services": moves, "IsExact": is_exact, "Warnings": warnings})
+
+
+def _lost_quorum(view: View) -> Iterator[str]:
+    voters = [node for node in view.nodes().values() if node.member and not node.member.is_learner]
+    up = sum(node.status.state is not NodeState.DOWN for node in voters)
+    if voters and 2 * up <= len(voters):
+        yield (
+            f"The swarm would lose its quorum, with {up} of {len(voters)} managers up. "
+            "No task would move or restart until more than half are up."
+        )
+
+
+def _left_volumes(view: View, moves: Sequence[Move]) -> Iterator[str]:
+    for name in (move.service for move in moves if move.moves):
+        container = view.spec(find_service(view, name)).task_template.container_spec
+        mounts = container.mounts if container else ()
+        if paths := [mount.target for mount in mounts if is_local_volume(mount)]:
+            yield f"{name} would move without its data in {', '.join(paths)}."
+
+
+def _changes(
+    forecast: Forecast, query: Mapping[str, str], now: Timestamp
+) -> Iterator[Sequence[Change]]:
+    """Each builds on those before it, so apply one before reading the next."""
+    for text in _named(query, "add"):
+        yield _added(forecast.view(), text, now)
+    for reference in _named(query, "down"):
+        node = find_node(forecast.view(), reference)
+        status = msgspec.structs.replace(node.status, state=NodeState.DOWN, since=now)
+        yield [PutNode(record=msgspec.structs.replace(node, status=status))]
+    for reference in _named(query, "drain"):
+        node = find_node(forecast.view(), reference)
+        spec = msgspec.structs.replace(node.spec, availability=Availability.DRAIN)
+        yield [PutNode(record=msgspec.structs.replace(node, spec=spec))]
+    for text in _named(query, "scale"):
+        yield _scaled(forecast.view(), text, now)
+
+
+def _added(view: View, text: str, now: Timestamp) -> Sequence[Change]:
+    """Empty, active nodes with the resources, labels and role of another.  Raises SwarmError."""
+    found = re.fullmatch(r"([^=]+)(?:=([0-9]{1,9}))?", text)
+    if found is None or not 0 < (count := int(found[2] or 1)) <= _MOST_ADDED:
+        raise BadRequestError(
+            f"add {text}: write NODE or NODE=COUNT, with 1 to {_MOST_ADDED} nodes"
+        )
+    like = find_node(view, found[1])
+    if like.description is None:
+        raise BadRequestError(f"node {found[1]} has not reported its resources: name another one")
+    # A new node has no data, so it is no slot's home.
+    labels = {key: value for key, value in like.spec.labels.items() if not home_service(key)}
+    taken = {node.hostname for node in view.nodes().values()}
+    names = (name for n in itertools.count(1) if (name := f"new-{n}") not in taken)
+    return [
+        PutNode(
+            record=Node(
+                id=NodeID(id_from("added", name)),
+                spec=msgspec.structs.replace(
+                    like.spec, name="", labels=labels, availability=Availability.ACTIVE
+                ),
+                description=msgspec.structs.replace(like.description, hostname=name),
+                status=NodeStatus(state=NodeState.READY, addr=like.status.addr, since=now),
+                role=like.role,
+            )
+        )
+        for name in itertools.islice(names, count)
+    ]
+
+
+def _scaled(view: View, text: str, now: Timestamp) -> Sequence[Change]:
+    """As `service scale`.  Raises SwarmError."""
+    name, _, number = text.rpartition("=")
+    if not (name and re.fullmatch(r"\d{1,20}", number) and int(number) <= _MOST_REPLICAS):
+        raise BadRequestError(
+            f"scale {text}: write SERVICE=REPLICAS, with {_MOST_REPLICAS} replicas at most"
+        )
+    service = find_service(view, name)
+    spec = view.spec(service)
+    if spec.mode.replicated is None:
+        raise BadRequestError(f"service {service.name} cannot be scaled: it is not replicated")
+    if is_autoscaled(spec.labels):
+        raise BadRequestError(autoscaled_hint(service.name))
+    replicated = msgspec.structs.replace(spec.mode.replicated, replicas=int(number))
+    mode = msgspec.structs.replace(spec.mode, replicated=replicated)
+    scaled = msgspec.structs.replace(spec, mode=mode)
+    return decide_service.update(service.id, view.index, scaled, "", auth_from="spec")(view, now)
+
+
+def _named(query: Mapping[str, str], key: str) -> list[str]:
+    return list(filter(None, query.get(key, "").split(",")))

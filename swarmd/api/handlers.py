@@ -1,0 +1,84 @@
+"""Bundles the handlers for all kinds of cluster objects, for the daemon's routes."""
+
+from collections.abc import Mapping
+
+from swarmd.api.cluster import CallHandler, Cluster
+from swarmd.api.docker import logs, networks, nodes, services, swarm, tasks
+from swarmd.api.docker.events import EventLog
+from swarmd.api.docker.networks import ForwardedNetworks
+from swarmd.api.docker.payloads import Payloads
+from swarmd.api.docker.swarm_settings import Settings
+from swarmd.api.extensions import (
+    explain,
+    history,
+    job_runs,
+    leadership,
+    rebalance,
+    stacks,
+    state_index,
+    users,
+    whatif,
+)
+from swarmd.api.extensions.plan import Planning
+from swarmd.api.extensions.saved_plans import SavedPlans
+from swarmd.api.leader import Forwarder, Leadership
+from swarmd.api.message import Handler
+from swarmd.ports import Crypto
+from swarmd.store.entry import Kind
+
+_ROUTED: Mapping[str, CallHandler] = {
+    **nodes.HANDLERS,
+    **services.HANDLERS,
+    **tasks.HANDLERS,
+    **logs.HANDLERS,
+    **explain.HANDLERS,
+    **rebalance.HANDLERS,
+    **job_runs.HANDLERS,
+    **history.HANDLERS,
+    **state_index.HANDLERS,
+    **users.HANDLERS,
+    **stacks.HANDLERS,
+}
+
+
+class Nouns:
+    """The handlers for all kinds of cluster objects, bundled for the daemon.
+
+    Attributes:
+        forwarder: its `serve` answers the followers' forwarded requests.
+        networks: the cluster's part of `MergedNetworks`.
+        events: what happened; the daemon tells it which store to follow.
+    """
+
+    def __init__(self, cluster: Cluster, leading: Leadership, crypto: Crypto) -> None:
+        payloads = {
+            **Payloads(Kind.SECRET, crypto).handlers(),
+            **Payloads(Kind.CONFIG, crypto).handlers(),
+        }
+        planned = {**nodes.HANDLERS, **services.HANDLERS, **payloads, **networks.PLANNED}
+        planning = Planning({**planned, **nodes.PLANNED, **job_runs.HANDLERS})
+        self._routed = {
+            **_ROUTED,
+            **Settings(crypto).handlers(),
+            **payloads,
+            **planning.handlers(),
+            **whatif.Forecasting(planning).handlers(),
+            **SavedPlans(planning, crypto).handlers(),
+        }
+        parts = {**self._routed, **networks.HANDLERS, **leadership.HANDLERS}
+        self.forwarder = Forwarder(cluster, leading, parts)
+        self._membership = swarm.SwarmHandlers(cluster, self.forwarder.handlers()["swarm_update"])
+        self._leadership = leadership.LeadershipHandler(cluster, self.forwarder)
+        self._versions = nodes.versions(cluster)
+        self.networks = ForwardedNetworks(self.forwarder, cluster.networks_here)
+        self.events = EventLog()
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """The handlers for `Front` by route name, for routes of the kind OURS."""
+        forwarded = self.forwarder.handlers()
+        return {
+            **{name: forwarded[name] for name in self._routed},
+            **self._membership.handlers(),
+            **self._leadership.handlers(),
+            **self._versions,
+        }

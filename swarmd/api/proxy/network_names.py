@@ -1,0 +1,145 @@
+"""Replaces bridge names with cluster network names in the engine's container data.
+
+In the engine a cluster network is a bridge of another name and id.  Proxies choose a container's
+address by the network's name, and people look for containers by it.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+import msgspec
+
+from swarmd.api.proxy.documents import Document, merged, read
+from swarmd.api.read import Filters
+from swarmd.model.dataplane import NO_TASK, PlaneNetwork
+from swarmd.model.devices import engine_name, mac_of
+from swarmd.model.ids import NetworkID
+from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.segments import engine_names
+from swarmd.wire.container_networks import NOBODY
+from swarmd.wire.standalone import OWN_SERVERS_LABEL
+
+#: So many networks that this node has left are known still: events of them may come.
+_REMEMBERED = 256
+#: Without it a text names no such bridge.
+_MARK = b'"' + engine_name(NetworkID("")).encode()
+
+
+class Known(msgspec.Struct, frozen=True):
+    """A cluster network's id, name and driver, as users see them."""
+
+    id: str
+    name: str
+    driver: str
+
+
+#: by the engine's name of its bridge
+Bridges = Mapping[str, Known]
+
+
+class KnownNetworks:
+    """Maps this node's bridges to their cluster networks."""
+
+    def __init__(self, here: Callable[[], Iterable[PlaneNetwork]]) -> None:
+        self._here = here
+        self._bridges: Bridges = {}
+
+    def bridges(self) -> Bridges:
+        """The networks by bridge name, including some that were removed recently."""
+        now = {
+            name: Known(one.id, one.name, one.driver)
+            for one in self._here()
+            for name in engine_names(one)
+        }
+        gone = [item for item in self._bridges.items() if item[0] not in now]
+        self._bridges = {**dict(gone[-_REMEMBERED:]), **now}
+        return self._bridges
+
+    def asked(self, filters: Filters) -> Filters:
+        """The filters for the engine, with the bridge added for each cluster network named."""
+        wanted = filters.get("network", ())
+        bridges = self.bridges().items() if wanted else ()
+        more = [bridge for bridge, known in bridges if known.name in wanted or known.id in wanted]
+        return {**filters, "network": (*wanted, *more)} if more else filters
+
+    def containers(self, listed: Sequence[msgspec.Raw]) -> Sequence[msgspec.Raw]:
+        """Replace bridges with cluster networks in the engine's container documents."""
+        bridges = self.bridges()
+        return [
+            _container(_as_wished(one, self._is_resolver), bridges) if _MARK in bytes(one) else one
+            for one in listed
+        ]
+
+    def _is_resolver(self, address: str) -> bool:
+        return any(
+            endpoint.task_id == NO_TASK and address in endpoint.addresses
+            for network in self._here()
+            for endpoint in network.endpoints
+        )
+
+    def events(self, lines: bytes) -> bytes:
+        """Replace bridges with cluster networks in complete lines of the engine's events."""
+        if _MARK not in lines:
+            return lines
+        bridges = self.bridges()
+        return b"".join(_event(line, bridges) for line in lines.splitlines(keepends=True))
+
+
+def _as_wished(container: msgspec.Raw, is_resolver: Callable[[str], bool]) -> Document:
+    """A plain container without the name servers and the MAC address that swarmd gave it.
+
+    Tools that recreate a container would send them back as the user's own.
+    """
+    document = read(container, Document) or {}
+    config = read(document.get("Config"), Document) or {}
+    labels = read(config.get("Labels"), dict[str, str]) or {}
+    if TASK_ID_LABEL in labels:
+        return document
+    host = read(document.get("HostConfig"), Document) or {}
+    servers = read(host.get("Dns"), list[str])
+    if servers and is_resolver(servers[0]):
+        own = servers[1:] if OWN_SERVERS_LABEL in labels else []
+        document = merged(document, HostConfig=merged(host, Dns=own))
+    if mac := read(config.get("MacAddress"), str):
+        settings = read(document.get("NetworkSettings"), Document) or {}
+        ends = read(settings.get("Networks"), dict[str, Document]) or {}
+        given = (read(end.get("IPAMConfig"), Document) or {} for end in ends.values())
+        addresses = filter(None, (read(one.get("IPv4Address"), str) for one in given))
+        if any(mac == mac_of((address,)) for address in addresses):
+            document = merged(document, Config=merged(config, MacAddress=""))
+    return document
+
+
+def _container(document: Document, bridges: Bridges) -> msgspec.Raw:
+    settings = read(document.get("NetworkSettings"), Document) or {}
+    ends = read(settings.get("Networks"), dict[str, Document]) or {}
+    if any(bridge in bridges for bridge in ends):
+        shown = dict(_end(bridge, end, bridges.get(bridge)) for bridge, end in ends.items())
+        document = merged(document, NetworkSettings=merged(settings, Networks=shown))
+    host = read(document.get("HostConfig"), Document) or {}
+    known = bridges.get(read(host.get("NetworkMode"), str) or "")
+    if known is not None:
+        document = merged(document, HostConfig=merged(host, NetworkMode=known.name))
+    return msgspec.Raw(msgspec.json.encode(document))
+
+
+def _end(bridge: str, end: Document, known: Known | None) -> tuple[str, Document]:
+    """A container's place in one network, by the network's name, with the links that a user made."""
+    if known is None:
+        return bridge, end
+    links = read(end.get("Links"), list[str])
+    if links:
+        own = [link for link in links if not link.startswith(f"{NOBODY}:")]
+        end = merged(end, Links=own or None)
+    return known.name, merged(end, NetworkID=known.id)
+
+
+def _event(line: bytes, bridges: Bridges) -> bytes:
+    document = read(line, Document) or {}
+    actor = read(document.get("Actor"), Document) or {}
+    attributes = read(actor.get("Attributes"), dict[str, str]) or {}
+    known = bridges.get(attributes.get("name", ""))
+    if known is None or read(document.get("Type"), str) != "network":
+        return line
+    shown = {**attributes, "name": known.name, "type": known.driver}
+    actor = merged(actor, ID=known.id, Attributes=shown)
+    return msgspec.json.encode(merged(document, Actor=actor)) + b"\n"

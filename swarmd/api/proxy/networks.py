@@ -1,0 +1,304 @@
+"""Networks of the cluster and of the engine behind one set of paths.
+
+`ClusterNetworks` provides the cluster's networks.  Requests for the others go to the engine.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from http import HTTPStatus
+from typing import Protocol, TypeVar
+from urllib.parse import urlencode
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.message import Handler, Request, Response
+from swarmd.api.proxy.documents import Document, answered, merged, read
+from swarmd.api.proxy.network_views import Listed, is_bridge, listed, matches, prunable, resolve
+from swarmd.api.proxy.upstream import Upstream
+from swarmd.api.read import Filters, filters_text, parse_filters
+from swarmd.errors import (
+    BadRequestError,
+    ConflictError,
+    EngineError,
+    LockedError,
+    NotFoundError,
+    NotManagerError,
+    NotPermittedError,
+    PreconditionError,
+    UnavailableError,
+    UnsupportedError,
+)
+from swarmd.linux.clock import SystemClock
+from swarmd.model.devices import NETWORK_LABEL
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.network import LAN_DRIVERS
+from swarmd.ports import Timestamp
+from swarmd.wire.codec import decode
+
+R = TypeVar("R", bound=msgspec.Struct)
+_CLOCK = SystemClock()
+
+
+class ClusterNetworks(Protocol):
+    """The cluster's networks.  Methods raise NotManagerError on a node that cannot answer."""
+
+    async def list(self, request: Request) -> Sequence[bytes]:
+        """All networks, unfiltered, as JSON in the request's API version with `Scope` swarm."""
+        ...
+
+    async def create(self, request: Request) -> Response:
+        """`POST /networks/create` for a network that belongs to the cluster."""
+        ...
+
+    async def remove(self, network_id: str, request: Request) -> Response:
+        """Remove a network (204).  Raises PreconditionError while services or tasks use it."""
+        ...
+
+
+class _From(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    network: str = ""
+
+
+class _Create(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    name: str = ""
+    driver: str = ""
+    scope: str = ""
+    ingress: bool = False
+    config_only: bool = False
+    config_from: _From | None = None
+    labels: dict[str, str] | None = None
+
+
+class _Pruned(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    networks_deleted: list[str] | None = None
+
+
+class MergedNetworks:
+    """Handlers of `/networks`."""
+
+    def __init__(
+        self,
+        upstream: Upstream,
+        cluster: ClusterNetworks,
+        settle: Callable[[], Awaitable[None]],
+        now: Callable[[], Timestamp] = _CLOCK.wall,
+    ) -> None:
+        self._upstream = upstream
+        self._cluster = cluster
+        #: returns when the managers know of containers that have just gone
+        self._settle = settle
+        self._now = now
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """The handlers by route name."""
+        return {
+            "network_list": self.list,
+            "network_create": self.create,
+            "network_prune": self.prune,
+            "network_inspect": self.inspect,
+            "network_remove": self.remove,
+        }
+
+    async def list(self, request: Request) -> Response:
+        """List the cluster's networks, then the engine's without swarmd's bridges or duplicates."""
+        filters = parse_filters(request.query.get("filters", ""))
+        answer = await self._upstream.forward(request)
+        if answer.status != HTTPStatus.OK:
+            return answer
+        cluster = [n for n in await self._of_cluster(request) if matches(n.seen, filters)]
+        ids = {network.seen.id for network in cluster}
+        local = [
+            n
+            for n in listed(answered(answer, list[msgspec.Raw]))
+            if not n.is_hidden and n.seen.id not in ids
+        ]
+        return respond.json([network.document for network in (*cluster, *local)])
+
+    async def inspect(self, request: Request) -> Response:
+        """Inspect a network.  For a cluster network, add this engine's containers."""
+        scope = request.query.get("scope", "")
+        local = [] if scope == "swarm" else await self._of_engine(request)
+        in_scope = [n for n in local if scope in ("", n.seen.scope)]
+        if scope in ("", "swarm"):
+            found = await self._find(request, in_scope)
+        else:
+            found = await self._find_outside_swarm(request, in_scope)
+        if found is None or found.seen.scope != "swarm":
+            target = request.target
+            if found is not None:
+                target = target.replace(request.path, f"/networks/{found.seen.id}", 1)
+            return await self._upstream.forward(request, target=target)
+        answers = [
+            await self._upstream.ask("GET", f"/v{request.version}/networks/{bridge.seen.id}")
+            for bridge in local
+            if bridge.seen.stands_for == found.seen.id
+        ]
+        here = [answered(answer, Document) for answer in answers if answer.status == HTTPStatus.OK]
+        if not here:
+            return respond.json(found.document)
+        members = (read(bridge.get("Containers"), Document) or {} for bridge in here)
+        containers = {key: member for some in members for key, member in some.items()}
+        document = read(found.document, Document) or {}
+        if found.seen.driver != "overlay":
+            # What the cluster cannot know of a network that each node makes by itself.
+            kept, ipam = (read(one.get("IPAM"), Document) or {} for one in (document, here[0]))
+            if options := read(kept.get("Options"), dict[str, str]):
+                ipam = merged(ipam, Options=options)
+            document = merged(document, IPAM=ipam, Options=here[0].get("Options"))
+        return respond.json(merged(document, Containers=containers))
+
+    async def create(self, request: Request) -> Response:
+        """Create a cluster or engine network, depending on scope and driver.
+
+        An engine network may not have the name of a cluster network.
+        """
+        spec = _asked(request.body, _Create)
+        if NETWORK_LABEL in (spec.labels or {}):
+            raise BadRequestError(f"label {NETWORK_LABEL} is reserved for swarmd: leave it out")
+        if (spec.driver, spec.scope) == ("overlay", "local"):
+            raise NotPermittedError("cannot downgrade network scope for overlay networks")
+        if spec.config_only and spec.driver == "overlay":
+            raise UnsupportedError(
+                "configuration-only overlay networks are not supported yet: "
+                "give each network its options"
+            )
+        # `docker stack deploy` sends no scope.
+        is_of_stack = not spec.scope and NAMESPACE_LABEL in (spec.labels or {})
+        is_cluster_s = not spec.config_only and (
+            spec.scope == "swarm"
+            or spec.ingress
+            or spec.driver == "overlay"
+            or (is_of_stack and spec.driver in LAN_DRIVERS)
+        )
+        others = await (self._local if is_cluster_s else self._of_cluster)(request)
+        if any(network.seen.name == spec.name for network in others):
+            raise ConflictError(f"network with name {spec.name} already exists")
+        if not is_cluster_s:
+            return await self._upstream.forward(request)
+        config = (spec.config_from or _From()).network
+        if config and not any(network.seen.name == config for network in others):
+            # Docker too asks the manager alone.
+            return respond.error(404, f'configuration network "{config}" does not exist')
+        try:
+            return await self._cluster.create(request)
+        except NotManagerError as error:
+            # Docker answers this one with 403.
+            raise NotPermittedError(str(error)) from error
+
+    async def remove(self, request: Request) -> Response:
+        """Remove a network from the cluster or the engine, whichever owns it."""
+        found = await self._find(request, await self._of_engine(request))
+        if found is None:
+            return await self._upstream.forward(request)
+        if found.is_hidden:
+            raise NotPermittedError(is_bridge(found))
+        if found.seen.scope == "swarm":
+            await self._settle()
+            return await self._cluster.remove(found.seen.id, request)
+        return await self._upstream.forward(request, target=f"/networks/{found.seen.id}")
+
+    async def prune(self, request: Request) -> Response:
+        """Remove the unused networks of the engine and the cluster, except swarmd's bridges."""
+        filters = parse_filters(request.query.get("filters", ""))
+        if filters.get("label!"):
+            local = await self._prune_engine(request, filters)
+        else:
+            spared = {**filters, "label!": (NETWORK_LABEL,)}
+            query = urlencode({**request.query, "filters": filters_text(spared)})
+            answer = await self._upstream.forward(request, target=f"{request.path}?{query}")
+            if answer.status != HTTPStatus.OK:
+                return answer
+            local = answered(answer, _Pruned).networks_deleted or []
+        cluster = await self._prune_cluster(request, filters)
+        return respond.json({"NetworksDeleted": [*local, *cluster] or None})
+
+    async def _prune_engine(self, request: Request, filters: Filters) -> Sequence[str]:
+        """Remove the engine's unused networks one by one, and return their names.
+
+        The engine's own prune spares only a network that has all labels of `label!`.  With the
+        client's label and that of swarmd's bridges, it would spare nothing.
+        """
+        removed = []
+        for seen in prunable(await self._of_engine(request), filters, self._now()):
+            answer = await self._upstream.ask("DELETE", f"/v{request.version}/networks/{seen.id}")
+            if answer.status == HTTPStatus.NO_CONTENT:  # It refuses a network in use.
+                removed.append(seen.name)
+        return removed
+
+    async def _prune_cluster(self, request: Request, filters: Filters) -> Sequence[str]:
+        """The names of the cluster networks that nobody used."""
+        removed = []
+        await self._settle()
+        for seen in prunable(await self._of_cluster(request), filters, self._now()):
+            try:
+                await self._cluster.remove(seen.id, request)
+            except (PreconditionError, ConflictError):
+                continue  # in use
+            except NotManagerError:
+                break  # a worker lists the networks of its containers, but removes none
+            except NotFoundError:
+                continue  # another manager was pruned at the same time
+            removed.append(seen.name)
+        return removed
+
+    async def _find(self, request: Request, local: Sequence[Listed]) -> Listed | None:
+        """The network that the path names; None if it can only be the engine's to say no."""
+        try:
+            cluster = listed(await self._cluster.list(request))
+        except LockedError as error:
+            if request.query.get("scope") == "swarm":
+                raise
+            if found := resolve(request.params["id"], local):
+                return found
+            # Still 404: Compose creates its local networks only after that status.
+            raise NotFoundError("network", request.params["id"], hint=str(error)) from error
+        except NotManagerError:
+            cluster = []
+        except UnavailableError:
+            # The engine's networks need no leader.  A short prefix may be a cluster network's name.
+            reference = request.params["id"]
+            found = resolve(reference, local)
+            if found is None or reference not in _sure_names(found):
+                raise
+            return found
+        return resolve(request.params["id"], [*cluster, *local])
+
+    async def _find_outside_swarm(self, request: Request, local: Sequence[Listed]) -> Listed | None:
+        """In another scope Docker finds a network of the cluster by its id, but not by its name."""
+        reference = request.params["id"]
+        return resolve(reference, local) or resolve(
+            reference,
+            [n for n in await self._of_cluster(request) if n.seen.id.startswith(reference)],
+        )
+
+    async def _of_engine(self, request: Request) -> Sequence[Listed]:
+        """All networks of the engine, our bridges too."""
+        answer = await self._upstream.ask("GET", f"/v{request.version}/networks")
+        return listed(answered(answer, list[msgspec.Raw])) if answer.status == HTTPStatus.OK else []
+
+    async def _local(self, request: Request) -> Sequence[Listed]:
+        """The user's own networks of the engine; none while it is away, as the cluster goes on."""
+        try:
+            return [network for network in await self._of_engine(request) if not network.is_hidden]
+        except EngineError:
+            return []
+
+    async def _of_cluster(self, request: Request) -> Sequence[Listed]:
+        """All networks of the cluster; none while it cannot tell, as plain containers go on."""
+        try:
+            return listed(await self._cluster.list(request))
+        except UnavailableError:
+            return []
+
+
+def _sure_names(network: Listed) -> tuple[str, ...]:
+    """Its name, its id, and its id as `network ls` prints it."""
+    return network.seen.name, network.seen.id, network.seen.id[:12]
+
+
+def _asked(body: bytes, kind: type[R]) -> R:
+    """What is read of a request; nothing of one that is no such JSON, as whoever gets it will say."""
+    try:
+        return decode(body, kind)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return kind()

@@ -1,0 +1,203 @@
+"""Containers on whatever node they are: `docker exec web.2 sh` on any manager.
+
+The local engine is asked first, so a local container's name wins over all others.  A request for a
+remote container goes to that node's swarmd, and the response is returned unchanged.  Start, stop
+and remove requests go only to the local engine, because the swarm controls its tasks.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from http import HTTPStatus
+from typing import Protocol, TypeVar
+from urllib.parse import quote, unquote
+
+import msgspec
+
+from swarmd.api.message import Response
+from swarmd.api.proxy import container_lookup as lookup
+from swarmd.api.proxy.documents import answered
+from swarmd.api.proxy.upstream import Upstream
+from swarmd.errors import ConflictError, EngineError, SwarmError
+from swarmd.model.ids import NodeID
+from swarmd.store.find import find_container
+from swarmd.store.view import View
+
+#: What may be asked of a container from afar.
+_ASKED = frozenset(
+    ("archive", "attach", "changes", "exec", "export", "json", "logs", "resize", "stats", "top")
+)
+#: What `docker inspect` asks the engine for, if no container has the name.
+_ENGINE_OBJECTS = {"image": "/images/{}/json", "network": "/networks/{}", "volume": "/volumes/{}"}
+#: How long another node's first answer is waited for, to learn its version.
+_GLANCE_S = 3.0
+#: Characters of a container's id.
+_WHOLE_ID = 64
+#: So many answers are kept in mind.
+_MOST_KNOWN = 4096
+#: Of another node's answer that is read here: its version, or the id of a command.
+_MOST_BYTES = 32 * 1024
+
+
+T = TypeVar("T")
+
+
+class _Made(msgspec.Struct, frozen=True):
+    """The answer to `exec`."""
+
+    id: str = msgspec.field(name="Id")
+
+
+class Swarm(Protocol):
+    """What `Elsewhere` needs from the daemon."""
+
+    def view(self) -> View:
+        """Committed state.  Raises NotManagerError."""
+        ...
+
+    def own_id(self) -> NodeID:
+        """This node's id."""
+        ...
+
+    async def inventory(self) -> lookup.Inventory:
+        """The plain containers of the other nodes.  Raises NotManagerError."""
+        ...
+
+
+class There(msgspec.Struct, frozen=True, kw_only=True):
+    """Where to send a request about a container."""
+
+    #: without version and query; the container is named by its id
+    path: str
+    #: the other node's swarmd; None: the container is on this node
+    upstream: Upstream | None = None
+    #: the container's node, if the response has an exec id that later requests refer to
+    command_at: NodeID | None = None
+    #: of a task on another node, in which a command is to run
+    task_id: str = ""
+
+
+class Elsewhere:
+    """Routes requests to the node that has a container, until `close`."""
+
+    def __init__(
+        self, here: Upstream, swarm: Swarm, socket_of: Callable[[NodeID], Awaitable[str]]
+    ) -> None:
+        self._here, self._swarm, self._socket_of = here, swarm, socket_of
+        self._nodes: dict[NodeID, Upstream] = {}
+        self._opening = asyncio.Lock()
+        #: whole ids of containers of this host, there or gone
+        self._own: dict[str, None] = {}
+        #: commands in containers of other nodes
+        self._commands: dict[str, NodeID] = {}
+
+    async def find(self, path: str) -> There | None:
+        """Where to send a request; None if it needs no rerouting.
+
+        `path` is percent-encoded, without version and query.
+        """
+        noun, *rest = path.removeprefix("/").split("/")
+        if len(rest) < 2 or noun not in ("containers", "exec"):
+            return None
+        reference = unquote(rest[0])
+        if noun == "exec":
+            node_id = self._commands.get(reference)
+            return None if node_id is None else There(path=path, upstream=await self._at(node_id))
+        if rest[1] not in _ASKED or not reference:
+            return None
+        return await self._find(reference, rest[1:])
+
+    async def _find(self, reference: str, asked: Sequence[str]) -> There | None:
+        try:
+            view = self._swarm.view()
+        except SwarmError:
+            return None  # no manager: it knows no tasks but its own
+        try:
+            if reference in self._own or await self._is_own(reference):
+                return None
+        except EngineError:
+            # The name may be a local container's, so only tasks are looked up.
+            found = lookup.of_task(find_container(view, reference))
+        else:
+            found = await self._resolve(view, reference)
+            if found is None and (advice := lookup.task_advice(view, reference)):
+                raise _no_such(reference, advice)
+        if found is None:
+            return None
+        path = "/".join(("", "containers", quote(found.container_id, safe=""), *asked))
+        if found.node_id == self._swarm.own_id():
+            return There(path=path)
+        command_at = found.node_id if asked[0] == "exec" else None
+        task = find_container(view, reference) if command_at and found.is_task else None
+        node = view.nodes().get(found.node_id)
+        release = node.description.engine.engine_version if node and node.description else ""
+        upstream, task_id = await self._at(found.node_id, release), task.id if task else ""
+        return There(path=path, upstream=upstream, command_at=command_at, task_id=task_id)
+
+    async def _resolve(self, view: View, reference: str) -> lookup.Match | None:
+        if lookup.is_task_name(view, reference):
+            return lookup.of_task(find_container(view, reference))
+        inventory = await self._swarm.inventory()
+        found = lookup.matches(view, inventory, reference)
+        if not found:
+            if inventory.silent:
+                raise _no_such(reference, lookup.silence(view, inventory))
+            return None
+        if len(found) == 1 and found[0].is_task:
+            return found[0]
+        # `docker inspect` tries containers first, and other kinds only after a 404.
+        if kind := lookup.other_kind(view, reference) or await self._engine_kind(reference):
+            advice = f"Use the container's id: {lookup.describe(view, found)}"
+            raise _no_such(reference, f"On this manager, that name means the {kind}. {advice}")
+        return lookup.choose(view, inventory, reference, found)
+
+    async def _engine_kind(self, reference: str) -> str:
+        for kind, path in _ENGINE_OBJECTS.items():
+            answer = await self._here.ask("GET", path.format(quote(reference, safe="")))
+            if answer.status == HTTPStatus.OK:
+                return kind
+        return ""
+
+    async def _is_own(self, reference: str) -> bool:
+        answer = await self._here.ask("GET", f"/containers/{quote(reference, safe='')}/json")
+        if answer.status == HTTPStatus.NOT_FOUND:
+            return False
+        if len(reference) == _WHOLE_ID:  # names, and the beginnings of ids, are given again
+            _keep(self._own, reference, None)
+        return True
+
+    async def _at(self, node_id: NodeID, release: str = "") -> Upstream:
+        """A node's API.  Its versions are asked again if its engine has another `release` now."""
+        async with self._opening:
+            upstream = self._nodes.get(node_id)
+            if upstream is None:
+                upstream = Upstream(await self._socket_of(node_id), _MOST_BYTES)
+                await upstream.open()
+                self._nodes[node_id] = upstream
+        if not upstream.facts.server or release not in upstream.facts.server:
+            await upstream.refresh(_GLANCE_S)
+        return upstream
+
+    def remember(self, there: There, answer: Response) -> None:
+        """Record the node of a new exec instance, because later requests give only its id."""
+        if there.command_at is not None and answer.status == HTTPStatus.CREATED:
+            made = answered(answer, _Made)
+            if self._commands.get(made.id, there.command_at) != there.command_at:
+                raise ConflictError("the container's node answered with another node's exec id")
+            _keep(self._commands, made.id, there.command_at)
+
+    async def close(self) -> None:
+        """Ends all requests under way."""
+        for upstream in self._nodes.values():
+            await upstream.close()
+
+
+def _no_such(reference: str, why: str) -> EngineError:
+    """Begins like the engine's error, which clients compare."""
+    return EngineError(HTTPStatus.NOT_FOUND, f"No such container: {reference}. {why}")
+
+
+def _keep(known: dict[str, T], key: str, value: T) -> None:
+    """The oldest goes when there is no room."""
+    while len(known) >= _MOST_KNOWN:
+        del known[next(iter(known))]
+    known[key] = value

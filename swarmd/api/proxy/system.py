@@ -1,0 +1,156 @@
+"""Endpoints that both the engine and swarmd handle: ping, version, info, new volumes.
+
+The engine's documents are kept as raw JSON per key, so that fields which swarmd does not know, now
+or in a later version, go through untouched.  While the engine is away, the last document that was
+seen is shown, with a warning that says so.
+"""
+
+from collections.abc import Callable, Mapping
+from http import HTTPStatus
+from typing import Protocol
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.message import Handler, Request, Response
+from swarmd.api.proxy.documents import Document, answered, merged, read
+from swarmd.api.proxy.upstream import Upstream
+from swarmd.defaults import LEVEL_HEADER
+from swarmd.doctor.facts import Limits
+from swarmd.doctor.host_findings import near_limits
+from swarmd.errors import EngineError, UnsupportedError
+from swarmd.store.entry import FEATURE_LEVEL
+
+#: How long a ping waits for the engine before it answers from what is known.
+_GLANCE_S = 1.0
+
+
+class SwarmStatus(Protocol):
+    """The node's swarm status as clients see it, read from memory."""
+
+    def state(self) -> str:
+        """`inactive`, `pending`, `error`, `locked`, `active/worker` or `active/manager`."""
+        ...
+
+    def section(self) -> Mapping[str, object]:
+        """The `Swarm` field of `/info`.  Its `Warnings` are added to the engine's warnings."""
+        ...
+
+
+class _VolumeCreate(msgspec.Struct, frozen=True):
+    cluster: object = msgspec.field(default=None, name="ClusterVolumeSpec")
+
+
+class Merged:
+    """Handlers of the merged paths that have nothing to do with networks."""
+
+    def __init__(
+        self,
+        upstream: Upstream,
+        swarm: SwarmStatus,
+        *,
+        release: str,
+        limits: Callable[[], Limits] = Limits,
+    ) -> None:
+        #: reads how close the host is to its limits
+        self._limits = limits
+        self._upstream = upstream
+        self._swarm = swarm
+        #: swarmd's own version, shown as a component of the server
+        self._release = release
+        #: "info" and "version" as last seen
+        self._seen: dict[str, Document] = {}
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """The handlers by route name."""
+        return {
+            "ping": self.ping,
+            "version": self.version,
+            "info": self.info,
+            "volume_create": self.volume_create,
+        }
+
+    async def ping(self, request: Request) -> Response:
+        """Answer a ping with the headers from which a client chooses API version and flags."""
+        await self._upstream.refresh(_GLANCE_S)
+        facts = self._upstream.facts
+        headers = {
+            **facts.headers,
+            **({"Builder-Version": facts.builder} if facts.builder else {}),
+            "Cache-Control": "no-cache, no-store, must-revalidate",
+            "Content-Type": "text/plain; charset=utf-8",
+            "Pragma": "no-cache",
+            "Swarm": self._swarm.state(),
+            LEVEL_HEADER: str(FEATURE_LEVEL),
+        }
+        return Response(headers=headers, body=b"" if request.method == "HEAD" else b"OK")
+
+    async def version(self, request: Request) -> Response:
+        """The engine's `/version`, with swarmd's API versions and swarmd as a component."""
+        await self._upstream.refresh(_GLANCE_S)
+        document = await self._document("version", request)
+        if isinstance(document, Response):
+            return document
+        offered = str(self._upstream.facts.offered)
+        components = read(document.get("Components"), list[Document]) or []
+        return respond.json(
+            merged(
+                document,
+                ApiVersion=offered,
+                MinAPIVersion=str(self._upstream.facts.oldest),
+                Components=[
+                    *(_with_api_version(component, offered) for component in components),
+                    {"Name": "swarmd", "Version": self._release},
+                ],
+            )
+        )
+
+    async def info(self, request: Request) -> Response:
+        """The engine's `/info`, with swarmd's `Swarm` field."""
+        document = await self._document("info", request)
+        if isinstance(document, Response):
+            return document
+        section = self._swarm.section()
+        said = section.get("Warnings")
+        said = [*(said if isinstance(said, list) else ()), *self._limit_warnings()]
+        if said:
+            known = read(document.get("Warnings"), list[str]) or []
+            document = merged(document, Warnings=[*known, *said])
+        return respond.json(merged(document, Swarm=section))
+
+    def _limit_warnings(self) -> list[str]:
+        return [
+            f"WARNING: {found.text}" + (found.remedy and f" Run: {found.remedy}")
+            for found in near_limits(self._limits())
+        ]
+
+    async def _document(self, name: str, request: Request) -> Document | Response:
+        """The engine's document, fresh or as last seen; or its refusal."""
+        try:
+            answer = await self._upstream.forward(request)
+        except EngineError as error:
+            known = self._seen.get(name, {})
+            warnings = read(known.get("Warnings"), list[str]) or []
+            return merged(known, Warnings=[*warnings, f"WARNING: {error}"])
+        if answer.status != HTTPStatus.OK:
+            return answer
+        self._seen[name] = answered(answer, Document)
+        return self._seen[name]
+
+    async def volume_create(self, request: Request) -> Response:
+        """Forward to the engine, but refuse cluster volumes: its error for them would mislead."""
+        asked = read(request.body, _VolumeCreate)
+        if asked is not None and asked.cluster is not None:
+            raise UnsupportedError(
+                "volumes of the swarm (cluster volumes) are not supported: leave out --type, "
+                "--scope, --sharing and similar flags, and each node creates its own volume"
+            )
+        return await self._upstream.forward(request)
+
+
+def _with_api_version(component: Document, offered: str) -> Document:
+    """The engine's component tells the API version a second time."""
+    if read(component.get("Name"), str) != "Engine":
+        return component
+    details = read(component.get("Details"), Document) or {}
+    return merged(component, Details=merged(details, ApiVersion=offered))

@@ -1,0 +1,49 @@
+"""Decides when saved plans, revisions of removed stacks and retired networks are deleted.  Pure."""
+
+from collections.abc import Iterator, Sequence
+
+from swarmd.api.writes import network as decide_network
+from swarmd.errors import PreconditionError
+from swarmd.model.spec import SECOND
+from swarmd.model.stack import StackRevision
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import content_at, revisions
+from swarmd.stacks.recording import Author, purged, recorded
+from swarmd.store.entry import Change, Delete, Kind
+from swarmd.store.view import View
+
+#: The revisions of a removed stack are kept for this long, and for this many stacks.
+REMOVED_FOR = 7 * 86_400 * SECOND
+REMOVED_STACKS = 20
+
+
+def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
+    """The next deletions that are due.  Call it again until there are none."""
+    if expired := [plan.id for plan in view.plans().values() if plan.expires_at <= now]:
+        return [Delete(kind=Kind.PLAN, id=identity) for identity in expired]
+    for last, network_id in _retiring(view):
+        try:
+            changes = decide_network.remove(network_id)(view, now)
+        except PreconditionError:
+            continue  # a container still uses it
+        return recorded(view, changes, now, Author(last.principals[0], last.deployment))
+    removed = sorted(
+        (last.changed_at, last.stack) for last in _newest(view) if _is_empty(view, last)
+    )
+    if removed and (len(removed) > REMOVED_STACKS or removed[0][0] + REMOVED_FOR <= now):
+        return purged(view, removed[0][1])
+    return ()
+
+
+def _retiring(view: View) -> list[tuple[StackRevision, str]]:
+    """Each rollback with the id of a network that it has yet to remove."""
+    return [(last, i) for last in _newest(view) for i in last.retired_networks if view.network(i)]
+
+
+def _newest(view: View) -> Iterator[StackRevision]:
+    return (revisions(view, stack)[-1] for stack in view.stacks())
+
+
+def _is_empty(view: View, last: StackRevision) -> bool:
+    has_removals = not all(one.object_id for one in view.stack_objects(last.stack).values())
+    return has_removals and not content_at(view, last.stack, last.number)

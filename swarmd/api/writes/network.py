@@ -1,0 +1,339 @@
+"""Writes of cluster networks, decided against the cluster's state.
+
+A network is stored as it was asked for; its VNI and subnets are given by the leader's next round.
+Source: swarmkit manager/controlapi/network.go, moby daemon/cluster/networks.go.
+"""
+
+import ipaddress
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from swarmd.api.cluster import Decide
+from swarmd.api.writes.levels import check_level
+from swarmd.api.writes.subnet_checks import check_ipv6_size, check_range, check_subnets, warnings
+from swarmd.dispatcher.control.addresses import subnet_config
+from swarmd.dispatcher.control.pools import avoidable
+from swarmd.errors import (
+    BadRequestError,
+    ConflictError,
+    InvalidArgumentError,
+    NotFoundError,
+    NotPermittedError,
+    OnlyOneError,
+    PreconditionError,
+    UnsupportedError,
+)
+from swarmd.model.features import (
+    AUXILIARY_LEVEL,
+    ENCRYPTION_LEVEL,
+    IPAM_OPTIONS_LEVEL,
+    IPV6_LEVEL,
+    NODE_LOCAL_LEVEL,
+    SEGMENTS_LEVEL,
+    SUPERNET_LEVEL,
+)
+from swarmd.model.ids import NetworkID, RequestID, ServiceID, id_from
+from swarmd.model.names import PREDEFINED_NETWORKS, dns_name_problem
+from swarmd.model.network import (
+    ENCRYPTED,
+    LAN_DRIVERS,
+    MTU_OPTION,
+    VXLAN_IDS,
+    Network,
+    NetworkSpec,
+    segmented,
+    supernet_of,
+    unused_subnets,
+    vni_problem,
+    wished_vnis,
+)
+from swarmd.model.node import NodeState
+from swarmd.model.settings import encrypts_data
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, level_of
+from swarmd.store.find import check_new, find_network
+from swarmd.store.view import View
+
+#: IPv4 needs 68 (RFC 791); an IP packet has at most 65535.
+_MTUS = range(68, 1 << 16)
+#: RFC 8200.
+_MTUS6 = range(1280, 1 << 16)
+
+#: Drivers of which every engine has a network already, and makes no other.
+_ONE_PER_ENGINE = ("host", "null")
+
+#: Each takes a bridge on every node, and a route in every container.
+_MOST_SEGMENTS = 64
+
+_IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
+
+
+def network_id(request_id: RequestID) -> NetworkID:
+    """The id of the network that a request creates."""
+    return NetworkID(id_from("network", request_id))
+
+
+def check(spec: NetworkSpec) -> None:
+    """Validate the spec without the cluster's state, and raise for the first problem."""
+    _check_name(spec.name)
+    if spec.ingress and spec.attachable:
+        raise InvalidArgumentError("ingress network cannot be attachable")
+    if spec.ingress and spec.driver != "overlay":
+        raise UnsupportedError("only overlay driver is currently supported for ingress network")
+    if spec.driver in _ONE_PER_ENGINE:
+        raise NotPermittedError(
+            f"only one instance of {spec.driver!r} network is allowed: services name it themselves, "
+            "with `--network host`"
+        )
+    check_subnets(spec)
+    if spec.driver in (*LAN_DRIVERS, "bridge") and ENCRYPTED in spec.options:
+        raise InvalidArgumentError(
+            f"the driver {spec.driver} cannot encrypt: leave the option out, or use an overlay"
+        )
+    if spec.is_node_local:
+        if spec.attachable and spec.ipam_configs:
+            raise UnsupportedError(
+                "standalone containers cannot join a network whose subnet the nodes share: leave "
+                "--attachable out, or give each node a part of the subnet by --config-from"
+            )
+        if any(":" in config.subnet for config in spec.ipam_configs):
+            raise UnsupportedError(
+                "the nodes cannot share an IPv6 subnet yet: give each node its own by --config-from"
+            )
+        return
+    _check_families(spec)
+    if problem := vni_problem(spec):
+        raise InvalidArgumentError(problem)
+    _check_mtu(spec.options.get(MTU_OPTION, ""), _MTUS6 if spec.enable_ipv6 else _MTUS)
+
+
+def _check_name(name: str) -> None:
+    if not name.strip():
+        raise BadRequestError("invalid name: name is empty")
+    if name in PREDEFINED_NETWORKS:
+        raise NotPermittedError(f"operation is not permitted on predefined {name} network ")
+    if problem := dns_name_problem(name):
+        raise InvalidArgumentError(problem)
+
+
+def _check_families(spec: NetworkSpec) -> None:
+    """What an IPv6 subnet has to be: an address in it follows from the IPv4 address of its holder."""
+    subnets = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
+    families = [subnet.version for subnet in subnets]
+    if any(":" in one for config in spec.ipam_configs for one in config.auxiliary.values()):
+        raise UnsupportedError(
+            "an IPv6 address cannot be reserved, because it is derived from the IPv4 address: "
+            "reserve the IPv4 address at the same offset in its subnet"
+        )
+    if 6 in families and not spec.enable_ipv6:
+        raise InvalidArgumentError("an IPv6 subnet needs --ipv6")
+
+
+def _check_mtu(text: str, possible: range) -> None:
+    """Said at once; Docker says it at each task that is to join the network."""
+    is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(possible.stop))
+    if text and not (is_number and int(text) in possible):
+        raise InvalidArgumentError(
+            f"invalid value {text!r} of {MTU_OPTION}: it must be a number from {possible.start} to "
+            f"{possible[-1]}{' in a network with IPv6' if possible is _MTUS6 else ''}"
+        )
+
+
+def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
+    """The write that creates a network."""
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        if view.id_by_name("network", spec.name) is not None:
+            raise ConflictError(f"network with name {spec.name} already exists")
+        ingress = next((n for n in view.networks().values() if n.is_ingress), None)
+        if spec.ingress and ingress is not None:
+            raise OnlyOneError(f"ingress network ({ingress.id}) is already present")
+        wanted = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
+        for subnet in _subnets(view):
+            if any(subnet.overlaps(other) for other in wanted):
+                raise NotPermittedError("Pool overlaps with other one on this address space")
+        check_new(view, Kind.NETWORK, network_id(request_id))
+        _check_vni(view, spec)
+        _check_hosts(view, () if spec.is_node_local else wanted)
+        network = _record(view, request_id, spec)
+        if spec.enable_ipv6:
+            check_level(view, IPV6_LEVEL, "IPv6 in networks of the swarm")
+            assert view.cluster is not None
+            check_ipv6_size(network, view.cluster.subnet_size)
+        _check_levels(view, network.spec)
+        if spec.is_node_local:
+            check_level(view, NODE_LOCAL_LEVEL, f"networks with the driver {spec.driver}")
+            _check_driver(view, spec.driver)
+            subnets = tuple(map(subnet_config, spec.ipam_configs))
+            network = msgspec.structs.replace(network, subnets=subnets)
+            check_range(network)
+        return [PutNetwork(record=network)]
+
+    return decide
+
+
+def _check_levels(view: View, spec: NetworkSpec) -> None:
+    if any(config.auxiliary for config in spec.ipam_configs):
+        check_level(view, AUXILIARY_LEVEL, "reserved addresses")
+    if spec.ipam_options:
+        check_level(view, IPAM_OPTIONS_LEVEL, "IPAM options")
+    if spec.is_encrypted:
+        check_level(view, ENCRYPTION_LEVEL, "encrypted networks")
+
+
+def _record(view: View, request_id: RequestID, spec: NetworkSpec) -> Network:
+    can_join = not spec.is_node_local and level_of(view.cluster) >= SUPERNET_LEVEL
+    supernet = supernet_of(spec) if can_join else ""
+    network = Network(id=network_id(request_id), spec=_encrypted(view, spec), supernet=supernet)
+    return (
+        segmented(network)
+        if unused_subnets(network) and not _why_one_bridge(view, spec)
+        else network
+    )
+
+
+def _why_one_bridge(view: View, spec: NetworkSpec) -> str:
+    """Why this overlay cannot have segments; empty if it can."""
+    if spec.ingress:
+        return "the ingress network uses one CIDR block"
+    if len(spec.ipam_configs) > _MOST_SEGMENTS:
+        return f"an overlay has at most {_MOST_SEGMENTS} disjoint subnets"
+    levels = [node.feature_level for node in view.nodes().values() if node.description]
+    if min([level_of(view.cluster), *levels]) < SEGMENTS_LEVEL:
+        return "a node's swarmd is too old for disjoint subnets"
+    return ""
+
+
+def warning(view: View, request_id: RequestID, spec: NetworkSpec) -> str:
+    """The warning for the user who creates this network; empty if there is none."""
+    unused = ", ".join(unused_subnets(_record(view, request_id, spec)))
+    of_unused = unused and (
+        f"network {spec.name} assigns no addresses from {unused}: {_why_one_bridge(view, spec)}. "
+        "For more addresses, create it with one larger subnet"
+    )
+    return "; ".join(filter(None, (of_unused, *warnings(spec))))
+
+
+def _check_hosts(view: View, subnets: Sequence[_IPNetwork]) -> None:
+    """Raises NotPermittedError if a subnet would hide a live node's range, or any node's address.
+
+    Nodes refuse a network around another node's address, even if that one is down (`overlay.subnet_conflicts`).
+    """
+    if not subnets or view.cluster is None:
+        return
+    live = (node for node in view.nodes().values() if node.status.state is not NodeState.DOWN)
+    users = {used: node.hostname or node.id for node in live for used in node.host_subnets()}
+    for used in avoidable(users, view.cluster.default_addr_pool):
+        for subnet in subnets:
+            if subnet.overlaps(ipaddress.ip_network(used, strict=False)):
+                raise NotPermittedError(
+                    f"subnet {subnet} overlaps {used}, which node {users[used]} uses for an "
+                    "interface, a route or a name server: choose another subnet, or give none"
+                )
+    for node in view.nodes().values():
+        for address in node.host_addresses() if node.status.state is NodeState.DOWN else ():
+            for subnet in subnets:
+                if ipaddress.ip_address(address) in subnet:
+                    raise NotPermittedError(
+                        f"subnet {subnet} contains {address}, an address of node "
+                        f"{node.hostname or node.id}, which is down: choose another subnet, or "
+                        f"remove the node with `docker node rm {node.id}`"
+                    )
+
+
+def _encrypted(view: View, spec: NetworkSpec) -> NetworkSpec:
+    """With the option that the swarm gives to its networks, if it does."""
+    is_wanted = view.cluster is not None and encrypts_data(view.cluster.spec.labels)
+    if not is_wanted or spec.ingress or spec.is_node_local or spec.is_encrypted:
+        return spec
+    return msgspec.structs.replace(spec, options={**spec.options, ENCRYPTED: ""})
+
+
+def _check_vni(view: View, spec: NetworkSpec) -> None:
+    """Raises ConflictError if the VXLAN id that the user chose is another network's."""
+    chosen = wished_vnis(spec)
+    for other in view.networks().values():
+        if wished := next((vni for vni in chosen if vni in other.vnis), 0):
+            raise ConflictError(
+                f"VXLAN id {wished} is in use by network {other.spec.name}: choose another, or leave "
+                f"{VXLAN_IDS} out"
+            )
+
+
+def _check_driver(view: View, driver: str) -> None:
+    """Raises NotFoundError unless some node's engine has it."""
+    described = [node.description for node in view.nodes().values() if node.description]
+    if not any(
+        (p.type, p.name) == ("Network", driver) for d in described for p in d.engine.plugins
+    ):
+        raise NotFoundError("plugin", f'"{driver}"')
+
+
+def _subnets(view: View) -> Iterator[_IPNetwork]:
+    for network in view.networks().values():
+        for config in network.subnets or network.spec.ipam_configs:
+            if config.subnet:
+                yield ipaddress.ip_network(config.subnet, strict=False)
+
+
+def remove(reference: str) -> Decide:
+    """The write that removes a network, unless a service or task uses it."""
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        network = find_network(view, reference)
+        _check_unused(view, network)
+        return [*_left(view, network), Delete(kind=Kind.NETWORK, id=network.id)]
+
+    return decide
+
+
+def _check_unused(view: View, network: Network) -> None:
+    for service in view.services().values():
+        spec = view.spec(service)
+        if network.is_ingress and any(port.is_ingress for port in spec.ports):
+            raise PreconditionError(
+                f"ingress network cannot be removed because service {service.id} depends on it"
+            )
+        if any(config.target == network.id for config in spec.task_template.networks):
+            raise PreconditionError(f"network {network.id} is in use by service {service.id}")
+    for service_id in _users(view, network):
+        for task in view.tasks_of(service_id).values():
+            is_attached = any(a.network_id == network.id for a in task.attachments)
+            if task.is_active and is_attached:
+                raise PreconditionError(f"network {network.id} is in use by task {task.id}")
+
+    for container in view.containers().values():
+        if container.is_running and container.in_network(network.id) is not None:
+            # Docker's text ends with the id, which no command shows.
+            node = view.node(container.node_id)
+            name = container.names[0] if container.names else container.container_id
+            raise PreconditionError(
+                f"network {network.id} is in use by task {container.id}: stop or disconnect "
+                f"container {name} on node {(node and node.hostname) or container.node_id}"
+            )
+
+
+def _left(view: View, network: Network) -> Iterator[Change]:
+    """Plain containers that do not run keep no address there; as in Docker they start no more."""
+    for container in view.containers().values():
+        if container.in_network(network.id) is not None:
+            others = tuple(a for a in container.attachments if a.network_id != network.id)
+            if others:
+                yield PutContainer(record=msgspec.structs.replace(container, attachments=others))
+            else:
+                yield Delete(kind=Kind.CONTAINER, id=container.id)
+
+
+def _users(view: View, network: Network) -> Iterator[ServiceID]:
+    """Services of which a spec, maybe an older one, names the network.
+
+    The tasks of a service that was removed are about to be asked to stop: `docker stack rm` removes
+    the network in the same breath, and does not try again.
+    """
+    for service_id in view.services():
+        for stored in view.specs_of(service_id).values():
+            targets = [config.target for config in stored.spec.task_template.networks]
+            if network.is_ingress or network.id in targets:
+                yield service_id
+                break

@@ -1,0 +1,166 @@
+"""Writes of secrets and configs, decided against the cluster's state.
+
+Docker refuses new data under a name that exists.  Here it makes a new revision, which the services
+that use the name then get (`dispatcher.control.revisions`).
+Source: swarmkit manager/controlapi/secret.go, config.go, common.go.
+"""
+
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from swarmd.api.cluster import Decide
+from swarmd.api.writes.levels import check_level
+from swarmd.dispatcher.control.revisions import ahead_since
+from swarmd.errors import (
+    InvalidArgumentError,
+    NameInUseError,
+    SequenceError,
+    UnsupportedError,
+)
+from swarmd.model.features import PAYLOADS_LEVEL
+from swarmd.model.ids import RequestID, id_from
+from swarmd.model.limits import payload_problem
+from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
+from swarmd.model.payload import Payload, PayloadSpec, Secret, has_data, has_same_data
+from swarmd.ports import Crypto, Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PutConfig, PutSecret
+from swarmd.store.find import check_new, find_payload
+from swarmd.store.sequencer import check_version
+from swarmd.store.view import View
+from swarmd.wire.payload import Asked
+
+
+def payload_id(kind: Kind, request_id: RequestID) -> str:
+    """The id of the revision that a request creates."""
+    return id_from(kind, request_id)
+
+
+def check(kind: Kind, asked: Asked) -> None:
+    """Validate a new secret or config without the cluster's state; raise for the first problem."""
+    if not asked.spec.name:
+        raise InvalidArgumentError("name must be provided")
+    if problem := payload_name_problem(asked.spec.name):
+        raise InvalidArgumentError(problem)
+    _check_content(kind, asked, needs_data=True)
+
+
+def check_update(kind: Kind, asked: Asked) -> None:
+    """Like `check`, for an update: data is optional, and `update` checks the name."""
+    _check_content(kind, asked, needs_data=False)
+
+
+def _check_content(kind: Kind, asked: Asked, *, needs_data: bool) -> None:
+    if kind is Kind.SECRET and asked.driver is not None:
+        if not asked.driver.name:
+            raise InvalidArgumentError("secret driver must have a name")
+        raise UnsupportedError(
+            "secret drivers are not supported: create the secret with its data and without a driver"
+        )
+    problem = payload_problem(kind, len(asked.data))
+    if problem and (asked.data or needs_data):
+        raise InvalidArgumentError(problem)
+    if asked.spec.templating is not None and asked.spec.templating.name != "golang":
+        raise InvalidArgumentError("unrecognized template type")
+
+
+def create(kind: Kind, payload: Payload) -> Decide:
+    """The write that creates the first revision of a secret or config."""
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        check_level(view, PAYLOADS_LEVEL, f"{kind}s")
+        if view.id_by_name(kind, payload.spec.name) is not None:
+            raise NameInUseError(kind, payload.spec.name)
+        check_new(view, kind, payload.id)
+        return [put(payload)]
+
+    return decide
+
+
+def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Crypto) -> Decide:
+    """The write that relabels the newest revision, or adds one if data or templating differ.
+
+    `wanted` without data keeps the data, and the templating unless it names one.  An update that
+    changes nothing writes nothing, so the time of the last change stays.
+    """
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        newest = _newest_seen(view, find_payload(view, kind, reference), version, wanted)
+        templating = wanted.spec.templating
+        if not has_data(wanted):
+            templating = templating or newest.spec.templating
+        spec = msgspec.structs.replace(wanted.spec, templating=templating)
+        is_same = not has_data(wanted) or has_same_data(crypto, newest, wanted)
+        if is_same and templating == newest.spec.templating:
+            return [] if spec == newest.spec else [put(msgspec.structs.replace(newest, spec=spec))]
+        _check_stack(kind, newest.spec, spec)
+        check_new(view, kind, wanted.id)
+        revision = msgspec.structs.replace(
+            newest if is_same else wanted,
+            id=wanted.id,
+            spec=spec,
+            revision=newest.revision + 1,
+            ahead_since=ahead_since(view, newest, now),
+        )
+        unused = (i for i in view.revisions(newest) if not view.users(i))
+        return [put(revision), *(Delete(kind=kind, id=i) for i in unused)]
+
+    return decide
+
+
+def _check_stack(kind: Kind, present: PayloadSpec, wanted: PayloadSpec) -> None:
+    """Raise if a stack brings new data for what it did not make.
+
+    Stack `shop` with `eu_key` and stack `shop_eu` with `key` mean the same name.
+    """
+    stack, maker = wanted.labels.get(NAMESPACE_LABEL), present.labels.get(NAMESPACE_LABEL)
+    if not stack or stack == maker:
+        return
+    made = f"belongs to stack {maker}" if maker else "was not made by a stack"
+    raise InvalidArgumentError(
+        f"{kind} '{wanted.name}' {made}, so stack {stack} cannot change its data: give this one "
+        "another name, or declare it as external"
+    )
+
+
+def put(payload: Payload) -> Change:
+    """The change that writes a secret or config."""
+    if isinstance(payload, Secret):
+        return PutSecret(record=payload)
+    return PutConfig(record=payload)
+
+
+def _newest_seen(view: View, found: Payload, version: int, wanted: Payload) -> Payload:
+    """The newest revision, if it is what the client has seen.  Raises SequenceError."""
+    if found.spec.name != wanted.spec.name:
+        raise InvalidArgumentError("only updates to Labels are allowed")
+    if view.newest(found).id != found.id:
+        raise SequenceError
+    check_version(view, found.meta.spec_version, version)
+    return found
+
+
+def remove(kind: Kind, reference: str) -> Decide:
+    """The write that removes all revisions of a secret or config, unless a service uses it."""
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        payload = find_payload(view, kind, reference)
+        users = sorted(set(_users(view, payload)))
+        if users:
+            services = "service" if len(users) == 1 else "services"
+            raise InvalidArgumentError(
+                f"{kind} '{payload.spec.name}' is in use by the following {services}: "
+                f"{', '.join(users)}"
+            )
+        return [Delete(kind=kind, id=identity) for identity in view.revisions(payload)]
+
+    return decide
+
+
+def _users(view: View, payload: Payload) -> Iterator[str]:
+    """Names of the services whose spec in force names any revision."""
+    for identity in view.revisions(payload):
+        for service_id, version in view.users(identity):
+            service = view.service(service_id)
+            if service is not None and service.spec_version == version:
+                yield service.name

@@ -1,0 +1,320 @@
+"""Decides the write that returns a whole stack to one of its revisions.  Pure.
+
+A secret or config comes back under its former id, as the newest revision of its name.  So the
+restored specs equal the former ones.  A service or network that was removed gets a new id.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.api.proxy.network_views import SERVICE_NETWORKS
+from swarmd.api.writes import network as decide_network
+from swarmd.api.writes import payload as decide_payload
+from swarmd.api.writes import service as decide_service
+from swarmd.api.writes.transaction import Transaction
+from swarmd.dispatcher.control.logins import login_for
+from swarmd.dispatcher.control.revisions import outdated
+from swarmd.dispatcher.control.versions import last_good, missing, with_image_of
+from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.model.autoscale import policy_of
+from swarmd.model.ids import RequestID, id_from
+from swarmd.model.names import NAMESPACE_LABEL, registry_of
+from swarmd.model.payload import Payload, PayloadReference, payload_references, with_ids
+from swarmd.model.port_addresses import opened
+from swarmd.model.schedule import is_scheduled
+from swarmd.model.service import Service, StoredSpec
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.stack import StackObject, StackRevision
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import content_at, live, members, written_since
+from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec
+from swarmd.store.find import find_newest
+from swarmd.store.stacks import network_names
+from swarmd.store.view import View
+
+
+class RollbackDecision:
+    """The decision of one rollback.
+
+    Attributes:
+        retired_networks: ids of networks that can be removed only after their tasks have stopped.
+        images: the images that services return to.
+        warnings: the objects that stay although the revision lacks them, the specs that never
+            worked, and the ports that open on all addresses.
+
+    With `avoids_untried`, a service that has changed since, and whose spec had not worked then,
+    gets its last good one.
+    """
+
+    def __init__(
+        self,
+        view: View,
+        now: Timestamp,
+        target: StackRevision,
+        request_id: RequestID,
+        *,
+        keeps_secrets: bool,
+        avoids_untried: bool = False,
+    ) -> None:
+        self._target, self._request_id, self._keeps_secrets = target, request_id, keeps_secrets
+        self._wanted = dict(content_at(view, target.stack, target.number))
+        self.warnings: list[str] = []
+        if avoids_untried:
+            self._avoid_untried(view)
+        self._extra = {
+            k: one for k, one in members(view, target.stack).items() if k not in self._wanted
+        }
+        self._write = Transaction(view, now)
+        self._view = self._write.view
+        self._problems: list[str] = []
+        self.retired_networks: list[str] = []
+        self.images: list[str] = []
+
+    def _avoid_untried(self, view: View) -> None:
+        changed = written_since(view, self._target.stack, self._target.number)
+        for key, one in self._wanted.items():
+            if one.object_id in changed and (good := _that_worked(view, one)) is not one:
+                self._wanted[key] = good
+                self.warnings.append(f"{one.name} gets its last good version instead")
+
+    def decide(self) -> Sequence[Change]:
+        """The changes.  Raises ConflictError, which lists what is missing or in the way."""
+        try:
+            self._check_names()
+            self._remove_services()
+            self._restore_networks()
+            for one in self._wanted.values():
+                if payload := one.config or (None if self._keeps_secrets else one.secret):
+                    self._restore_payload(Kind(one.kind), payload)
+            specs = [(one, self._spec(one)) for one in self._wanted.values() if one.service]
+            if not self._problems:
+                self._restore_services(specs)
+                self._remove_others()
+        except SwarmError as error:
+            self._problems.append(str(error))
+        if self._problems:
+            lines = "".join(f"\n  {problem}" for problem in dict.fromkeys(self._problems))
+            raise ConflictError(
+                f"stack {self._target.stack} cannot be rolled back to revision "
+                f"{self._target.number}, and nothing was changed:{lines}"
+            )
+        return self._write.changes
+
+    def _new_id(self, one: StackObject) -> RequestID:
+        return RequestID(id_from(self._request_id, one.kind, one.name))
+
+    def _check_names(self) -> None:
+        for key, one in self._wanted.items():
+            present = None if one.secret and self._keeps_secrets else live(self._view, key)
+            if present is not None and present.stack != one.stack:
+                self._problems.append(
+                    f"{one.kind} {one.name} is no longer part of the stack: remove it first"
+                )
+
+    def _remove_services(self) -> None:
+        for (kind, _), one in self._extra.items():
+            if kind == Kind.SERVICE:
+                self._write.add(decide_service.remove(one.id)(self._view, self._write.now))
+
+    def _restore_networks(self) -> None:
+        for key, one in self._wanted.items():
+            if one.network is None:
+                continue
+            present = live(self._view, key)
+            if present is None:
+                create = decide_network.create(self._new_id(one), one.network)
+                self._write.add(create(self._view, self._write.now))
+            elif present.spec != one.network:
+                self._problems.append(
+                    f"network {one.name} had other settings, and a network cannot be changed: "
+                    "remove it and its services first"
+                )
+
+    def _restore_payload(self, kind: Kind, former: Payload) -> None:
+        view, name = self._view, former.spec.name
+        payload = view.secret(former.id) if kind is Kind.SECRET else former
+        newest = find_newest(view, kind, name)
+        if payload is None:
+            self._lost(kind, name)
+        elif newest is None:
+            self._write.add([decide_payload.put(payload)])
+        elif newest.id != former.id:
+            unused = [i for i in view.revisions(newest) if i != former.id and not view.users(i)]
+            restored = replace(payload, spec=former.spec, revision=newest.revision + 1)
+            self._write.add(
+                [decide_payload.put(restored), *(Delete(kind=kind, id=i) for i in unused)]
+            )
+        elif newest.spec != former.spec:
+            self._write.add([decide_payload.put(replace(newest, spec=former.spec))])
+
+    def _lost(self, kind: Kind, name: str) -> None:
+        if kind is Kind.CONFIG:
+            remedy = "deploy the stack's file instead"
+        elif find_newest(self._view, kind, name) is None:
+            stack = self._target.stack
+            remedy = (
+                f"run `swarmd secret create -l {NAMESPACE_LABEL}={stack} {name} FILE`, then "
+                f"`swarmd stack rollback --keep-secrets {stack} {self._target.number}`"
+            )
+        else:
+            remedy = "add --keep-secrets to use its current data"
+        self._problems.append(f"the former data of {kind} {name} was destroyed: {remedy}")
+
+    def _spec(self, one: StackObject) -> ServiceSpec:
+        """The former spec, with the ids that its networks, secrets and configs have now."""
+        assert one.service is not None
+        spec, template = one.service.spec, one.service.spec.task_template
+        if (service := self._view.service_named(one.name)) and service.job:
+            # `service run` raises this counter.  Setting it back would start another run.
+            forced = self._view.spec(service).task_template.force_update
+            template = replace(template, force_update=forced)
+        networks = tuple(
+            replace(config, target=self._network_id(name))
+            for config, name in zip(template.networks, one.network_names, strict=True)
+        )
+        ids = {ref.id: self._payload_id(ref) for ref in payload_references(template.container_spec)}
+        return with_ids(replace(spec, task_template=replace(template, networks=networks)), ids)
+
+    def _network_id(self, name: str) -> str:
+        identity = name if name in SERVICE_NETWORKS else self._view.id_by_name(Kind.NETWORK, name)
+        if identity is None:
+            self._problems.append(f"network {name} was removed: create it again")
+        return identity or ""
+
+    def _payload_id(self, reference: PayloadReference) -> str:
+        """The former revision if the stack owns it, and the newest if it is external."""
+        view, kind, name = self._view, Kind(reference.kind), reference.name
+        newest = find_newest(view, kind, name)
+        if (kind, name) not in self._wanted or (kind is Kind.SECRET and self._keeps_secrets):
+            if newest is None:
+                self._problems.append(f"{kind} {name} was removed: create it again")
+            return newest.id if newest else ""
+        if view.secret(reference.id) is None and view.config(reference.id) is None:
+            versions = view.stack_objects(self._target.stack).values()
+            older = next((v.config for v in versions if v.object_id == reference.id), None)
+            if older is None or newest is None:
+                self._lost(kind, name)
+            else:
+                revision = min(older.revision, newest.revision - 1)
+                self._write.add([decide_payload.put(replace(older, revision=revision))])
+        return reference.id
+
+    def _restore_services(self, specs: Sequence[tuple[StackObject, ServiceSpec]]) -> None:
+        view, pending = self._view, []
+        for one, spec in specs:
+            service = view.service_named(one.name)
+            if service is None or view.spec(service) != spec:
+                pending.append((one, spec, service))
+        # Hidden from the fork until their turn, so that services can exchange ports.
+        for _, _, service in pending:
+            if service is not None:
+                view.delete_service(service.id)
+        for one, spec, service in pending:
+            if service is not None:
+                view.put_service(service)
+            self._note(one, view.spec(service) if service else None, spec)
+            try:
+                self._restore_service(one, spec, service)
+            except SwarmError as error:
+                self._problems.append(f"service {one.name}: {error}")
+
+    def _note(self, one: StackObject, now: ServiceSpec | None, spec: ServiceSpec) -> None:
+        if now is None or now.image != spec.image:
+            self.images.append(spec.image)
+        if now is not None:
+            self.warnings += [f"service {one.name}: {text}" for text in opened(now, spec)]
+        if _that_worked(self._view, one) is not one:
+            self.warnings.append(f"service {one.name} never worked in this revision")
+
+    def _restore_service(
+        self, one: StackObject, spec: ServiceSpec, service: Service | None
+    ) -> None:
+        view, now, registry = self._view, self._write.now, registry_of(spec.image)
+        # Current credentials come first: the former ones may have been revoked.
+        auth = one.registry_auth if one.registry in ("", registry) else ""
+        if service is not None:
+            auth = login_for(view, service, registry) or auth
+        if service is not None and view.spec(service).mode.kind is spec.mode.kind:
+            decide = decide_service.update(service.id, view.index, spec, auth, auth_from="spec")
+        else:
+            if service is not None:
+                self._write.add(decide_service.remove(service.id)(view, now))
+            decide = decide_service.create(self._new_id(one), spec, auth)
+        self._write.add(self._pinned(decide(view, now), one, spec))
+
+    def _pinned(
+        self, changes: Sequence[Change], one: StackObject, spec: ServiceSpec
+    ) -> Iterator[Change]:
+        """With the former image, secrets and configs, where an update would take the newest."""
+        assert one.service is not None
+        declined = tuple(dict.fromkeys(new.id for new in outdated(self._view, spec).values()))
+        newest = [change for change in changes if isinstance(change, PutSpec)][-1]
+        for change in changes:
+            if change is newest:
+                stored = newest.record
+                template = replace(
+                    stored.spec.task_template, container_spec=spec.task_template.container_spec
+                )
+                # A job's run continues with the files that it has.
+                exact = (
+                    stored.spec if spec.mode.kind.is_job else replace(spec, task_template=template)
+                )
+                yield PutSpec(record=_as_before(replace(stored, spec=exact), one.service))
+            elif isinstance(change, PutService):
+                yield PutService(record=replace(change.record, declined=declined))
+            else:
+                yield change
+
+    def _remove_others(self) -> None:
+        for (kind, name), one in self._extra.items():
+            if kind == Kind.NETWORK:
+                self._remove_network(one.id, name)
+            elif kind == Kind.CONFIG or (kind == Kind.SECRET and not self._keeps_secrets):
+                try:
+                    self._write.add(
+                        decide_payload.remove(Kind(kind), one.id)(self._view, self._write.now)
+                    )
+                except InvalidArgumentError as error:
+                    self.warnings.append(f"{error}, so it stays")
+
+    def _remove_network(self, identity: str, name: str) -> None:
+        view = self._view
+        for service in view.services().values():
+            if any(one.target == identity for one in view.spec(service).task_template.networks):
+                self.warnings.append(
+                    f"network {name} is in use by service {service.name}, so it stays"
+                )
+                return
+        try:
+            self._write.add(decide_network.remove(identity)(view, self._write.now))
+        except PreconditionError:
+            self.retired_networks.append(identity)
+            self.warnings.append(f"network {name} is removed when its last container has stopped")
+
+
+def _as_before(stored: StoredSpec, former: StoredSpec) -> StoredSpec:
+    """A restored version with the image that it ran then, and the proof that it worked."""
+    if former.digest or former.local_images:
+        stored = with_image_of(former, stored)
+    return replace(stored, proven_at=stored.proven_at or former.proven_at or stored.proven_at)
+
+
+def _that_worked(view: View, one: StackObject) -> StackObject:
+    """A service's version in a revision; its last good one instead if that version never worked."""
+    service = view.service(one.object_id)
+    if service is None or one.service is None or is_scheduled(one.service.spec.labels):
+        return one
+    # The revision's copy may be older than the proof.
+    stored = view.stored_spec(service.id, one.service.version) or one.service
+    good = last_good(view, service)
+    if good is None or not stored.is_untried or missing(view, good.spec):
+        return one
+    if stored.spec.slots == 0 or policy_of(stored.spec):
+        return one  # it may have had no task to show that it works
+    return replace(
+        one,
+        service=good,
+        network_names=network_names(view, good.spec),
+        registry=one.registry or registry_of(stored.spec.image),
+    )

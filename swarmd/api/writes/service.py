@@ -1,0 +1,383 @@
+"""Writes of services, decided against the cluster's state: pure functions of a view and a time.
+
+What can be told from the spec alone was checked before (`model.validate`).  The allocation of
+addresses and ports, and the end of a removed service's tasks, are the leader's passes.
+
+Source: swarmkit manager/controlapi/service.go, moby daemon/cluster/services.go.
+"""
+
+from collections.abc import Collection, Sequence
+
+import msgspec
+
+from swarmd.api.cluster import Decide
+from swarmd.api.proxy.network_views import SERVICE_NETWORKS
+from swarmd.api.writes.levels import check_level, check_port_addresses
+from swarmd.api.writes.payload_refs import check_there
+from swarmd.dispatcher.control.jobs import first_run, updated_job
+from swarmd.dispatcher.control.logins import login_for, registry_for, with_other_logins
+from swarmd.dispatcher.control.published import own_port, taken_port
+from swarmd.dispatcher.control.reap import outlived
+from swarmd.dispatcher.control.revisions import Chosen, choose, outdated
+from swarmd.dispatcher.control.rollback import BY_REQUEST, obstacle, rolled_back
+from swarmd.dispatcher.control.versions import last_good, previous, successor, untried
+from swarmd.dispatcher.scheduler.readiness import cycle_problem
+from swarmd.errors import (
+    InvalidArgumentError,
+    NameInUseError,
+    NotFoundError,
+    PreconditionError,
+    UnclassifiedError,
+    UnsupportedError,
+)
+from swarmd.model.autoscale import policy_of, read_policy
+from swarmd.model.constraints import parse, parse_preferences
+from swarmd.model.container_options import NO_OPTIONS, options_of
+from swarmd.model.features import (
+    ATTEMPTS_LEVEL,
+    CONTAINER_OPTIONS_LEVEL,
+    IMAGES_LEVEL,
+    IPV6_VIP_LEVEL,
+    JOBS_LEVEL,
+    NAMED_UNITS_LEVEL,
+    PAYLOADS_LEVEL,
+    PLACEMENT_LEVEL,
+    PORT_MAP_LEVEL,
+    RUNS_LEVEL,
+    SCALING_LEVEL,
+    SCHEDULES_LEVEL,
+    STATEFUL_LEVEL,
+    VIP_COUNTS_LEVEL,
+)
+from swarmd.model.ids import RequestID, ServiceID, Version, id_from
+from swarmd.model.names import invented_name, registry_of
+from swarmd.model.payload import payload_ids
+from swarmd.model.sameness import is_equivalent, is_same_work
+from swarmd.model.schedule import overlaps_runs
+from swarmd.model.segments import clear_text_problem
+from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import (
+    PUBLISH_ON,
+    SCHEDULE,
+    STRATEGY,
+    has_ipv6_vip,
+    is_stateful,
+    port_map,
+    pre_pull_timeout,
+    priority,
+    prune_threshold,
+    rebalance_moves,
+    restart_max_delay,
+    shares_image,
+    time_limit,
+)
+from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
+from swarmd.store.find import check_new, find_network, find_service
+from swarmd.store.sequencer import check_version
+from swarmd.store.usage import reservations
+from swarmd.store.view import View
+
+FIRST_VERSION = Version(1)
+
+
+def service_id(request_id: RequestID) -> ServiceID:
+    """The id of the service that a request creates."""
+    return ServiceID(id_from("service", request_id))
+
+
+def create(request_id: RequestID, spec: ServiceSpec, registry_auth: str) -> Decide:
+    """The write that creates a service.  An empty name is replaced by a generated one."""
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        if spec.mode.kind.is_job:
+            check_level(view, JOBS_LEVEL, "jobs")
+        _check_label_levels(view, spec)
+        named = msgspec.structs.replace(spec, name=spec.name or _free_name(view, request_id))
+        resolved = _resolved(view, named)
+        identity = service_id(request_id)
+        _check_ports(view, identity, (), resolved)
+        chosen = choose(view, resolved, None, 0, now)
+        check_there(view, chosen.spec)
+        if view.id_by_name("service", named.name) is not None:
+            raise NameInUseError("service", named.name)
+        check_new(view, Kind.SERVICE, identity)
+        stored = untried(view, identity, FIRST_VERSION, chosen.spec)
+        service = Service(
+            id=identity,
+            name=resolved.name,
+            spec_version=FIRST_VERSION,
+            registry_auth=registry_auth,
+            declined=chosen.declined,
+            job=first_run(spec, now),
+        )
+        return [PutSpec(record=stored), PutService(record=service)]
+
+    return decide
+
+
+def update(
+    reference: str, version: int, spec: ServiceSpec, registry_auth: str, *, auth_from: str
+) -> Decide:
+    """The write that updates a service's spec; the current one becomes the previous spec.
+
+    Without new credentials, the service keeps its own or takes those of its previous spec.
+    Credentials for one registry are never sent to another.
+    """
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        service = find_service(view, reference)
+        check_version(view, service.seen_version, version)
+        old = view.spec(service)
+        if old.name != spec.name:
+            raise UnsupportedError("renaming services is not supported")
+        if old.mode.kind is not spec.mode.kind:
+            raise UnsupportedError("service mode change is not allowed")
+        kept_auth, kept_registry = _kept_auth(view, service, auth_from)
+        resolved = _resolved(view, spec)
+        stays_autoscaled = policy_of(old) and policy_of(spec)
+        if stays_autoscaled:  # clients send back the autoscaler's number
+            resolved = msgspec.structs.replace(resolved, mode=old.mode)
+        _check_ports(view, service.id, (*service.ports, *old.ports), resolved)
+        _check_label_levels(view, spec)
+        if (
+            service.job is None
+            or not is_same_work(old, resolved)
+            or _has_new_files(view, old, resolved)
+        ):
+            chosen = choose(view, resolved, service, version, now)
+        else:  # the run goes on with the files that it has
+            running = msgspec.structs.replace(resolved, task_template=old.task_template)
+            chosen = Chosen(spec=running, declined=service.declined)
+        check_there(view, chosen.spec)
+        stored = successor(view, service, chosen.spec)
+        is_scaled = _is_only_scaled(old, chosen.spec)
+        # More replicas do not mend what has failed.  They get the last good version.
+        status = service.update_status
+        stays_paused = (
+            is_scaled and spec.replicas > old.replicas and status and status.state.is_paused
+        )
+        changed = msgspec.structs.replace(
+            service,
+            spec_version=stored.version,
+            previous_spec_version=service.spec_version,
+            update_status=status if stays_paused else None,
+            registry_auth=registry_auth or kept_auth,
+            registry="" if registry_auth else kept_registry,
+            previous_registry=service.registry,
+            previous_registry_auth=service.registry_auth
+            if level_of(view.cluster) >= PAYLOADS_LEVEL
+            else None,
+            declined=chosen.declined,
+            client_version=None,
+            scaling=service.scaling if stays_autoscaled else None,
+            job=updated_job(view, service, chosen.spec, now),
+        )
+        changed = with_other_logins(view, changed, changed.registry or registry_of(spec.image))
+        scaled = _good_scaled(view, service, chosen.spec) if is_scaled else ()
+        return [
+            *scaled,
+            PutSpec(record=stored),
+            PutService(record=changed),
+            *outlived(view, changed),
+        ]
+
+    return decide
+
+
+def _has_new_files(view: View, old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether a client names newer revisions of secrets or configs than the service has."""
+    newer = {payload.id for payload in outdated(view, old).values()}
+    return not newer.isdisjoint(payload_ids(new))
+
+
+def _is_only_scaled(old: ServiceSpec, new: ServiceSpec) -> bool:
+    return old.replicas != new.replicas and old.labels == new.labels and is_equivalent(old, new)
+
+
+def _good_scaled(view: View, service: Service, spec: ServiceSpec) -> list[Change]:
+    """Scale the last good version too: a rollback of the release must not take the scaling back."""
+    good = last_good(view, service)
+    if good is None or is_equivalent(good.spec, spec):
+        return []
+    scaled = msgspec.structs.replace(good.spec, mode=spec.mode)
+    return [PutSpec(record=msgspec.structs.replace(good, spec=scaled))]
+
+
+def _check_label_levels(view: View, spec: ServiceSpec) -> None:
+    if spec.labels.get(SCHEDULE):
+        check_level(view, SCHEDULES_LEVEL, "schedules")
+    if overlaps_runs(spec.labels):
+        check_level(view, RUNS_LEVEL, "overlapping runs")
+    if policy := policy_of(spec):
+        check_level(view, SCALING_LEVEL, "autoscaling")
+        if policy.needs_vip_counts:
+            check_level(view, VIP_COUNTS_LEVEL, "counting connections without a published port")
+            read_policy(_resolved(view, spec))  # a node-local network has no virtual address
+    if rebalance_moves(spec.labels):
+        check_level(view, SCALING_LEVEL, "rebalancing")
+    _check_network_levels(view, spec)
+    if pre_pull_timeout(spec.labels) or shares_image(spec.labels) or prune_threshold(spec.labels):
+        check_level(view, IMAGES_LEVEL, "image settings")
+    if time_limit(spec.labels) or restart_max_delay(spec.labels):
+        check_level(view, ATTEMPTS_LEVEL, "time limits and growing restart delays")
+
+
+def _check_network_levels(view: View, spec: ServiceSpec) -> None:
+    if port_map(spec.labels):
+        check_level(view, PORT_MAP_LEVEL, "port maps")
+    if spec.labels.get(PUBLISH_ON):
+        check_port_addresses(view)
+    if has_ipv6_vip(spec.labels):
+        check_level(view, IPV6_VIP_LEVEL, "virtual IPv6 addresses")
+
+
+def _kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:
+    """The credentials for a spec that comes without any, and the registry that they are for."""
+    if auth_from == "previous-spec":
+        before = previous(view, service)
+        if before is None:
+            raise UnclassifiedError("service does not have a previous spec")
+        if service.previous_registry_auth is not None:
+            registry = service.previous_registry or registry_of(before.spec.image)
+            return login_for(view, service, registry), registry
+    return service.registry_auth, registry_for(view, service)
+
+
+def roll_back(reference: str, version: int) -> Decide:
+    """The write that swaps a service's current and previous specs."""
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        service = find_service(view, reference)
+        check_version(view, service.seen_version, version)
+        if (before := previous(view, service)) is None:
+            raise PreconditionError(f"service {service.id} does not have a previous spec")
+        return _returned(view, service, before, now)
+
+    return decide
+
+
+def return_to_last_good(reference: str, version: int) -> Decide:
+    """The write that returns a service to its last good version."""
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        service = find_service(view, reference)
+        check_version(view, service.seen_version, version)
+        good = last_good(view, service)
+        if good is None or good is view.current(service):
+            why = (
+                "has no version that was seen to work"
+                if good is None
+                else "has its last good version already"
+            )
+            raise PreconditionError(
+                f"service {service.name} {why}. To see its earlier specs: swarmd history {service.name}"
+            )
+        return _returned(view, service, good, now)
+
+    return decide
+
+
+def _returned(view: View, service: Service, to: StoredSpec, now: Timestamp) -> list[Change]:
+    if reason := obstacle(view, service, to):
+        raise PreconditionError(f"service {service.name} cannot be rolled back: {reason}")
+    return [
+        PutService(record=rolled_back(view, service, to, now, message=BY_REQUEST, is_manual=True))
+    ]
+
+
+def remove(reference: str) -> Decide:
+    """The write that deletes a service.  The leader then removes its tasks, and its specs last."""
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        return [Delete(kind=Kind.SERVICE, id=find_service(view, reference).id)]
+
+    return decide
+
+
+def _free_name(view: View, request_id: RequestID) -> str:
+    attempt = 0
+    while view.id_by_name("service", name := invented_name(request_id, attempt)) is not None:
+        attempt += 1
+    return name
+
+
+def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
+    """With ids of networks instead of their names.  Raises if the cluster cannot have it."""
+    template = spec.task_template
+    _check_placement_level(view, spec)
+    if any(one.named_resource_spec for one in reservations(spec).generic_resources):
+        check_level(view, NAMED_UNITS_LEVEL, "reservations of a named resource")
+    _check_relations(view, spec)
+    networks = tuple(_network(view, config) for config in template.networks)
+    _check_encryption(view, networks)
+    has_ingress = any(network.is_ingress for network in view.networks().values())
+    if not has_ingress and any(port.is_ingress for port in spec.ports):
+        raise PreconditionError("service needs ingress network, but no ingress network is present")
+    is_on_host = any(config.target == "host" for config in networks)
+    if is_on_host and any(port.is_ingress for port in spec.ports):
+        raise InvalidArgumentError(
+            "ports cannot be published for network host, whose containers use the ports of their node "
+            "as they are: publish none, or choose another network"
+        )
+    return msgspec.structs.replace(
+        spec, task_template=msgspec.structs.replace(template, networks=networks)
+    )
+
+
+def _check_placement_level(view: View, spec: ServiceSpec) -> None:
+    for expression in spec.constraints:
+        if parse(expression).is_extended:
+            check_level(view, PLACEMENT_LEVEL, f"the constraint '{expression}'")
+    service = view.service_named(spec.name)
+    stored = view.spec(service).labels if service else {}  # these may predate their meaning
+    changed = dict(spec.labels.items() - stored.items())
+    if parse_preferences(changed) or changed.get(STRATEGY):
+        check_level(view, PLACEMENT_LEVEL, "weighted preferences and strategies")
+    if priority(spec.labels):
+        check_level(view, PLACEMENT_LEVEL, "priorities")
+
+
+def _check_relations(view: View, spec: ServiceSpec) -> None:
+    if options_of(spec) != NO_OPTIONS:
+        check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
+    if is_stateful(spec.labels):
+        check_level(view, STATEFUL_LEVEL, "sticky and ordered services")
+    if problem := cycle_problem(view, spec):
+        raise InvalidArgumentError(problem)
+
+
+def _network(view: View, config: NetworkAttachmentConfig) -> NetworkAttachmentConfig:
+    if config.target in SERVICE_NETWORKS:
+        return config
+    try:
+        network = find_network(view, config.target)
+    except NotFoundError as error:
+        # Docker's front end looks it up here, and gives what it hears no class.
+        raise UnclassifiedError(str(error)) from error
+    if network.is_ingress:
+        name = network.spec.name
+        raise InvalidArgumentError(
+            f'Service cannot be explicitly attached to the ingress network "{name}"'
+        )
+    return msgspec.structs.replace(
+        config,
+        target=network.id,
+        node_local=network.spec if network.spec.is_node_local else None,
+        is_encrypted=network.spec.is_encrypted,
+    )
+
+
+def _check_encryption(view: View, configs: Sequence[NetworkAttachmentConfig]) -> None:
+    networks = [find_network(view, c.target) for c in configs if c.is_encrypted or c.node_local]
+    encrypted = [one.spec.name for one in networks if one.spec.is_encrypted and one.more_vnis]
+    if problem := clear_text_problem(encrypted, {n.spec.name: n.spec.driver for n in networks}):
+        raise InvalidArgumentError(problem)
+
+
+def _check_ports(
+    view: View, identity: ServiceID, before: Collection[PortConfig], spec: ServiceSpec
+) -> None:
+    if problem := taken_port(view, identity, spec) or own_port(view, before, spec):
+        raise InvalidArgumentError(problem)

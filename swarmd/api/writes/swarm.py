@@ -1,0 +1,113 @@
+"""Writes of the cluster's own record, decided against its state.
+
+Source: swarmkit manager/controlapi/cluster.go.
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from swarmd.api.cluster import Decide
+from swarmd.api.writes.levels import check_level, check_nodes
+from swarmd.ca.locks import next_lock
+from swarmd.ca.rotate import Wish, with_wish
+from swarmd.errors import (
+    BadRequestError,
+    InvalidArgumentError,
+    UnavailableError,
+)
+from swarmd.lib.redact import discreet
+from swarmd.model.cluster import HOUR, Cluster, ClusterSpec, JoinSecrets
+from swarmd.model.features import LOCK_LEVEL, ROTATION_LEVEL
+from swarmd.model.settings import check_swarm_settings
+from swarmd.ports import Crypto, Timestamp
+from swarmd.store.entry import Change, PutCluster
+from swarmd.store.sequencer import check_version
+from swarmd.store.view import View
+from swarmd.wire.swarm import SpecChange
+
+_ROTATING = "another root certificate"
+
+
+def check_spec(spec: ClusterSpec) -> None:
+    """Raise for the first problem of the settings of a new or changed swarm."""
+    if spec.name != "default":
+        raise BadRequestError('swarm spec must be named "default"')
+    if spec.ca_config.node_cert_expiry < HOUR:
+        raise InvalidArgumentError("minimum certificate expiry time is: 1h0m0s")
+    if spec.dispatcher.heartbeat_period < 0:
+        raise InvalidArgumentError("heartbeat time period cannot be a negative duration")
+    check_swarm_settings(spec.labels)
+    raft = spec.raft
+    counts = (
+        raft.snapshot_interval,
+        raft.keep_old_snapshots,
+        raft.log_entries_for_slow_followers,
+        raft.election_tick,
+        raft.heartbeat_tick,
+    )
+    # Unsigned in Go, where its decoder refuses them.
+    if min(counts) < 0:
+        raise BadRequestError("the settings of raft cannot be negative")
+
+
+class Renewal(msgspec.Struct, frozen=True, kw_only=True):
+    """New random join secrets and unlock key.  An empty value keeps the old one."""
+
+    worker: str = ""
+    manager: str = ""
+    #: used if the request turns autolock on or rotates the key
+    unlock_key: bytes
+    rotates_unlock_key: bool = False
+
+    def __repr__(self) -> str:
+        return discreet(self, "worker", "manager", "unlock_key")
+
+
+def wish_of(change: SpecChange, cluster: Cluster) -> Wish:
+    """The change of the root certificate that a settings update requests."""
+    count = change.over(cluster.spec).ca_config.force_rotate
+    return Wish(
+        certificate=change.signing_certificate,
+        key=change.signing_key,
+        is_forced=count != cluster.spec.ca_config.force_rotate,
+    )
+
+
+def update(
+    version: int, change: SpecChange, renewal: Renewal, wish: Wish, crypto: Crypto
+) -> Decide:
+    """The write that updates the settings, and rotates secrets and the root if requested."""
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        cluster = view.cluster
+        if cluster is None:
+            raise UnavailableError("this manager has not caught up yet")
+        check_version(view, cluster.meta.spec_version, version)
+        spec = change.over(cluster.spec)
+        check_spec(spec)
+        secrets = JoinSecrets(
+            worker=renewal.worker or cluster.join_secrets.worker,
+            manager=renewal.manager or cluster.join_secrets.manager,
+        )
+        lock = next_lock(
+            cluster.lock,
+            is_wanted=spec.encryption_config.auto_lock_managers,
+            is_rotated=renewal.rotates_unlock_key,
+            new_key=renewal.unlock_key,
+        )
+        if lock is not cluster.lock:
+            check_level(view, LOCK_LEVEL, "locking managers")
+        changed = msgspec.structs.replace(cluster, spec=spec, join_secrets=secrets, lock=lock)
+        return [PutCluster(record=_with_root(view, changed, wish, crypto, now))]
+
+    return decide
+
+
+def _with_root(view: View, changed: Cluster, wish: Wish, crypto: Crypto, now: Timestamp) -> Cluster:
+    """The new record, with the beginning of a rotation if the change asks for another root."""
+    with_root = with_wish(changed, wish, crypto, now)
+    if with_root is not changed or changed.spec.ca_config.external_cas:
+        check_level(view, ROTATION_LEVEL, _ROTATING)
+        check_nodes(view, ROTATION_LEVEL, _ROTATING)
+    return with_root

@@ -1,0 +1,122 @@
+"""A core that turns demands into a number of replicas, by the rules of Kubernetes' HPA.
+
+Each metric recommends a number, and the highest counts.  A service shrinks to the highest
+recommendation of its scale-down window, and grows to the lowest of its scale-up window.  The
+windows are not stored: a new leader starts them again, which can only delay a change.
+"""
+
+import math
+from collections.abc import Sequence
+
+import msgspec
+
+from swarmd.autoscale.demand import Demand
+from swarmd.model.autoscale import Policy, policy_of
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.schedule import unknown_zone_problem
+from swarmd.model.service import Scaling, Service
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutService
+from swarmd.store.view import View
+
+#: Within this period a service at most doubles, or gains GROWTH_TASKS if that is more.
+GROWTH_PERIOD = 15 * SECOND
+GROWTH_TASKS = 4
+#: A problem is recorded once it has lasted this long: new tasks and nodes have no figures at first.
+PROBLEM_DELAY = 20 * SECOND
+
+
+class Scaler:
+    """The recent recommendations for one service."""
+
+    def __init__(self) -> None:
+        #: when each number was last recommended
+        self._recommended: dict[int, Timestamp] = {}
+        #: when the service last had each number
+        self._had: dict[int, Timestamp] = {}
+        self._decided: int | None = None
+        self._problem_since: Timestamp | None = None
+
+    def decide(
+        self, policy: Policy, current: Scaling, demands: Sequence[Demand], now: Timestamp
+    ) -> Scaling:
+        """The next decision; equal to `current` if there is nothing to record."""
+        have, replicas, why = current.replicas, 0, ""
+        if zone := policy.unknown_zone:
+            problem = unknown_zone_problem(zone, "it cannot follow the timetable")
+            demands = [*demands, Demand(problem=problem)]
+        if demands:
+            highest = max(demands, key=lambda demand: _recommendation(policy, have, demand))
+            replicas = self._stabilized(policy, have, _recommendation(policy, have, highest), now)
+            why = highest.text
+        scheduled = policy.scheduled(now)
+        if scheduled > replicas or not demands:
+            replicas, why = scheduled, f"the timetable asked for {scheduled}"
+        replicas = self._decided = policy.limited(replicas)
+        return Scaling(
+            replicas=replicas,
+            why=current.why if replicas == have else why,
+            problem=self._problem(current.problem, demands, now),
+        )
+
+    def _stabilized(self, policy: Policy, have: int, wanted: int, now: Timestamp) -> int:
+        if have != self._decided:  # the first decision, or the service was woken
+            self._recommended[have] = now - 1
+        self._recommended[wanted] = self._had[have] = now
+        lowest = min(n for n, at in self._recommended.items() if at >= now - policy.up_window)
+        highest = max(n for n, at in self._recommended.items() if at >= now - policy.down_window)
+        base = min(n for n, at in self._had.items() if at > now - GROWTH_PERIOD)
+        grown = min(lowest, max(2 * base, base + GROWTH_TASKS))
+        return min(max(have, grown), highest)
+
+    def _problem(self, recorded: str, demands: Sequence[Demand], now: Timestamp) -> str:
+        problem = "; ".join(dict.fromkeys(one.problem for one in demands if one.problem))
+        if problem in ("", recorded):
+            self._problem_since = None
+            return problem
+        if self._problem_since is None:
+            self._problem_since = now
+        if now - self._problem_since < PROBLEM_DELAY:
+            return recorded
+        self._problem_since = None
+        return problem
+
+
+def _recommendation(policy: Policy, have: int, demand: Demand) -> int:
+    low, high = round(demand.low, 9), round(demand.high, 9)  # sums of floats are inexact
+    if low > have * (1 + policy.tolerance):
+        return policy.limited(math.ceil(low))
+    if high < have * (1 - policy.tolerance):
+        return policy.limited(math.ceil(high))
+    return have
+
+
+def current_scaling(view: View, service: Service) -> Scaling:
+    """The stored decision, or the number that replaces it under the current limits."""
+    replicas, stored = view.scaled_spec(service).replicas, service.scaling
+    if stored is None:
+        return Scaling(replicas=replicas)
+    if stored.replicas == replicas:
+        return stored
+    return Scaling(replicas=replicas, why="its limits changed", problem=stored.problem)
+
+
+def rescaled(view: View, seen: Service, scaling: Scaling | None) -> list[Change]:
+    """The change that stores a decision; none if the service has changed since it was `seen`."""
+    service = view.service(seen.id)
+    if not service or (service.spec_version, service.scaling) != (seen.spec_version, seen.scaling):
+        return []
+    reason = None
+    if scaling and scaling.replicas != view.scaled_spec(service).replicas:
+        reason = Reason(Cause.AUTOSCALED, scaling.why)
+    return [PutService(record=msgspec.structs.replace(service, scaling=scaling), reason=reason)]
+
+
+def woken(view: View, service_id: str) -> list[Change]:
+    """The change that starts one task, if the service is at zero and connections wake it."""
+    service = view.service(service_id)
+    policy = policy_of(view.spec(service)) if service else None
+    if not (service and policy and policy.wakes) or view.scaled_spec(service).replicas:
+        return []
+    return rescaled(view, service, Scaling(replicas=1, why="a connection arrived"))

@@ -1,0 +1,77 @@
+"""Tells the leader when a connection arrives for a service that has scaled to zero.
+
+Published ports and virtual addresses count and drop the first packets to such a service.  This loop
+reads those counters, but only while there is such a service.
+"""
+
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping
+
+from swarmd.errors import SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.model.dataplane import DataPlane
+from swarmd.model.dataplane_diff import changed_services
+from swarmd.model.ids import ServiceID
+from swarmd.peers import methods
+from swarmd.peers.pool import Links
+from swarmd.ports import Seconds
+
+log = logging.getLogger(__name__)
+
+POLL_S: Seconds = 0.2
+CALL_S: Seconds = 2.0
+
+
+class Waking:
+    """One node's watch over the services at zero."""
+
+    def __init__(
+        self, links: Links, *counts: Callable[[], Awaitable[Mapping[ServiceID, int]]]
+    ) -> None:
+        self._links, self._counts = links, counts
+        #: the address of the manager with which the agent has its session
+        self.leader = ""
+        #: the count of each service at zero when it was last reported; None before the first reading
+        self._reported: dict[ServiceID, int | None] = {}
+        self._plane = DataPlane()
+        self._bell = Bell()
+
+    def follow(self, plane: DataPlane) -> None:
+        """Take the leader's newest data plane."""
+        gone, come = map(_at_zero, changed_services(self._plane, plane))
+        self._plane = plane
+        if gone != come:
+            kept = {i: count for i, count in self._reported.items() if i in come or i not in gone}
+            self._reported = {**come, **kept}
+            self._bell.ring()
+
+    async def run(self) -> None:
+        """Watch until cancelled."""
+        while True:
+            await self._bell.wait(POLL_S if self._reported else None)
+            try:
+                await self._report()
+            except (OSError, SwarmError) as error:
+                log.debug("could not wake a service, trying again", extra={"reason": str(error)})
+
+    async def _report(self) -> None:
+        counts: Counter[ServiceID] = Counter()
+        for read in self._counts:
+            counts.update(await read())
+        for service_id, before in list(self._reported.items()):
+            count = counts[service_id]
+            if before is not None and count > before:
+                payload = service_id.encode()
+                await self._links.call(self.leader, methods.WAKE, payload, timeout_s=CALL_S)
+            if service_id in self._reported:
+                self._reported[service_id] = count
+
+
+def _at_zero(plane: DataPlane) -> dict[ServiceID, None]:
+    return {
+        service.id: None
+        for service in plane.services
+        if (any(port.wakes for port in service.ports) or any(n.wakes for n in service.networks))
+        and not any(part.backends for part in service.networks)
+    }

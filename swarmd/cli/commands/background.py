@@ -1,0 +1,28 @@
+"""`swarmd relay` and `swarmd resolver`: internal commands whose processes outlive the daemon."""
+
+from pathlib import Path
+
+import click
+
+from swarmd.cli.command import Session, command
+
+
+@command("relay")
+@click.option(
+    "--end", is_flag=True, help="Stop the running relay once its clients have disconnected"
+)
+def relay(session: Session, args: list[str], *, end: bool) -> None:
+    """Relay IPv6 clients to published ports, in the background."""
+    del session, args
+    from swarmd.ingress.ipv6_relay import main as process  # noqa: PLC0415 - imports asyncio
+
+    (process.end if end else process.start)()
+
+
+@command("resolver", "FILE", count=(1, 1))
+def resolver(session: Session, args: list[str]) -> None:
+    """Resolve the swarm's names in the background, until the daemon is back."""
+    del session
+    from swarmd.dns import standby  # noqa: PLC0415 - imports asyncio
+
+    standby.start(Path(args[0]))

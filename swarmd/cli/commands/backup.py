@@ -1,0 +1,213 @@
+"""`swarmd backup`, `swarmd restore`: the swarm's state in a passphrase-encrypted file.
+
+Both commands hold all of the swarm's keys unencrypted in memory.
+"""
+
+import errno
+import os
+import sys
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+from typing import TYPE_CHECKING
+
+import click
+
+from swarmd.cli.client import Client
+from swarmd.cli.command import Session, command, switch
+from swarmd.cli.commands.swarm.ca import start_rotation
+from swarmd.cli.files import text
+from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
+
+if TYPE_CHECKING:
+    from swarmd.wire.backup import State
+
+_FILE_HELP = "Read the passphrase from the first line of this file"
+_ADDRESS_HELP = 'format: "<ip|interface>[:port]"'
+#: Nothing else protects a backup once it has left the host.
+_SHORTEST_PASSPHRASE = 12
+#: Windows' editors begin a text with it, and show it to nobody.
+_MARK = "\ufeff"
+
+
+@command("backup")
+@click.option("-o", "--output", default="", help='File to write ("-": standard output)')
+@click.option("--passphrase-file", default="", help=_FILE_HELP)
+def backup(session: Session, args: list[str], *, output: str, passphrase_file: str) -> None:
+    """Back up the swarm's state to a file.
+
+    The file holds services, networks, secrets, configs, nodes and the swarm's keys, but no volume
+    data.  Run this on any manager; the swarm keeps running.  The file is encrypted with a
+    passphrase of at least 12 characters, and cannot be read without it.
+    """
+    del args
+    if not output:
+        raise InvalidArgumentError("name the file to write with -o FILE")
+    passphrase = _passphrase(passphrase_file, is_new=True)
+    if output != "-" and _is_same_file(output, passphrase_file):
+        raise InvalidArgumentError(
+            f"the backup would replace its passphrase in {output}: name another file with -o"
+        )
+    data = session.client.call("POST", "/swarmd/backup").read()
+
+    from swarmd.wire.backup import SALT_BYTES, State, seal  # noqa: PLC0415 - help is not to wait
+    from swarmd.wire.packed import unpack  # noqa: PLC0415
+
+    state = unpack(data, State)
+    sealed = seal(data, passphrase, os.urandom(SALT_BYTES))
+    is_file = _write(output, sealed)
+    click.echo(f"{output}: the swarm as of {_moment(state)}", err=not is_file)
+    if not state.is_current:
+        click.echo(
+            "WARNING: this manager knows no leader: others may know of later changes", err=True
+        )
+
+
+@command("restore", "FILE", count=(1, 1))
+@click.option("--passphrase-file", default="", help=_FILE_HELP)
+@click.option("--listen-addr", default="", help=f"Listen address ({_ADDRESS_HELP})")
+@click.option("--advertise-addr", default="", help=f"Advertised address ({_ADDRESS_HELP})")
+@click.option("--data-path-addr", default="", help="Address or interface for data path traffic")
+@switch("--new-ca", text="Rotate to a new root certificate and key")
+def restore(
+    session: Session, args: list[str], *, passphrase_file: str, new_ca: bool, **flags: str
+) -> None:
+    """Restore a swarm from a backup, with this host as its only manager.
+
+    Use any host that is not in a swarm, at any address.  Nodes that still run reconnect and keep
+    their containers.  Former managers rejoin as workers.  The swarm uses the backup's root
+    certificate.  With --new-ca, nodes move to a new one as they reconnect.
+    """
+    from swarmd.wire.backup import State  # noqa: PLC0415 - help is not to wait
+    from swarmd.wire.packed import unpack  # noqa: PLC0415
+
+    data = read_backup(Path(args[0]), passphrase_file)
+    query = {name.replace("_", "-"): value for name, value in flags.items() if value}
+    session.client.call("POST", "/swarmd/restore", query, body=data).read()
+    click.echo(
+        f"The swarm is back as of {_moment(unpack(data, State))}. This node is its only "
+        "manager.\n\nNodes that were removed since then are members again, and join tokens that "
+        "were changed are valid again: remove and rotate them again. The console's users and "
+        "their passwords are those of the backup: check 'swarmd user ls'.\n\nTo add managers, run "
+        "'swarmd node promote NODE' when 'swarmd node ls' shows them as ready."
+    )
+    if new_ca:
+        _rotate_root(session.client)
+
+
+def _rotate_root(client: Client) -> None:
+    """Start a rotation, but do not wait: it cannot end until the operator removes the lost nodes."""
+    try:
+        start_rotation(client, client.get("/swarm"), {})
+    except SwarmError as error:
+        raise UnavailableError(
+            f"the swarm is restored, but the rotation of its CA failed: {error}. "
+            "Run 'swarmd swarm ca --rotate'"
+        ) from error
+    click.echo(
+        "\nA new root CA signs all certificates from now on. The backup's CA stays trusted until "
+        "every node has a new certificate, so remove lost nodes with 'swarmd node rm --force NODE'. "
+        "The join tokens change then. Back up again when 'docker info' shows 'Root Rotation In "
+        "Progress: false'."
+    )
+
+
+def read_backup(file: Path, passphrase_file: str) -> bytes:
+    """The decrypted state in a backup file.  Raises InvalidArgumentError, or OSError."""
+    from swarmd.wire.backup import check  # noqa: PLC0415 - help is not to wait
+
+    sealed = file.read_bytes()
+    try:
+        check(sealed)
+        return _unsealed(sealed, _passphrase(passphrase_file, is_new=False))
+    except InvalidArgumentError as error:
+        raise InvalidArgumentError(f"{file}: {error}") from error
+
+
+def _unsealed(sealed: bytes, passphrase: str) -> bytes:
+    from swarmd.wire.backup import unseal  # noqa: PLC0415 - help is not to wait
+
+    try:
+        return unseal(sealed, passphrase)
+    except InvalidArgumentError:
+        # Version 0.2 took the mark at the beginning of a file for a part of the passphrase.
+        return unseal(sealed, _MARK + passphrase)
+
+
+def _moment(state: "State") -> str:
+    from swarmd.wire.times import rfc3339  # noqa: PLC0415 - help is not to wait
+
+    return f"{rfc3339(state.as_of)[:19]}Z"
+
+
+def _passphrase(name: str, *, is_new: bool) -> str:
+    """From a file, or asked for; there is no default."""
+    if name:
+        found = text(name).removeprefix(_MARK).split("\n", 1)[0]
+    elif sys.stdin.isatty():
+        found = click.prompt(
+            "Passphrase",
+            hide_input=True,
+            confirmation_prompt=is_new,
+            default="",
+            show_default=False,
+            err=True,  # standard output may be the backup
+        )
+    else:
+        raise InvalidArgumentError(
+            "there is no terminal to ask for the passphrase: name a file with --passphrase-file"
+        )
+    if not found:
+        raise InvalidArgumentError("the passphrase is empty")
+    if is_new and len(found) < _SHORTEST_PASSPHRASE:
+        raise InvalidArgumentError(
+            f"the passphrase has fewer than {_SHORTEST_PASSPHRASE} characters: choose a longer one. "
+            "Earlier backups still open with theirs"
+        )
+    return str(found)
+
+
+def _is_same_file(one: str, other: str) -> bool:
+    return Path(one).is_file() and Path(other).is_file() and Path(one).samefile(other)
+
+
+def _write(output: str, data: bytes) -> bool:
+    """For its owner alone, and whole or not at all: an earlier backup stays until then.
+
+    False if that is no file, but a pipe or a device.
+    """
+    if output == "-":
+        sys.stdout.buffer.write(data)
+        sys.stdout.buffer.flush()
+        return False
+    file = Path(output)
+    if file.exists() and not file.is_file():
+        with file.open("wb") as stream:  # a folder is refused in the system's words
+            stream.write(data)
+        return False
+    file = file.resolve()
+    if not file.parent.is_dir():
+        raise InvalidArgumentError(f"cannot write {output}: create the directory {file.parent}")
+    with NamedTemporaryFile(dir=file.parent, prefix=f".{file.name}.", delete=False) as new:
+        try:
+            new.write(data)
+            new.flush()
+            os.fsync(new.fileno())
+            Path(new.name).replace(file)
+        except BaseException:
+            Path(new.name).unlink()
+            raise
+    _sync_directory(file.parent)
+    return True
+
+
+def _sync_directory(directory: Path) -> None:
+    """Make a rename durable, unless the directory is write-only or cannot be synced, as on CIFS."""
+    try:
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EINVAL, errno.ENOTSUP):
+            raise

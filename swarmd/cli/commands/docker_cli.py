@@ -1,0 +1,58 @@
+"""`swarmd exec`, `cp`, `stats` and `top`: run the docker CLI against swarmd's socket.
+
+So they take containers of all nodes: `swarmd exec web.2 sh`.
+"""
+
+import os
+import shutil
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Session
+from swarmd.cli.commands.stats import is_available, show
+from swarmd.errors import PreconditionError
+
+_SHELLS = ("sh", "ash", "bash", "dash", "zsh")
+
+
+class Passed(click.Command):
+    """A command that passes all its arguments to the docker CLI, including `--help`."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Keep the arguments unparsed."""
+        ctx.args = list(args)
+        return ctx.args
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Replace this process with the docker CLI.  Raises PreconditionError if it is missing."""
+        session: Session = ctx.obj
+        program = shutil.which("docker")
+        if program is None:
+            raise PreconditionError(
+                f"`swarmd {self.name}` needs the docker command: install it (`apt install docker-cli`, "
+                "or docker.io before Debian 13)"
+            )
+        flags = ["-it"] if self.name == "exec" and _wants_terminal(ctx.args) else []
+        os.execv(program, ["docker", "--host", session.host, str(self.name), *flags, *ctx.args])
+
+
+def _wants_terminal(args: list[str]) -> bool:
+    """Whether a person asks for just a shell, which without `-it` would exit at once."""
+    is_shell = len(args) == 2 and args[1].rpartition("/")[2] in _SHELLS
+    return is_shell and os.isatty(0) and os.isatty(1)
+
+
+class Stats(Passed):
+    """Shows the whole swarm if a manager is asked for no container."""
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Print the swarm's usage, or else run the docker CLI."""
+        session: Session = ctx.obj
+        if ctx.args in ([], ["--no-stream"]) and is_available(session.client):
+            return show(session.client, is_once=bool(ctx.args))
+        return super().invoke(ctx)
+
+
+exec_, cp, top = (Passed(name, add_help_option=False) for name in ("exec", "cp", "top"))
+stats = Stats("stats", add_help_option=False)

@@ -1,0 +1,102 @@
+"""`swarmd doctor`: diagnoses this host or the whole swarm, and suggests fixes."""
+
+import json
+import os
+from typing import Any
+
+import click
+
+from swarmd.cli.client import Client
+from swarmd.cli.command import Session, command, switch
+from swarmd.cli.format.tables import Json
+from swarmd.defaults import ENGINE_HOST
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.lib.printable import one_line
+
+PROBLEM = "problem"
+_PATIENCE_S = 5.0
+
+
+@command("doctor")
+@switch("--local", text="Check only this node")
+@switch("--json", text="Print what was found as JSON")
+@click.option(
+    "--engine",
+    default=ENGINE_HOST,
+    show_default=True,
+    help="Docker Engine to check if the swarmd daemon is not running",
+)
+def doctor(session: Session, args: list[str], /, **flags: Any) -> int:
+    """Diagnose problems of this host and the swarm.
+
+    On a manager it checks all nodes and the network between them.  Anywhere else it checks this
+    host, even without a daemon.  It changes nothing.  The exit status is 1 if there is a problem,
+    and 0 if there are warnings only.
+    """
+    del args
+    try:
+        report = session.client.get("/swarmd/doctor", {"local": "1"} if flags["local"] else None)
+    except UnavailableError as error:
+        if not session.client.host.startswith("unix://") or _is_swarmd(flags["engine"]):
+            raise  # the wrong address: a check of this host would blame the swarmd that runs here
+        if os.geteuid():  # an engine and a kernel that refuse this user would look ill
+            raise PreconditionError("only root can check this host: sudo swarmd doctor") from error
+        report = _of_this_host(flags["engine"], str(error))
+    if flags["json"]:
+        click.echo(json.dumps(report, indent=4, ensure_ascii=False))
+    else:
+        click.echo(told(report), nl=False)
+    return int(any(finding["Severity"] == PROBLEM for finding in report["Findings"]))
+
+
+def told(report: Json) -> str:
+    """The report as text: each problem, with its fix below it."""
+    lines = []
+    if not report["Findings"]:
+        lines.append(f"{', '.join(report['Nodes'])}: nothing is wrong.")
+    for finding in report["Findings"]:
+        of = f"{finding['Node']}: " if finding["Node"] else ""
+        lines.append(f"{finding['Severity'].upper():8} {of}{finding['Text']}")
+        if finding["Remedy"]:
+            lines.append(f"{'':8} try: {finding['Remedy']}")
+    if in_line := report.get("InLine"):  # which older daemons do not tell
+        lines.append(
+            f"{', '.join(in_line)}: swarmd's networks, DNS records and port rules are up to date."
+        )
+    # Other hosts say part of it.
+    return "".join(f"{one_line(line)}\n" for line in lines)
+
+
+def say_worst(session: Session) -> None:
+    """Print this node's problems to standard error, after `init` and `join`."""
+    try:
+        report = session.client.get("/swarmd/doctor", {"local": "1"})
+    except SwarmError:  # an older daemon
+        return
+    report["Findings"] = [one for one in report["Findings"] if one["Severity"] == PROBLEM]
+    if report["Findings"]:
+        report["InLine"] = []
+        click.echo("\n" + told(report), err=True, nl=False)
+
+
+def _is_swarmd(engine: str) -> bool:
+    """Whether swarmd answers on the engine's socket, as after `swarmd front on`."""
+    try:
+        return Client(f"unix://{engine.removeprefix('unix://')}", _PATIENCE_S).is_swarmd()
+    except (SwarmError, OSError):
+        return False
+
+
+def _of_this_host(engine: str, reason: str) -> Json:
+    """What a daemon would see here, where none runs."""
+    import asyncio  # noqa: PLC0415 - other commands are quicker without
+
+    from swarmd.api.extensions.doctor import report  # noqa: PLC0415
+    from swarmd.config import DaemonConfig  # noqa: PLC0415
+    from swarmd.doctor.checks import examine_this_host  # noqa: PLC0415
+
+    path, state_dir = engine.removeprefix("unix://"), DaemonConfig().state_dir
+    found: Json = json.loads(json.dumps(report([asyncio.run(examine_this_host(path, state_dir))])))
+    silent = {"Node": "", "Severity": "warning", "Text": f"{reason.partition('. ')[0]}."}
+    found["Findings"].append({**silent, "Remedy": "systemctl enable --now swarmd"})
+    return found

@@ -1,0 +1,171 @@
+"""`swarmd service explain` and `swarmd task explain`: why something runs where it does, or nowhere."""
+
+import json
+from collections.abc import Iterator
+from itertools import groupby
+
+import click
+
+from swarmd.cli.client import quoted
+from swarmd.cli.command import Session, command, switch
+from swarmd.cli.format.tables import Json, age, short_id, table, utc_now
+from swarmd.lib.printable import one_line
+
+#: So many nodes that say the same are named.
+_NAMED = 8
+#: Rows of the table of nodes and filters, and nodes named in one row.
+_ROWS, _ROW_NAMES = 20, 3
+
+
+@command("explain", "SERVICE", count=(1, 1))
+@switch("--json", text="Print it as JSON")
+def explain(session: Session, args: list[str], /, **flags: bool) -> None:
+    """Explain why a service does not run, and how to fix it."""
+    found = session.client.get(f"/swarmd/services/{quoted(args[0])}/explain")
+    _print(found, told(found), is_json=flags["json"])
+
+
+@command("explain", "TASK", count=(1, 1))
+@switch("--json", text="Print as JSON")
+def task(session: Session, args: list[str], /, **flags: bool) -> None:
+    """Show why a task is on its node, and what happened in its slot.
+
+    TASK is a name or an ID from `swarmd service ps`, such as web.3.
+    """
+    found = session.client.get(f"/swarmd/tasks/{quoted(args[0])}/explain")
+    _print(found, task_lines(found, utc_now()), is_json=flags["json"])
+
+
+def _print(found: Json, lines: Iterator[str], *, is_json: bool) -> None:
+    if is_json:
+        click.echo(json.dumps(found, indent=4, ensure_ascii=False))
+    else:
+        click.echo("\n".join(map(one_line, lines)))
+
+
+def task_lines(found: Json, now: float) -> Iterator[str]:
+    """A task's explanation as human-readable lines."""
+    where = f" on {found['Hostname']}" if found["Hostname"] else ""
+    yield f"{found['Name']} ({short_id(found['ID'])}): {found['State']}{where}."
+    if found["Placement"]:
+        yield from ("", "Why this node:", *(f"  {reason}" for reason in found["Placement"]))
+    yield from _obstacles(found)
+    yield from ("", "History of its slot:")
+    ages = [age(event["Time"], now) for event in found["Events"]]
+    width = max(map(len, ages))
+    for when, event in zip(ages, found["Events"], strict=True):
+        yield f"  {when:{width}}  {short_id(event['Task'])}  {event['Text']}"
+
+
+def told(found: Json, now: float = 0) -> Iterator[str]:
+    """A service's explanation as human-readable lines."""
+    name, wanted, running = found["Service"], found["Wanted"], found["Running"]
+    waiting = found["Waiting"]
+    yield from _summary(found)
+    if found.get("Cause"):
+        yield f"Main cause: {found['Cause']}"
+    yield from _obstacles(found)
+    yield from _failures(found, now or utc_now())
+    if found["Failures"] or (found.get("Cause") and running < wanted and not waiting):
+        yield from ("", f"Its output: swarmd service logs {name}")
+    elif running < wanted and not waiting and not found["Update"]:
+        yield from ("", f"The state of the other tasks: swarmd service ps {name}")
+
+
+def _failures(found: Json, now: float) -> Iterator[str]:
+    earlier = "replaced versions" if found.get("Completed") is None else "earlier runs"
+    for is_replaced, failures in groupby(found["Failures"], lambda one: one.get("IsReplaced")):
+        yield from ("", f"Failures of {earlier}:" if is_replaced else "Recent failures:")
+        for one in failures:
+            times = "once" if one["Count"] == 1 else f"{one['Count']} times, last"
+            when = f" {age(one['Time'], now).lower()}" if "Time" in one else ""
+            where = f" on {one['Hostname']}" if one["Hostname"] else ""
+            yield f"  {times}{where}{when}: {one['Text']}"
+
+
+def _obstacles(found: Json) -> Iterator[str]:
+    refusals = [refusal for node in found["Nodes"] for refusal in node["Refusals"]]
+    if refusals and all(refusal.get("Gaps") for refusal in refusals):
+        yield from ("", "Why each node cannot run a task:")
+        yield from (f"  {line}".rstrip() for line in _gap_table(found["Nodes"]))
+    elif found["Nodes"]:
+        yield from ("", "Why each node cannot run a task:")
+        for reasons, nodes in _by_reasons(found["Nodes"]):
+            more = f" and {len(nodes) - _NAMED} more" if len(nodes) > _NAMED else ""
+            yield f"  {', '.join(nodes[:_NAMED])}{more}"
+            yield from (
+                f"    {reason}"
+                for reason in reasons or ("no obstacle: the task is about to be assigned",)
+            )
+    if found.get("Changes"):
+        yield from ("", "Any one of these changes would place a task, cheapest first:")
+        yield from (f"  {change}" for change in found["Changes"])
+    if found["Remedy"]:
+        yield from ("", f"Try: {found['Remedy']}")
+
+
+def _gap_table(nodes: list[Json]) -> Iterator[str]:
+    """A column for each filter that refuses, and a row for each group of equal nodes."""
+    haves = [
+        {
+            (gap["Filter"], gap["Need"]): gap["Have"]
+            for one in node["Refusals"]
+            for gap in one["Gaps"]
+        }
+        for node in nodes
+    ]
+    columns = list(dict.fromkeys(column for have in haves for column in have))
+    groups: dict[tuple[str, ...], list[str]] = {}
+    for node, have in zip(nodes, haves, strict=True):
+        cells = tuple(have.get(column, "ok") for column in columns)
+        groups.setdefault(cells, []).append(node["Hostname"])
+    rows = list(zip(("", "a task needs"), *columns, strict=True))
+    for cells, names in list(groups.items())[:_ROWS]:
+        more = f" and {len(names) - _ROW_NAMES} more" if len(names) > _ROW_NAMES else ""
+        rows.append((", ".join(names[:_ROW_NAMES]) + more, *cells))
+    yield from table([list(map(one_line, row)) for row in rows]).splitlines()
+    if len(groups) > _ROWS:
+        yield "To see the other nodes, use --json."
+
+
+def _counts(found: Json) -> Iterator[str]:
+    name, running, waiting = found["Service"], found["Running"], found["Waiting"]
+    rest = f"; {waiting} {'waits' if waiting == 1 else 'wait'} for a node" if waiting else ""
+    if (completed := found.get("Completed")) is None:
+        yield f"{name}: {running} of {found['Wanted']} tasks run{rest}."
+    elif found.get("IsOneShot"):
+        yield f"{name}: tasks of this one-shot service: {completed} completed, {running} running{rest}."
+        if not found["Wanted"]:
+            yield f"To run it again: swarmd service update --force {name}"
+    else:
+        yield f"{name}: tasks of this job: {completed} completed, {running} running{rest}."
+        if due := found.get("NextRun"):
+            condition = ", if this run has ended" if found["IsNextRunBlocked"] else ""
+            yield f"The next run starts at {due}{condition}."
+        if not found["Wanted"]:
+            yield f"To run it now: swarmd service run {name}"
+
+
+def _summary(found: Json) -> Iterator[str]:
+    yield from _counts(found)
+    if auto := found.get("Autoscaling"):
+        why = f" because {auto['Why']}" if auto["Why"] else ""
+        yield f"Autoscaled to {auto['Replicas']}{why}."
+        yield f"Limits: {auto['Min']} to {auto['Max']}. Declared replicas: {auto['Declared']}."
+        if auto["Problem"]:
+            yield f"It is not scaled down while a metric is missing: {auto['Problem']}."
+    if found["Update"]:
+        yield f"Its update has stopped: {found['Update']}."
+    if cause := found.get("RollbackCause"):
+        yield f"Its last update was rolled back, because {cause}."
+    elif found.get("IsRolledBack"):
+        yield "Its last update was rolled back."
+
+
+def _by_reasons(nodes: list[Json]) -> Iterator[tuple[tuple[str, ...], list[str]]]:
+    """Nodes that say the same, together."""
+    groups: dict[tuple[str, ...], list[str]] = {}
+    for node in nodes:
+        reasons = tuple(refusal["Text"] for refusal in node["Refusals"])
+        groups.setdefault(reasons, []).append(node["Hostname"])
+    yield from groups.items()

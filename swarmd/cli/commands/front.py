@@ -1,0 +1,246 @@
+"""`swarmd front` and `swarmd context`: make the docker command see the swarm without `-H`."""
+
+import contextlib
+import os
+import pwd
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+import click
+
+from swarmd.cli.client import Client
+from swarmd.cli.command import Session, SeveralError, command
+from swarmd.cli.commands.front_units import DOCKER, DROP_INS, FALLBACK, NAMES, SCRIPT, SOCKET, units
+from swarmd.cli.format.tables import Json
+from swarmd.errors import NotPermittedError, PreconditionError, SwarmError, UnavailableError
+
+_UNITS = Path("/etc/systemd/system")
+_PROXIES = ("/usr/lib/systemd/systemd-socket-proxyd", "/lib/systemd/systemd-socket-proxyd")
+#: A socket that somebody holds and nobody serves is silent.
+_PATIENCE_S = 10.0
+_CONTEXT = "swarmd"
+
+
+@command("on")
+def on(session: Session, args: list[str]) -> None:
+    """Let swarmd answer on Docker's socket.
+
+    The docker command, and whatever has /var/run/docker.sock mounted, then sees the swarm as well.
+    The engine does not restart, nor does any container.  While swarmd does not run, the engine is
+    reached as before.
+    """
+    del session, args
+    _check_systemd()
+    _check_engine()
+    proxy = next((one for one in _PROXIES if Path(one).exists()), "")
+    if not proxy:
+        raise PreconditionError("systemd-socket-proxyd is missing: install systemd's package")
+    _finish_what_begins()
+    try:
+        for name, text in units(str(_UNITS), proxy).items():
+            _write(_UNITS / name, text)
+        _systemctl("daemon-reload")
+        # One order to systemd, which carries it out whatever becomes of this process.
+        _systemctl("restart", "swarmd.service")
+        _check_swarmd()
+    except (SwarmError, OSError) as error:
+        try:
+            _undo()
+        except (SwarmError, OSError) as second:
+            raise SeveralError([error, second]) from error
+        raise
+    click.echo(
+        f"swarmd answers on {DOCKER}: the docker command sees the swarm. `swarmd front off` undoes it."
+    )
+    _name_holders("see the swarm once they are restarted")
+
+
+@command("off")
+def off(session: Session, args: list[str]) -> None:
+    """Give Docker's socket back to the engine."""
+    del session, args
+    _check_systemd()
+    if not (_UNITS / SCRIPT).exists():
+        click.echo("swarmd is not in front of the engine: nothing to do.")
+        return
+    _finish_what_begins()
+    _undo()
+    click.echo("The engine answers on its own socket again.")
+    _name_holders("may get no answer on it until they are restarted")
+
+
+@command("context")
+def context(session: Session, args: list[str]) -> None:
+    """Make the docker command see the swarm, for this user alone.
+
+    Creates and selects a docker context for swarmd; `docker context use default` switches back.
+    """
+    del args
+    if shutil.which("docker") is None:
+        raise PreconditionError(
+            "there is no docker command here: install docker.io or docker-ce-cli"
+        )
+    host, user = session.client.host, _name_of_user()
+    _check_way(session.client, user)
+    verb = "create" if _run("docker", "context", "inspect", _CONTEXT).returncode else "update"
+    _checked("docker", "context", verb, _CONTEXT, "--docker", f"host={host}")
+    _checked("docker", "context", "use", _CONTEXT)
+    click.echo(
+        f"The docker command of {user} sees the swarm. `docker context use default` undoes it."
+    )
+    for line in remarks(os.environ, user):
+        click.echo(line, err=True)
+
+
+def remarks(environment: Mapping[str, str], user: str) -> list[str]:
+    """Warnings if a variable overrides the context, or sudo made it for another user."""
+    told = [
+        f"{name} is set and overrides the context: unset it."
+        for name in ("DOCKER_HOST", "DOCKER_CONTEXT")
+        if environment.get(name)
+    ]
+    caller = environment.get("SUDO_USER", user)
+    if caller != user:
+        told.append(
+            f"The docker command of {caller} does not: run `swarmd context` without sudo as that "
+            "user."
+        )
+    return told
+
+
+def holders(containers: Iterable[Json]) -> list[str]:
+    """The names of the containers that mount Docker's socket."""
+    return sorted(
+        one["Names"][0].removeprefix("/")
+        for one in containers
+        if any(mount.get("Source") in (DOCKER, f"/var{DOCKER}") for mount in one["Mounts"])
+    )
+
+
+def _name_of_user() -> str:
+    try:
+        return pwd.getpwuid(os.geteuid()).pw_name
+    except KeyError:
+        return str(os.geteuid())
+
+
+def _check_way(client: Client, user: str) -> None:
+    """Raises SwarmError, with a way out, if the docker command would get no answer."""
+    try:
+        client.get("/version")
+    except UnavailableError as error:
+        path = client.host.removeprefix("unix://")
+        if isinstance(error.__cause__, PermissionError) and path != client.host:
+            raise NotPermittedError(way_in(path, Path(path).group(), user)) from error
+        raise
+
+
+def way_in(path: str, group: str, user: str) -> str:
+    """A message on how `user` can get access to the socket at `path`, which `group` owns."""
+    refused = f"{user} may not use {path}, and neither may the docker command of {user}: "
+    if group == "root":
+        return f"{refused}only root has access. Use `sudo swarmd context` and `sudo docker`"
+    return f"{refused}let root run `usermod -aG {group} {user}`, log in again, and repeat this"
+
+
+def _check_systemd() -> None:
+    if os.geteuid():
+        raise PreconditionError("this changes the host: run it as root")
+    if not Path("/run/systemd/system").exists():
+        raise PreconditionError(
+            "this needs systemd, which does not run here: use `swarmd context` instead"
+        )
+
+
+def _check_engine() -> None:
+    """Raises PreconditionError if systemd could not keep Docker's socket alive."""
+    if _run("systemctl", "cat", "swarmd.service").returncode:
+        raise PreconditionError("systemd does not know swarmd.service: install the package first")
+    if Path(DOCKER).is_symlink():
+        raise PreconditionError(
+            f"{DOCKER} is a link to {Path(DOCKER).resolve()}, not Docker Engine's socket: use "
+            "`swarmd context`"
+        )
+    try:
+        Client(f"unix://{DOCKER}", _PATIENCE_S).get("/version")
+    except (SwarmError, OSError) as error:
+        raise PreconditionError(
+            f"no engine answers on {DOCKER}, where the docker command connects: {error}. Start it "
+            "there, or use `swarmd context`"
+        ) from error
+    if _run("systemctl", "is-active", "docker.service").returncode:
+        raise PreconditionError(
+            "the engine does not run as systemd's docker.service, which would tell swarmd when its "
+            "socket changes: use `swarmd context`"
+        )
+
+
+def _check_swarmd() -> None:
+    if not Client(f"unix://{DOCKER}", _PATIENCE_S).is_swarmd():
+        raise UnavailableError(
+            f"swarmd did not take over {DOCKER}, and the engine has it again: `journalctl -u swarmd` "
+            "says why"
+        )
+
+
+def _finish_what_begins() -> None:
+    """Ctrl-C and a lost terminal end neither this process nor a systemctl that it runs."""
+    for number in (signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)
+
+
+def _write(path: Path, text: str) -> None:
+    """All of it or nothing, whenever this ends.  Only root may change it, whatever the umask is."""
+    path.parent.mkdir(mode=0o755, exist_ok=True)
+    half = path.with_name(f".{path.name}.half")
+    half.touch(mode=0o644)
+    half.write_text(text)
+    half.replace(path)
+
+
+def _undo() -> None:
+    """From any state in between, too; after each step Docker's socket has somebody who answers."""
+    if (_UNITS / SCRIPT).exists():
+        _checked("/bin/sh", str(_UNITS / SCRIPT), "ends")
+    for name in reversed(DROP_INS):
+        (_UNITS / name).unlink(missing_ok=True)
+        with contextlib.suppress(OSError):  # an administrator's files are there, too
+            (_UNITS / name).parent.rmdir()
+    _systemctl("daemon-reload")
+    _run("systemctl", "stop", SOCKET, FALLBACK)
+    # It held the socket all the same, and knows the engine's by the name that goes.
+    restarted = _run("systemctl", "try-restart", "swarmd.service")
+    for name in NAMES:
+        Path("/run", name).unlink(missing_ok=True)
+    for name in (SOCKET, FALLBACK, SCRIPT):
+        (_UNITS / name).unlink(missing_ok=True)
+    _systemctl("daemon-reload")
+    _raise_if_failed(restarted)
+
+
+def _name_holders(what: str) -> None:
+    """Who has mounted a file keeps it, whatever its path has become."""
+    with contextlib.suppress(SwarmError, OSError):  # without an engine, no container runs
+        found = holders(Client(f"unix://{DOCKER}", _PATIENCE_S).list("/containers/json"))
+        if found:
+            click.echo(f"These containers have it mounted, and {what}: {', '.join(found)}")
+
+
+def _systemctl(*argv: str) -> None:
+    _checked("systemctl", *argv)
+
+
+def _checked(*argv: str) -> None:
+    _raise_if_failed(_run(*argv))
+
+
+def _raise_if_failed(done: "subprocess.CompletedProcess[str]") -> None:
+    if done.returncode:
+        raise UnavailableError(f"{' '.join(done.args)}: {done.stderr.strip() or 'it failed'}")
+
+
+def _run(*argv: str) -> "subprocess.CompletedProcess[str]":
+    return subprocess.run(argv, capture_output=True, text=True, check=False)

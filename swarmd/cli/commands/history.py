@@ -1,0 +1,144 @@
+"""`swarmd history`: who changed what, what the leader decided and why, and the cluster as it was."""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+import click
+
+from swarmd.cli.client import Client
+from swarmd.cli.command import Session, command, repeated, switch
+from swarmd.cli.flags import parse
+from swarmd.cli.format.tables import Json, natural_key, parse_time, table
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.printable import one_line
+
+#: Events in one request.
+_PAGE = 1_000
+#: The leader's own principals, as users know them.
+_PRINCIPALS = {"control": "leader", "membership": "leader", "dispatcher": "-"}
+#: For `--at`: list of the response → heading → field
+_TABLES = {
+    "Nodes": {"NODE": "Name", "STATUS": "State", "AVAILABILITY": "Availability", "ROLE": "Role"},
+    "Services": {
+        "SERVICE": "Name",
+        "MODE": "Mode",
+        "RUNNING": "Running",
+        "REPLICAS": "Replicas",
+        "IMAGE": "Image",
+        "UPDATE": "Update",
+    },
+    "Tasks": {
+        "TASK": "Name",
+        "NODE": "Hostname",
+        "DESIRED STATE": "DesiredState",
+        "STATE": "State",
+        "ERROR": "Error",
+    },
+    "Networks": {"NETWORK": "Name", "DRIVER": "Driver"},
+    "Secrets": {"SECRET": "Name", "REVISION": "Revision"},
+    "Configs": {"CONFIG": "Name", "REVISION": "Revision"},
+}
+
+
+@command("history", "[OBJECT]", count=(0, 1))
+@click.option("--since", default="", help=f"Show events since a time, {parse.MOMENTS}")
+@click.option("--until", default="", help="Show events until a time")
+@click.option("--at", default="", help="Show the swarm as it was at a time, instead of events")
+@click.option("--node", default="", help="Show only this node and the tasks on it")
+@repeated("--kind", text="Show only this kind: service, task, node, network, secret, config, swarm")
+@click.option("-n", "--tail", default="100", help='Number of events, or "all" (default 100)')
+@switch("--json", text="Print it as JSON")
+def history(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Show who changed what, what the leader decided, and why.
+
+    OBJECT is the name or ID of a service, task, stack, node, network, secret or config, even a
+    removed one.  Times are local.
+    """
+    if flags["at"] and (flags["since"] or flags["until"]):
+        raise InvalidArgumentError("--at cannot be combined with --since or --until")
+    query = {"object": "".join(args), "node": flags["node"], "kind": ",".join(flags["kind"])}
+    query |= {key: parse.moment(key, flags[key]) for key in ("since", "until", "at")}
+    query = {key: value for key, value in query.items() if value}
+    if flags["at"]:
+        found = session.client.get("/swarmd/history/state", query)
+        text = state_text(found)
+    else:
+        found = _events(session.client, query, _count(flags["tail"]))
+        text = events_text(found)
+    click.echo(json.dumps(found, indent=4, ensure_ascii=False) if flags["json"] else text)
+
+
+def _count(text: str) -> float:
+    if text == "all":
+        return float("inf")
+    if not text.isdecimal() or not float(text):
+        raise InvalidArgumentError(f'invalid --tail {text}: use a positive number or "all"')
+    return float(text)
+
+
+def _events(client: Client, query: Mapping[str, str], count: float) -> Json:
+    """Fetch pages backwards until there are `count` events or no more."""
+    events: list[Json] = []
+    while True:
+        limit = str(int(min(_PAGE, count - len(events))))
+        before = {"before": str(events[0]["Number"])} if events else {}
+        page = client.get("/swarmd/history", {**query, **before, "limit": limit})
+        events[:0] = page["Events"]
+        if not page["HasMore"] or len(events) >= count:
+            return {**page, "Events": events}
+
+
+def events_text(found: Json) -> str:
+    """The events as a table, each followed by its changed fields."""
+    if not found["Events"]:
+        return f"No matching events. The history begins at {_local(found['Since'])}."
+    rows = [row for event in found["Events"] for row in _rows(event)]
+    text = _table([("TIME", "BY", "OBJECT", "EVENT"), *rows])
+    if found["HasMore"]:
+        return f"{text}\n\nThere are older events. To see them, use --tail all."
+    if parse_time(found["TasksSince"]) > parse_time(found["Events"][0]["Time"]):
+        return f"{text}\n\nEvents of tasks before {_local(found['TasksSince'])} were dropped."
+    return text
+
+
+def _rows(event: Json) -> Iterator[Sequence[str]]:
+    why = f", because {event['Reason']['Text']}" if event["Reason"] else ""
+    who = _PRINCIPALS.get(event["Principal"]) or str(event["Principal"])
+    if event["Kind"] == "node" and who.endswith(event["ID"]):
+        who = "the node"
+    yield _local(event["Time"]), who, f"{event['Kind']} {event['Name']}", event["Text"] + why
+    for field in event["Fields"]:
+        name, before, after = field["Field"], field["Before"], field["After"]
+        if before is None:
+            yield "", "", "", f"  + {name}: {after}"
+        elif after is None:
+            yield "", "", "", f"  - {name}: {before}"
+        else:
+            yield "", "", "", f"  ~ {name}: {before} → {after}"
+
+
+def state_text(found: Json) -> str:
+    """A past state as one table for each kind of object."""
+    tables = []
+    for kind, columns in _TABLES.items():
+        rows = [
+            ["-" if one[field] is None else str(one[field]) for field in columns.values()]
+            for one in sorted(found[kind], key=lambda one: natural_key(one["Name"]))
+        ]
+        if rows:
+            tables.append(_table([list(columns), *rows]))
+    parts = [f"The swarm at {_local(found['At'])}:", *(tables or ["No matching objects."])]
+    if not found["HasTasks"]:
+        parts.append(f"Tasks are not shown: their history begins at {_local(found['TasksSince'])}.")
+    return "\n\n".join(parts)
+
+
+def _table(rows: Sequence[Sequence[str]]) -> str:
+    lines = table([list(map(one_line, row)) for row in rows]).splitlines()
+    return "\n".join(line.rstrip() for line in lines)
+
+
+def _local(time: str) -> str:
+    return f"{datetime.fromtimestamp(parse_time(time), UTC).astimezone():%Y-%m-%d %H:%M:%S}"

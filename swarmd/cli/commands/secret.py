@@ -1,0 +1,61 @@
+"""`swarmd secret`: data that only the tasks of chosen services see."""
+
+from collections.abc import Sequence
+
+import click
+
+from swarmd.cli.command import Parsed, Session, command, repeated
+from swarmd.cli.commands import payloads
+from swarmd.cli.flags.parse import label as label_value
+from swarmd.cli.format.tables import Json
+from swarmd.errors import InvalidArgumentError
+
+_COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.CreatedAt}}\t{{.UpdatedAt}}"
+_PRETTY = """\
+ID:              {{.ID}}
+Name:              {{.Name}}
+{{- if .Labels }}
+Labels:
+{{- range $k, $v := .Labels }}
+ - {{ $k }}{{if $v }}={{ $v }}{{ end }}
+{{- end }}{{ end }}
+Driver:            {{.Driver}}
+Created at:        {{.CreatedAt}}
+Updated at:        {{.UpdatedAt}}
+"""
+
+
+@command("create", "SECRET [file|-]", count=(1, 2))
+@click.option("-d", "--driver", default="", help="Secret driver")
+@repeated("-l", "--label", type=Parsed("list", label_value), text="Secret labels")
+@click.option("--template-driver", default="", help="Template driver")
+def create(
+    session: Session, args: list[str], *, driver: str, label: Sequence[str], template_driver: str
+) -> None:
+    """Create a secret from a file or STDIN as content."""
+    from swarmd.cli.files import payload_data  # noqa: PLC0415 - keep `ls` lean
+
+    name, *files = args
+    if driver and files:
+        raise InvalidArgumentError("When using secret driver secret data must be empty")
+    if not driver and not files:
+        raise InvalidArgumentError("secret file is required")
+    data = payload_data(files[0], "secret") if files else b""
+    drivers = {"Driver": driver, "Templating": template_driver}
+    payloads.post(session.client, "secret", name, data, labels=label, drivers=drivers)
+
+
+def _pretty(found: Json) -> str:
+    from swarmd.cli.format.template import parse  # noqa: PLC0415 - keep `ls` lean
+
+    view = {
+        **payloads.pretty_view(found),
+        "Driver": payloads.driver_name(found["Spec"]),
+    }
+    return parse(_PRETTY).render(view)
+
+
+ls = payloads.ls_command("secret", _COLUMNS)
+inspect = payloads.inspect_command("secret", _pretty)
+update = payloads.update_command("secret")
+rm = payloads.rm_command("secret")

@@ -1,0 +1,186 @@
+"""`swarmd service create`, `update` and `rollback`: specs from flags, names to ids, the wait."""
+
+import os
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from swarmd.cli.client import ApiError, Client, path
+from swarmd.cli.command import Session, command, given_names, switch
+from swarmd.cli.commands.service.flags import add_create_flags, add_update_flags
+from swarmd.cli.commands.service.manage import is_scheduled, post_update, show_warnings
+from swarmd.cli.commands.service.spec import create_spec
+from swarmd.cli.commands.service.update import is_other_flag_given, updated_spec
+from swarmd.cli.files import text
+from swarmd.cli.flags.parse import env_file
+from swarmd.cli.format.tables import Json
+from swarmd.cli.payload_refs import name_of, named, with_ids
+from swarmd.cli.plan.dry_run import plannable
+from swarmd.cli.registry import Digests, auth_header, tagged
+from swarmd.cli.wait import wait_on_service
+from swarmd.errors import InvalidArgumentError
+
+
+@plannable
+@add_create_flags
+@command("create", "IMAGE [COMMAND] [ARG...]", count=(1, None), is_interspersed=False)
+def create(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Create a new service."""
+    client = session.client
+    env = [line for name in flags["env_file"] for line in env_file(text(name), name, os.environ)]
+    resolved = {
+        **flags,
+        "network": _attachments(client, flags["network"]),
+        **_files(client, flags, "secret", "config"),
+    }
+    spec = create_spec(args[0], args[1:], resolved, [*env, *flags["env"]])
+    headers = auth_header(args[0]) if flags["with_registry_auth"] else {}
+    spec, warning = _resolved(client, spec, headers, flags)
+    answer = client.post("/services/create", spec, headers=headers)
+    show_warnings(answer, warning)
+    assert isinstance(answer, dict)
+    click.echo(answer["ID"])
+    if not (flags["detach"] or _runs_later(spec, flags)):
+        wait_on_service(client, answer["ID"], is_quiet=bool(flags["quiet"]))
+
+
+@plannable
+@add_update_flags
+@command("update", "SERVICE", count=(1, 1))
+@click.pass_context
+def update(ctx: click.Context, session: Session, args: list[str], /, **flags: Any) -> None:
+    """Update a service."""
+    if flags["rollback"] and is_other_flag_given(given_names(ctx)):
+        raise InvalidArgumentError("other flags may not be combined with --rollback")
+    client, reference = session.client, args[0]
+    service = client.get(path("services", reference))
+    spec = _roll_back(client, service) if flags["rollback"] else _update(client, service, flags)
+    click.echo(reference)
+    if not (flags["detach"] or _runs_later(spec, flags)):
+        wait_on_service(
+            client,
+            reference,
+            is_quiet=bool(flags["quiet"]),
+            is_rollback=bool(flags["rollback"]),
+        )
+
+
+@plannable
+@command("rollback", "SERVICE", count=(1, 1))
+@switch("-d", "--detach", text="Exit immediately instead of waiting for the service to converge")
+@switch("-q", "--quiet", text="Suppress progress output")
+@switch("--last-good", text="Return to the last version that worked, not to the previous spec")
+def rollback(
+    session: Session, args: list[str], *, detach: bool, quiet: bool, last_good: bool
+) -> None:
+    """Revert changes to a service's configuration."""
+    service = session.client.get(path("services", args[0]))
+    spec = (_return_to_last_good if last_good else _roll_back)(session.client, service)
+    click.echo(args[0])
+    if not (detach or is_scheduled(spec)):
+        wait_on_service(session.client, args[0], is_quiet=quiet, is_rollback=True)
+
+
+def _runs_later(spec: Json, flags: dict[str, Any]) -> bool:
+    """Whether nothing runs before the job's next due time; who says `--detach=false` waits for it."""
+    return is_scheduled(spec) and flags["detach"] is None and not flags.get("force")
+
+
+def _update(client: Client, service: Json, flags: dict[str, Any]) -> Json:
+    """The new spec, written."""
+    resolved = {
+        **flags,
+        "network_add": _attachments(client, flags["network_add"]),
+        "network_rm": [_network_id(client, name) for name in flags["network_rm"]],
+        **_files(client, flags, "secret_add", "config_add"),
+        "secret_rm": [name_of(client, "secret", given) for given in flags["secret_rm"]],
+        "config_rm": [name_of(client, "config", given) for given in flags["config_rm"]],
+    }
+    spec = updated_spec(service["Spec"], resolved)
+    image = spec["TaskTemplate"]["ContainerSpec"]["Image"]
+    headers = auth_header(image) if flags["with_registry_auth"] else {}
+    warning = ""
+    if flags["image"]:
+        spec, warning = _resolved(client, spec, headers, flags)
+    query = {} if headers else {"registryAuthFrom": "spec"}
+    post_update(client, service, spec, query, headers, warning)
+    return spec
+
+
+def _roll_back(client: Client, service: Json) -> Json:
+    """Roll back, and return the restored spec."""
+    query = {"registryAuthFrom": "spec", "rollback": "previous"}
+    post_update(client, service, service["Spec"], query)
+    restored: Json = service.get("PreviousSpec") or {}
+    return restored
+
+
+def _return_to_last_good(client: Client, service: Json) -> Json:
+    """Roll back, and return the restored spec."""
+    query = {"version": str(service["Version"]["Index"])}
+    target = path("swarmd", "services", service["ID"], "rollback")
+    show_warnings(client.post(target, query=query), "")
+    restored: Json = client.get(path("services", service["ID"]))["Spec"]
+    return restored
+
+
+def _resolved(
+    client: Client, spec: Json, headers: dict[str, str], flags: dict[str, Any]
+) -> tuple[Json, str]:
+    """The spec with its image pinned, unless that was declined, and a warning or ""."""
+    if flags["no_resolve_image"]:
+        return tagged(spec), ""
+    return Digests(client).pinned(spec, headers)
+
+
+def _attachments(client: Client, networks: Sequence[Json]) -> list[Json]:
+    return [{**item, "Target": _network_id(client, item["Target"])} for item in networks]
+
+
+def _network_id(client: Client, name: str) -> str:
+    try:
+        found = client.get(path("networks", name), {"scope": "swarm"})
+    except ApiError as error:
+        if not error.is_not_found:
+            raise
+        raise _missing_network(client, name, error) from error
+    return str(found["Id"])
+
+
+def _missing_network(client: Client, name: str, error: ApiError) -> InvalidArgumentError:
+    from swarmd.compose.networks import creation_of  # noqa: PLC0415 - for this error alone
+
+    advice = "Create it first"
+    if client.find(path("networks", name)):
+        advice = (
+            "A network of that name exists only on this machine: choose another name, or remove "
+            "it and create it again"
+        )
+    return InvalidArgumentError(f"{error}. {advice}: {creation_of(name)}")
+
+
+def _files(
+    client: Client, flags: dict[str, Any], secret_flag: str, config_flag: str
+) -> dict[str, list[Json]]:
+    """Secrets and configs with ids, and a credential spec's config among them."""
+    configs = list(flags[config_flag])
+    credentials = flags.get("credential_spec") or {}
+    if "Config" in credentials:
+        configs.append({"ConfigName": credentials["Config"], "Runtime": {}})
+    found = {
+        secret_flag: _with_ids(client, flags[secret_flag], "secret"),
+        config_flag: _with_ids(client, configs, "config"),
+    }
+    if "Config" in credentials:
+        credentials["Config"] = found[config_flag][-1]["ConfigID"]
+    return found
+
+
+def _with_ids(client: Client, references: Sequence[Json], kind: str) -> list[Json]:
+    targets = [reference["File"]["Name"] for reference in references if "File" in reference]
+    for target in targets:
+        if targets.count(target) > 1:
+            raise InvalidArgumentError(f"duplicate {kind} target for {target} not allowed")
+    names = [reference[f"{kind.capitalize()}Name"] for reference in references]
+    return with_ids(kind, references, named(client, kind, names))

@@ -1,0 +1,220 @@
+"""`swarmd service logs` and `stack logs`: many tasks' output in one stream, each line with its origin.
+
+The daemon sends frames (stream number, length, line); with `details` each line begins with the ids
+of the task, service and node it comes from, which are printed as names.
+"""
+
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import click
+
+from swarmd.cli.client import Client, filters, path
+from swarmd.cli.command import Function, Session, command, switch
+from swarmd.cli.commands.stack.manage import valid_name
+from swarmd.cli.flags import parse
+from swarmd.cli.format.tables import Json, short_id
+from swarmd.cli.format.tasks import Names
+from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError, WireError
+from swarmd.lib.printable import one_line
+from swarmd.model.labels import NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL
+from swarmd.model.names import NAMESPACE_LABEL
+
+_STDERR, _SYSTEM_ERROR = 2, 3
+_IDS = (NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Style:
+    """How a line is shown."""
+
+    has_timestamps: bool
+    has_details: bool
+    has_task_ids: bool
+    is_truncating: bool
+
+
+_FLAGS = (
+    switch("--details", text="Show extra details provided to logs"),
+    switch("-f", "--follow", text="Follow log output"),
+    switch("--no-resolve", text="Do not map IDs to Names in output"),
+    switch("--no-task-ids", text="Do not include task IDs in output"),
+    switch("--no-trunc", text="Do not truncate output"),
+    switch("--raw", text="Do not neatly format logs"),
+    click.option("--since", default="", help=f"Show logs since a time, {parse.MOMENTS}"),
+    click.option(
+        "-n", "--tail", default="all", help="Number of lines to show from the end of each log"
+    ),
+    switch("-t", "--timestamps", text="Show timestamps"),
+    click.option("--until", default="", help="Show logs until a time"),
+)
+
+
+def _with_flags(function: Function) -> Function:
+    for flag in reversed(_FLAGS):
+        function = flag(function)
+    return function
+
+
+@command("logs", "SERVICE|TASK", count=(1, 1))
+@_with_flags
+def logs(session: Session, args: list[str], **flags: Any) -> None:
+    """Fetch the logs of a service or task.
+
+    TASK is an ID, or a slot such as web.1: its present task and the earlier ones that are kept.
+    """
+    client, target, query = session.client, args[0], _query(flags)
+    if service := client.find(path("services", target)):
+        kind, template = "service", service["Spec"]["TaskTemplate"]
+        slots = {service["ID"]: _highest_slot(service)}
+    elif task := client.find(path("tasks", target)):
+        kind, template, slots = "task", task["Spec"], {}
+    elif "." in target[1:]:
+        kind, template, slots = "task", None, {}
+    else:
+        raise InvalidArgumentError(f"no such task or service: {target}")
+    is_tty = template and (template.get("ContainerSpec") or {}).get("TTY")
+    if template is None or flags["until"] or (is_tty and not flags["raw"]):
+        body = client.call("GET", "/swarmd/logs", {**query, kind: target}).chunks()
+        _print(client, frames(body), slots, flags)
+        return
+    # Docker's own call, which managers of every version answer.  A terminal's log has no frames there.
+    body = client.call("GET", path(f"{kind}s", target, "logs"), query).chunks()
+    _print(client, ((1, data) for data in body) if is_tty else frames(body), slots, flags)
+
+
+@command("logs", "STACK", count=(1, 1))
+@_with_flags
+def stack_logs(session: Session, args: list[str], **flags: Any) -> None:
+    """Fetch the logs of all services in the stack."""
+    client, stack, query = session.client, valid_name(args[0]), _query(flags)
+    services = client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
+    if not services:
+        raise PreconditionError(f"nothing found in stack: {stack}")
+    body = client.call("GET", "/swarmd/logs", {**query, "stack": stack}).chunks()
+    _print(client, frames(body), {one["ID"]: _highest_slot(one) for one in services}, flags)
+
+
+def _query(flags: Mapping[str, Any]) -> dict[str, str]:
+    query = {"stdout": "1", "stderr": "1", "tail": flags["tail"]}
+    query |= {name: "1" for name in ("follow", "timestamps") if flags[name]}
+    query |= {"details": "1"} if flags["details"] or not flags["raw"] else {}
+    query |= {name: parse.moment(name, flags[name]) for name in ("since", "until") if flags[name]}
+    if float(query.get("since", 0)) > float(query.get("until", "inf")):
+        raise InvalidArgumentError(
+            f"--since {flags['since']} is later than --until {flags['until']}: swap them"
+        )
+    return query
+
+
+def _highest_slot(service: Json) -> int:
+    return int((service["Spec"]["Mode"].get("Replicated") or {}).get("Replicas", 1))
+
+
+def _print(
+    client: Client,
+    lines: Iterable[tuple[int, bytes]],
+    slots: Mapping[str, int],
+    flags: Mapping[str, Any],
+) -> None:
+    """Print (stream, line) pairs.  `slots` has each service's highest one, to line up the names."""
+    style = Style(
+        has_timestamps=flags["timestamps"],
+        has_details=flags["details"],
+        has_task_ids=not flags["no_task_ids"],
+        is_truncating=not flags["no_trunc"],
+    )
+    names = Names(client, is_resolving=not flags["no_resolve"])
+    width = max((len(f"{names.service(one)}.{slot}") for one, slot in slots.items()), default=0)
+    origins = _Origins(client, names, style, width)
+    #: stream → the origin of the line that it has left without an end
+    unfinished: dict[int, bytes] = {}
+    for stream, line in lines:
+        if stream == _SYSTEM_ERROR:
+            raise UnavailableError(f"error from daemon in stream: {line.decode().strip()}")
+        if flags["raw"]:
+            _write(stream, line)
+            continue
+        # The engine cuts a long line into pieces, and only the first gets the origin.
+        head, text = shown(line, style, origins)
+        before = unfinished.pop(stream, b"")
+        _write(stream, text if head == before else (b"\n" if before else b"") + head + text)
+        if not text.endswith(b"\n"):
+            unfinished[stream] = head
+
+
+def frames(chunks: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
+    """(stream, payload) of each frame, however the chunks cut them.
+
+    Raises:
+        WireError: the stream ended within a frame.
+    """
+    buffer = b""
+    for chunk in chunks:
+        buffer += chunk
+        while len(buffer) >= 8 and len(buffer) >= 8 + (size := int.from_bytes(buffer[4:8], "big")):
+            yield buffer[0], buffer[8 : 8 + size]
+            buffer = buffer[8 + size :]
+    if buffer:
+        raise WireError("the log stream ended within a frame")
+
+
+class _Origins:
+    """Where lines come from, asked for once for each task."""
+
+    def __init__(self, client: Client, names: Names, style: Style, width: int) -> None:
+        self._client = client
+        self._names = names
+        self._style = style
+        self._width = width
+        self._known: dict[str, str] = {}
+
+    def of(self, details: Mapping[str, str]) -> str:
+        """The like of "web.1.abcdefghijkl@node1", padded so that replicas line up."""
+        task_id = details[_IDS[2]]
+        if task_id not in self._known:
+            # A task may leave its slot's history while its last lines are on their way.
+            task = self._client.find(path("tasks", task_id))
+            slot = task.get("Slot", 0) if task else "?"
+            name = f"{self._names.service(details[_IDS[1]])}.{slot}"
+            padding = " " * (self._width - len(name))
+            if self._style.has_task_ids:
+                name += "." + (short_id(task_id) if self._style.is_truncating else task_id)
+            self._known[task_id] = f"{name}@{one_line(self._names.node(details[_IDS[0]]))}{padding}"
+        return self._known[task_id]
+
+
+def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
+    """A log line's head and its text.  The head is the origin, with timestamp and details if requested.
+
+    Raises:
+        WireError: the daemon did not say where it comes from.
+    """
+    parts = line.split(b" ", 2 if style.has_timestamps else 1)
+    if len(parts) != (3 if style.has_timestamps else 2):
+        raise WireError(f"invalid context in log message: {line.decode(errors='replace')}")
+    details = parsed_details(parts[-2].decode())
+    if any(name not in details for name in _IDS):
+        raise WireError(f"missing ids in details: {parts[-2].decode(errors='replace')}")
+    stamp = parts[0] + b" " if style.has_timestamps else b""
+    extra = b""
+    if style.has_details:
+        others = sorted(f"{key}={value}" for key, value in details.items() if key not in _IDS)
+        extra = (",".join(others) + " ").encode()
+    return stamp + f"{origins.of(details)}    | ".encode() + extra, parts[-1]
+
+
+def parsed_details(text: str) -> dict[str, str]:
+    """Parse `a=b,c=d`, where keys and values are query-escaped."""
+    from urllib.parse import unquote_plus  # noqa: PLC0415 - only logs need it
+
+    pairs = (part.partition("=") for part in text.split(",") if part)
+    return {unquote_plus(key): unquote_plus(value) for key, _, value in pairs}
+
+
+def _write(stream: int, data: bytes) -> None:
+    output = sys.stderr if stream == _STDERR else sys.stdout
+    output.buffer.write(data)
+    output.flush()

@@ -1,0 +1,320 @@
+"""Flags of `service create` → ServiceSpec, as Docker's client sends it.  Pure.
+
+What was not asked for is left out, as Go leaves out empty members; a policy is sent as soon as one
+of its flags is given, its other members then being Docker's defaults.
+Networks, secrets and configs are still names here; `resolve` in `create` makes them ids.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
+from typing import Any
+
+from swarmd.cli.flags.parse import key_values, swarm_hosts
+from swarmd.cli.format.tables import Json
+from swarmd.defaults import RESTART_DELAY, UPDATE_MONITOR, UPDATE_PARALLELISM
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.golang import duration_text
+from swarmd.model.capabilities import effective_capabilities
+from swarmd.model.per_slot import expand_per_slot
+from swarmd.model.port_addresses import to_label
+from swarmd.model.settings import (
+    AUTOSCALE,
+    CATCH_UP,
+    CONCURRENCY,
+    DEPENDS_ON,
+    IPV6_VIP,
+    MAX,
+    MIN,
+    MIN_RUNNING,
+    MOVE_AFTER,
+    ONE_SHOT,
+    ORDERED,
+    PORT_MAP,
+    PRE_PULL,
+    PREFER,
+    PRIORITY,
+    PROGRESS_DEADLINE,
+    PROMETHEUS,
+    PRUNE_IMAGES,
+    PUBLISH_ON,
+    REBALANCE,
+    RESTART_MAX_DELAY,
+    SCALE_DOWN_WINDOW,
+    SCALE_TOLERANCE,
+    SCALE_UP_WINDOW,
+    SCHEDULE,
+    SHARE_IMAGE,
+    STICKY,
+    STRATEGY,
+    TIME_LIMIT,
+    TIME_ZONE,
+    TIMETABLE,
+    TOLERATE,
+)
+
+#: Values by flag, "-" written "_"; None or empty if not given.
+Flags = Mapping[str, Any]
+
+UPDATE_DEFAULTS: Json = {
+    "Parallelism": UPDATE_PARALLELISM,
+    "FailureAction": "pause",
+    "Monitor": UPDATE_MONITOR,
+    "MaxFailureRatio": 0,
+    "Order": "stop-first",
+}
+RESTART_DEFAULTS: Json = {"Condition": "any", "Delay": RESTART_DELAY, "MaxAttempts": 0}
+#: API field → flag name after "update-" or "rollback-".
+UPDATE_FLAGS = {
+    "Parallelism": "parallelism",
+    "Delay": "delay",
+    "Monitor": "monitor",
+    "FailureAction": "failure_action",
+    "MaxFailureRatio": "max_failure_ratio",
+    "Order": "order",
+}
+RESTART_FLAGS = {
+    "Condition": "restart_condition",
+    "Delay": "restart_delay",
+    "MaxAttempts": "restart_max_attempts",
+    "Window": "restart_window",
+}
+HEALTH_FLAGS = {
+    "Interval": "health_interval",
+    "Timeout": "health_timeout",
+    "StartPeriod": "health_start_period",
+    "StartInterval": "health_start_interval",
+    "Retries": "health_retries",
+}
+
+JOB_MODES = ("ReplicatedJob", "GlobalJob")
+_ONLY_REPLICATED = "can only be used with replicated or replicated-job mode"
+
+
+def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str]) -> Json:
+    """The spec that the flags describe.
+
+    `env` are the assignments of the files and flags together, in their order.
+
+    Raises:
+        InvalidArgumentError: flags contradict each other.
+    """
+    mode = service_mode(flags)
+    update = policy(flags, "update_")
+    rollback = policy(flags, "rollback_")
+    if (update or rollback) and any(job in mode for job in JOB_MODES):
+        raise InvalidArgumentError("update and rollback configuration is not supported for jobs")
+    labels = key_values(flags["label"]) | settings(flags)
+    ports, label = to_label(chain.from_iterable(flags["publish"]), labels.get(PUBLISH_ON, ""))
+    spec = {
+        **given(Name=flags.get("name")),
+        "Labels": labels | label,
+        "TaskTemplate": _task_template(image, args, flags, env),
+        "Mode": mode,
+        **given(UpdateConfig=update, RollbackConfig=rollback),
+        "EndpointSpec": {
+            "Mode": (flags.get("endpoint_mode") or "vip").lower(),
+            **given(Ports=ports),
+        },
+    }
+    return expand_per_slot(spec)
+
+
+#: Flag → the label that has its value.
+_AS_GIVEN = {
+    "min_running": MIN_RUNNING,
+    "move_after": MOVE_AFTER,
+    "time_limit": TIME_LIMIT,
+    "restart_max_delay": RESTART_MAX_DELAY,
+    "strategy": STRATEGY,
+    "priority": PRIORITY,
+    "min": MIN,
+    "max": MAX,
+    "scale_up_window": SCALE_UP_WINDOW,
+    "scale_down_window": SCALE_DOWN_WINDOW,
+    "scale_tolerance": SCALE_TOLERANCE,
+    "prometheus": PROMETHEUS,
+    "rebalance": REBALANCE,
+    "pre_pull": PRE_PULL,
+    "prune_images": PRUNE_IMAGES,
+    "schedule": SCHEDULE,
+    "time_zone": TIME_ZONE,
+    "concurrency": CONCURRENCY,
+}
+#: Flag that may be repeated → the label that lists its values, and their separator.
+_LISTED = {
+    "depends_on": (DEPENDS_ON, ","),
+    "prefer": (PREFER, ";"),
+    "tolerate": (TOLERATE, ","),
+    "autoscale": (AUTOSCALE, ","),
+    "timetable": (TIMETABLE, ";"),
+    "port_map": (PORT_MAP, ","),
+}
+
+
+def settings(flags: Flags) -> dict[str, str]:
+    """The labels for settings that Docker's API has no field for (`model.settings`)."""
+    deadline, words = flags.get("progress_deadline"), {True: "yes", False: "no", None: None}
+    found = {
+        PROGRESS_DEADLINE: None if deadline is None else duration_text(deadline),
+        CATCH_UP: words[flags.get("catch_up")],
+        STICKY: words[flags.get("sticky")],
+        SHARE_IMAGE: words[flags.get("share_image")],
+        IPV6_VIP: words[flags.get("ipv6")],
+        ORDERED: words[flags.get("ordered")],
+        ONE_SHOT: words[flags.get("one_shot")],
+        **{label: flags.get(flag) for flag, label in _AS_GIVEN.items()},
+        **{label: _joined(flags.get(flag), between) for flag, (label, between) in _LISTED.items()},
+    }
+    return {label: str(value) for label, value in found.items() if value is not None}
+
+
+def _joined(values: Sequence[str] | None, separator: str) -> str | None:
+    """A Prometheus query goes last, because it takes the rest of its label."""
+    if not values:
+        return None
+    ordered = sorted(filter(None, values), key=lambda value: "prometheus=" in value)
+    return separator.join(ordered)
+
+
+def given(**members: object) -> Json:
+    """The members with non-zero values, like Go's omitempty."""
+    return {name: value for name, value in members.items() if value}
+
+
+def service_mode(flags: Flags) -> Json:
+    """The Mode member, from --mode, --replicas and --max-concurrent.
+
+    Raises:
+        InvalidArgumentError: a count does not go with the mode.
+    """
+    mode, replicas = flags.get("mode") or "replicated", flags.get("replicas")
+    concurrent = flags.get("max_concurrent")
+    if mode in ("global", "global-job"):
+        if replicas is not None:
+            raise InvalidArgumentError(f"replicas {_ONLY_REPLICATED}")
+        if flags.get("replicas_max_per_node"):
+            raise InvalidArgumentError(f"replicas-max-per-node {_ONLY_REPLICATED}")
+    if concurrent is not None and mode in ("global", "global-job", "replicated"):
+        raise InvalidArgumentError("max-concurrent can only be used with replicated-job mode")
+    count = {} if replicas is None else {"Replicas": replicas}
+    match mode:
+        case "global":
+            return {"Global": {}}
+        case "global-job":
+            return {"GlobalJob": {}}
+        case "replicated":
+            return {"Replicated": count}
+        case "replicated-job":
+            at_once = replicas if concurrent is None else concurrent
+            job = {"MaxConcurrent": at_once, "TotalCompletions": replicas}
+            return {"ReplicatedJob": {key: n for key, n in job.items() if n is not None}}
+    raise InvalidArgumentError(f"Unknown mode: {mode}, only replicated and global supported")
+
+
+def policy(flags: Flags, prefix: str) -> Json:
+    """The UpdateConfig or RollbackConfig; empty if none of its flags is given."""
+    wanted = asked(flags, {key: prefix + flag for key, flag in UPDATE_FLAGS.items()})
+    return {**UPDATE_DEFAULTS, **wanted} if wanted else {}
+
+
+def asked(flags: Flags, members: Mapping[str, str]) -> Json:
+    """The values of the `members` (name → flag) whose flags were given, including zeros."""
+    return {name: flags[flag] for name, flag in members.items() if flags.get(flag) is not None}
+
+
+def health(flags: Flags) -> Json:
+    """The Healthcheck; empty if no health flag is given.
+
+    Raises InvalidArgumentError if --no-healthcheck is combined with another health flag.
+    """
+    wanted = given(**asked(flags, HEALTH_FLAGS))
+    command = flags.get("health_cmd")
+    if flags.get("no_healthcheck"):
+        if wanted or command:
+            raise InvalidArgumentError("--no-healthcheck conflicts with --health-* options")
+        return {"Test": ["NONE"]}
+    return {**given(Test=["CMD-SHELL", command] if command else None), **wanted}
+
+
+def merged_env(assignments: Iterable[str]) -> list[str]:
+    """The last assignment of each name, in the order in which they were made."""
+    found: dict[str, str] = {}
+    for assignment in assignments:
+        name = assignment.partition("=")[0]
+        found.pop(name, None)
+        found[name] = assignment
+    return list(found.values())
+
+
+def _task_template(image: str, args: Sequence[str], flags: Flags, env: Sequence[str]) -> Json:
+    restart = asked(flags, RESTART_FLAGS)
+    driver = flags.get("log_driver")
+    return {
+        "ContainerSpec": _container_spec(image, args, flags, env),
+        **given(Networks=sorted(flags["network"], key=lambda network: network["Target"])),
+        "Resources": {
+            "Limits": given(
+                NanoCPUs=flags.get("limit_cpu"),
+                MemoryBytes=flags.get("limit_memory"),
+                Pids=flags.get("limit_pids"),
+            ),
+            "Reservations": given(
+                NanoCPUs=flags.get("reserve_cpu"),
+                MemoryBytes=flags.get("reserve_memory"),
+                GenericResources=list(flags["generic_resource"]),
+            ),
+        },
+        **given(RestartPolicy={**RESTART_DEFAULTS, **restart} if restart else None),
+        "Placement": given(
+            Constraints=list(flags["constraint"]),
+            Preferences=list(flags["placement_pref"]),
+            MaxReplicas=flags.get("replicas_max_per_node"),
+        ),
+        **given(
+            LogDriver={"Name": driver, **given(Options=key_values(flags["log_opt"]))}
+            if driver
+            else None
+        ),
+        "ForceUpdate": 0,
+    }
+
+
+def _container_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str]) -> Json:
+    added, dropped = effective_capabilities(flags["cap_add"], flags["cap_drop"])
+    credentials = flags.get("credential_spec")
+    grace = asked(flags, {"StopGracePeriod": "stop_grace_period"})
+    return {
+        "Image": image,
+        "Init": bool(flags.get("init")),
+        **given(
+            Args=list(args),
+            Command=flags.get("entrypoint"),
+            Env=merged_env(env),
+            Hostname=flags.get("hostname"),
+            Labels=key_values(flags["container_label"]),
+            Dir=flags.get("workdir"),
+            User=flags.get("user"),
+            Groups=list(flags["group"]),
+            StopSignal=flags.get("stop_signal"),
+            TTY=flags.get("tty"),
+            ReadOnly=flags.get("read_only"),
+            Mounts=list(flags["mount"]),
+            Hosts=swarm_hosts(flags["host"]),
+            Healthcheck=health(flags),
+            Isolation=flags.get("isolation"),
+            Sysctls=key_values(flags["sysctl"]),
+            CapabilityAdd=added,
+            CapabilityDrop=dropped,
+            Ulimits=sorted(flags["ulimit"], key=lambda limit: str(limit["Name"])),
+            OomScoreAdj=flags.get("oom_score_adj"),
+            Privileges={"CredentialSpec": credentials} if credentials else None,
+            Secrets=list(flags["secret"]),
+            Configs=list(flags["config"]),
+        ),
+        **grace,
+        "DNSConfig": given(
+            Nameservers=list(flags["dns"]),
+            Search=list(flags["dns_search"]),
+            Options=list(flags["dns_option"]),
+        ),
+    }

@@ -1,0 +1,30 @@
+"""`swarmd stack check`: reports how each key of stack files is handled; needs no swarm."""
+
+from collections.abc import Sequence
+
+import click
+
+from swarmd import compose
+from swarmd.cli.command import Session, command, repeated
+from swarmd.cli.commands.stack.files import load
+from swarmd.cli.files import payload_data
+from swarmd.compose.check import checked
+from swarmd.lib.printable import in_lines
+
+#: Any: what is checked is deployed under another.
+_STACK = "stack"
+
+
+@command("check", "FILE [FILE...]", count=(0, None))
+@repeated("-c", "--compose-file", text='Path to a Compose file, or "-" to read from stdin')
+@repeated("--profile", text='Include the services of a profile, or "*" for all')
+def check(
+    session: Session, args: list[str], *, compose_file: Sequence[str], profile: Sequence[str]
+) -> None:
+    """Say of each key whether it is taken, moved or left out, and why."""
+    del session
+    loaded = load([*compose_file, *args], profile)
+    compose.specs(loaded, _STACK, read_data=payload_data)  # which finds what `deploy` would refuse
+    for part in checked(loaded):
+        click.echo(in_lines(str(part)))
+    click.echo("\nIt can be deployed: `swarmd stack deploy`.")

@@ -1,0 +1,146 @@
+"""`swarmd stack history`, `diff` and `rollback`: the revisions that the cluster keeps of a stack."""
+
+import json
+import sys
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from swarmd.cli.client import ApiError, Client, path
+from swarmd.cli.command import Session, command, switch
+from swarmd.cli.commands.stack.manage import valid_name
+from swarmd.cli.commands.stack.revision import announce
+from swarmd.cli.commands.stack.wait import wait_for
+from swarmd.cli.format.tables import Json, age, table, utc_now
+from swarmd.cli.plan.client import print_lines, show
+from swarmd.cli.plan.differences import objects
+from swarmd.cli.registry import auth_header
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.lib.printable import in_lines, one_line
+from swarmd.model.names import short_image
+
+_HEADINGS = ("REVISION", "CREATED", "BY", "ACTION", "CHANGED", "OUTCOME", "IMAGES", "MESSAGE")
+#: Objects named in one row.
+_NAMED = 3
+
+
+@command("history", "STACK [REVISION]", count=(1, 2))
+@switch("--json", text="Print it as JSON")
+def history(session: Session, args: list[str], /, **flags: bool) -> None:
+    """List the revisions of a stack, or print the files that one of them was deployed from."""
+    stack = valid_name(args[0])
+    target = path("swarmd", "stacks", stack, "revisions", *args[1:])
+    if flags["json"]:
+        click.echo(json.dumps(session.client.get(target), indent=4, ensure_ascii=False))
+    elif args[1:]:
+        _print_files(stack, session.client.get(target))
+    else:
+        rows = [_row(stack, revision, utc_now()) for revision in session.client.list(target)]
+        click.echo(table([_HEADINGS, *rows]), nl=False)
+
+
+def _row(stack: str, revision: Json, now: float) -> list[str]:
+    changed = sorted(revision["Changed"], key=lambda one: one["Kind"] != "service")
+    names = [one["Name"].removeprefix(f"{stack}_") for one in changed]
+    images = [short_image(image) for image in revision.get("Images", ())]
+    cells = (
+        str(revision["Number"]),
+        age(revision["CreatedAt"], now),
+        ", ".join(revision["Principals"]) or "swarmd",
+        revision["Action"],
+        _some(names),
+        revision["Outcome"],
+        _some(list(dict.fromkeys(images))),
+        revision.get("Message", ""),
+    )
+    return [one_line(cell) for cell in cells]
+
+
+def _some(names: Sequence[str]) -> str:
+    is_long = len(names) > _NAMED + 1
+    return ", ".join((*names[:_NAMED], f"{len(names) - _NAMED} more") if is_long else names)
+
+
+def _print_files(stack: str, revision: Json) -> None:
+    if not revision["Files"]:
+        number = revision["Number"]
+        raise PreconditionError(
+            f"revision {number} has no files: only `swarmd stack deploy` sends them. To see its "
+            f"specs, run `swarmd stack diff {stack} 0 {number}`"
+        )
+    text = "".join(
+        f"--- # {one_line(file['Name'])}\n" + file["Text"].removesuffix("\n") + "\n"
+        for file in revision["Files"]
+    )
+    click.echo(in_lines(text) if sys.stdout.isatty() else text, nl=False)
+
+
+@command("diff", "STACK [FROM [TO]]", count=(1, 3))
+@switch("--json", text="Print it as JSON")
+def diff(session: Session, args: list[str], /, **flags: bool) -> None:
+    """Show the differences between two revisions of a stack.
+
+    TO is the newest revision by default, and FROM the one before it.  Revision 0 is an empty stack.
+    """
+    query = dict(zip(("from", "to"), args[1:], strict=False))
+    found = session.client.get(path("swarmd", "stacks", valid_name(args[0]), "diff"), query)
+    if flags["json"]:
+        click.echo(json.dumps(found["Differences"], indent=4, ensure_ascii=False))
+    elif found["Differences"]:
+        print_lines(list(objects(found["Differences"]))[:-1])
+    else:
+        click.echo(f"Revisions {found['From']} and {found['To']} are the same.")
+
+
+@command("rollback", "STACK [REVISION]", count=(1, 2))
+@switch("-d", "--detach", text="Exit immediately instead of waiting for the services to converge")
+@switch("-q", "--quiet", text="Suppress progress output")
+@switch("--keep-secrets", text="Leave all secrets as they are now")
+@switch("--no-resolve-image", text="Do not check that the revision's images still exist")
+@switch("--dry-run", text="Show what would change, without changing it")
+@switch("--json", text="With --dry-run: print it as JSON")
+def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
+    """Return a stack's services, networks, configs and secrets to a revision.
+
+    The default is the revision before the last change.  Objects that were added since are removed.
+    """
+    if flags["json"] and not flags["dry_run"]:
+        raise InvalidArgumentError("--json requires --dry-run")
+    client, stack = session.client, valid_name(args[0])
+    target = path("swarmd", "stacks", stack, "rollback")
+    query = {"to": "".join(args[1:]), "keep-secrets": str(int(flags["keep_secrets"]))}
+    planned = client.get(target, query)
+    if not flags["no_resolve_image"]:
+        _check_images(client, planned["Images"])
+    for warning in planned["Warnings"]:
+        click.echo(one_line(warning), err=True)
+    if flags["dry_run"]:
+        return show(planned, is_json=flags["json"])
+    sent = announce(stack, client.post(target, query={**query, "to": str(planned["To"])}))
+    if not flags["detach"]:
+        wait_for(client, sent, is_quiet=flags["quiet"])
+    return 0
+
+
+def _check_images(client: Client, images: Sequence[str]) -> None:
+    """Raise PreconditionError for images that neither their registry nor this node has."""
+    missing = []
+    for image in images:
+        try:
+            client.call(
+                "GET", path("distribution", image, "json"), headers=auth_header(image)
+            ).read()
+        except ApiError as error:
+            if client.find(path("images", image, "json")) is None:
+                missing.append(f"image {image} is not available: {error.message}\n")
+            else:
+                warning = (
+                    f"image {image} was not found on a registry: only nodes that have it can run it"
+                )
+                click.echo(one_line(warning), err=True)
+    if missing:
+        raise PreconditionError(
+            f"{''.join(missing)}Nothing was changed. Push the image again, or add "
+            "--no-resolve-image if the nodes still have it."
+        )

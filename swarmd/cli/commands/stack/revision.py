@@ -1,0 +1,107 @@
+"""The client's part in making a stack revision: it groups its requests and reports its files."""
+
+import contextlib
+import os
+from collections.abc import Iterator, Mapping, Sequence
+
+import click
+
+from swarmd.cli.client import ApiError, Client, Response, path, quoted
+from swarmd.cli.commands.stack.wait import Deployment
+from swarmd.cli.format.tables import Json
+from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
+from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.lib.printable import one_line
+
+
+class DeploymentClient(Client):
+    """A client whose writes form one revision, however long they take."""
+
+    def __init__(self, host: str, terms: Sequence[str] = ()) -> None:
+        super().__init__(host)
+        self._header = "; ".join((os.urandom(12).hex(), *terms))
+        #: the revision that the writes have made, once it is reported; None if there is none
+        self.revision: Json | None = None
+        self._has_written = False
+
+    def call(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: object = None,
+    ) -> Response:
+        """As `Client.call`, with the id of the deployment."""
+        headers = {**(headers or {}), DEPLOYMENT_HEADER: self._header}
+        response = super().call(method, path, query, headers, body)
+        self._has_written |= method != "GET"
+        return response
+
+    @contextlib.contextmanager
+    def reporting(self, stack: str, files: Sequence[Json]) -> Iterator[None]:
+        """Send the files after the block, with the block's error if it raises one."""
+        try:
+            yield
+        except (SwarmError, KeyboardInterrupt) as error:
+            self._report(stack, {"Files": files, "Error": str(error) or "it was interrupted"})
+            raise
+        self._report(stack, {"Files": files})
+
+    def _report(self, stack: str, body: Json) -> None:
+        if not self._has_written:
+            return
+        try:
+            answer = self.post(path("swarmd", "stacks", stack, "report"), body)
+        except SwarmError as error:
+            if isinstance(error, ApiError) and error.is_not_found:
+                return  # Docker and earlier versions of swarmd keep no revisions
+            if not body["Files"]:
+                click.echo(
+                    one_line(f"The end of the deployment was not reported: {error}"), err=True
+                )
+                return
+            click.echo(one_line(f"The files were not saved with the revision: {error}"), err=True)
+            self._report(stack, {**body, "Files": []})  # an atomic deployment waits for its report
+        else:
+            self.revision = answer.get("Revision") if isinstance(answer, dict) else None
+
+
+def terms_of(message: str, *, is_atomic: bool, timeout: int) -> list[str]:
+    """What a deployment tells the leader with each request (docs/api.md)."""
+    if len(message) > MESSAGE_CHARS:
+        raise InvalidArgumentError(
+            f"the message has more than {MESSAGE_CHARS} characters: shorten it"
+        )
+    terms = [f"message={quoted(message)}"] if message else []
+    return [*terms, "atomic", f"timeout={timeout}ns"] if is_atomic else terms
+
+
+def apply_plan(client: Client, stack: str, plan_id: str) -> Deployment:
+    """Apply a saved plan."""
+    try:
+        answer = client.post(path("swarmd", "stacks", stack, "apply"), query={"plan": plan_id})
+    except ApiError as error:
+        if error.is_not_found:
+            advice = "A plan is kept for an hour and applies once: run `swarmd stack plan` again"
+            raise ApiError(error.status, f"{error.message}. {advice}") from error
+        raise
+    return announce(stack, answer)
+
+
+def announce(stack: str, answer: object) -> Deployment:
+    """Print the revision that one request has made."""
+    assert isinstance(answer, dict)
+    revision = answer["Revision"]
+    if revision is None:
+        click.echo("Nothing had to change.")
+        return Deployment(stack=stack, service_ids=(), revision=None)
+    for one in revision["Changed"]:
+        click.echo(
+            one_line(f"{'Deployed' if one['ID'] else 'Removed'} {one['Kind']} {one['Name']}")
+        )
+    click.echo(
+        one_line(f"Stack {stack} is at revision {revision['Number']} ({revision['Action']}).")
+    )
+    ids = [one["ID"] for one in revision["Changed"] if one["Kind"] == "service" and one["ID"]]
+    return Deployment(stack=stack, service_ids=ids, revision=revision)

@@ -1,0 +1,297 @@
+"""Waits until a deployment has ended, and shows one line for each service that changes.
+
+The leader judges each service (`stacks.progress`).  On a terminal the lines are redrawn
+in place; elsewhere a line is printed when it changes.  A failure goes to standard error, with the
+failed task's last log lines and the next command.
+"""
+
+import os
+import re
+import sys
+import time
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+
+import click
+
+from swarmd.cli.client import ApiError, Client, path
+from swarmd.cli.command import SeveralError
+from swarmd.cli.commands.service.logs import frames
+from swarmd.cli.commands.service.manage import is_scheduled
+from swarmd.cli.format.tables import Json
+from swarmd.cli.wait import wait_on_service
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.lib.golang import duration_text
+from swarmd.lib.printable import one_line
+
+_POLL_S = 0.1
+#: How long the daemon or the leader may be away before the wait ends.
+_OUTAGE_S = 60.0
+_LOG_LINES, _LOG_CHARS, _LOG_S = 10, 300, 5.0
+_COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+_FAILED = ("recovering", "failed")
+_OPEN = ("sending", "watched", "failed")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Deployment:
+    """What a client has sent."""
+
+    stack: str
+    #: all services that it wrote, changed or not
+    service_ids: Sequence[str]
+    #: as the API shows it; None if nothing changed, or if the daemon keeps no revisions
+    revision: Json | None
+
+
+def has_progress(client: Client, stack: str) -> bool:
+    """Whether the swarm can judge a deployment.  Docker and earlier versions of swarmd cannot."""
+    try:
+        return client.find(path("swarmd", "stacks", stack, "progress")) is not None
+    except ApiError as error:
+        if "too old for" not in error.message:
+            raise
+        return False
+
+
+def wait_for(client: Client, sent: Deployment, *, is_quiet: bool, timeout: int = 0) -> None:
+    """Return when the deployment has succeeded; `timeout` is in nanoseconds, 0 for none.
+
+    Raises:
+        PreconditionError: it has failed; the message is the whole report.
+    """
+    if not has_progress(client, sent.stack):
+        _wait_for_each(client, sent.service_ids, is_quiet=is_quiet)
+        return
+    wait = _Wait(client, sent, is_quiet=is_quiet, timeout=timeout)
+    try:
+        wait.run()
+    except KeyboardInterrupt:
+        click.echo(wait.goes_on(), err=True)
+        raise
+
+
+def _wait_for_each(client: Client, service_ids: Sequence[str], *, is_quiet: bool) -> None:
+    """Wait as the docker CLI does, for one service after the other."""
+    problems: list[str] = []
+    for service_id in service_ids:
+        try:
+            if not is_scheduled(client.get(path("services", service_id))["Spec"]):
+                wait_on_service(client, service_id, is_quiet=is_quiet)
+        except SwarmError as error:
+            problems.append(f"{service_id}: {error}")
+    if problems:
+        raise SeveralError(problems)
+
+
+class _Wait:
+    """One wait."""
+
+    def __init__(self, client: Client, sent: Deployment, *, is_quiet: bool, timeout: int) -> None:
+        self._client, self._sent, self._timeout = client, sent, timeout
+        self._until = time.perf_counter() + timeout / 1e9 if timeout else None
+        self._revision = sent.revision
+        self._services: list[Json] = []
+        changed = sent.revision["Changed"] if sent.revision else ()
+        #: ids of the services that get a line: those that changed, or were not done at some time
+        self._shown = {one["ID"] for one in changed}
+        #: service id → its state when it had failed, and the end of the failed task's log
+        self._failures: dict[str, tuple[Json, list[str]]] = {}
+        self._board = Board(is_quiet=is_quiet)
+
+    def run(self) -> None:
+        self._poll(self._has_ended)
+        if self._atomic_state() in ("undone", "stuck"):
+            self._follow_rollback()
+        elif self._atomic_state() == "superseded":
+            self._fail(f"{self._title()} was superseded by a later deployment.")
+        elif self._failures:
+            self._fail(f"{self._title()} failed.")
+        elif not self._is_settled():
+            self._fail(
+                f"{self._title()} goes on, but --timeout {duration_text(self._timeout)} has passed."
+            )
+        self._board.finish(self._lines(), self._summary(self._success()))
+
+    def goes_on(self) -> str:
+        """What to say when the command ends before the deployment does."""
+        watch = ", and the leader takes it back if it fails" * (self._atomic_state() in _OPEN)
+        return f"The deployment goes on{watch}. To see how far it is: swarmd stack ps {self._sent.stack}"
+
+    # ---- watching
+
+    def _poll(self, has_ended: Callable[[], bool]) -> None:
+        answered_at = time.perf_counter()
+        while True:
+            try:
+                self._look()
+            except (ApiError, UnavailableError) as error:
+                if isinstance(error, ApiError) and error.status < 500:
+                    raise
+                if time.perf_counter() > answered_at + _OUTAGE_S:
+                    raise UnavailableError(f"{error}\n{self.goes_on()}") from error
+            else:
+                answered_at = time.perf_counter()
+                if has_ended():
+                    return
+                self._board.show(self._lines())
+            time.sleep(_POLL_S)
+
+    def _look(self) -> None:
+        query = {"revision": str(self._revision["Number"])} if self._revision else {}
+        found = self._client.get(path("swarmd", "stacks", self._sent.stack, "progress"), query)
+        self._revision = found["Revision"]
+        by_id = {one["ID"]: one for one in found["Services"]}
+        self._services = [by_id[i] for i in self._sent.service_ids if i in by_id]
+        self._shown.update(one["ID"] for one in self._services if one["State"] != "done")
+        is_frozen = self._atomic_state() in ("undone", "stuck")
+        for one in self._services:
+            known = self._failures.get(one["ID"])
+            if one["State"] in _FAILED and not is_frozen:
+                lines = known[1] if known else _log_end(self._client, one["TaskID"])
+                self._failures[one["ID"]] = (one, lines)
+            elif self._atomic_state() in ("watched", "succeeded"):
+                self._failures.pop(one["ID"], None)
+
+    def _atomic_state(self) -> str:
+        return str(((self._revision or {}).get("Atomic") or {}).get("State", ""))
+
+    def _is_settled(self) -> bool:
+        return all(one["State"] in ("done", "failed") for one in self._services)
+
+    def _is_late(self) -> bool:
+        return self._until is not None and time.perf_counter() >= self._until
+
+    def _has_ended(self) -> bool:
+        if self._atomic_state() in _OPEN:
+            return False  # the leader decides, and keeps the time
+        if self._atomic_state() not in ("", "succeeded") or self._is_late():
+            return True
+        is_recovering = any(one["State"] == "recovering" for one in self._services)
+        return not is_recovering if self._failures else self._is_settled()
+
+    def _follow_rollback(self) -> None:
+        assert self._revision is not None
+        outcome, to = self._revision["Outcome"], self._revision["Atomic"]["To"]
+        self._board.keep()  # the last look shows the rollback already
+        _echo_error(self._failure_lines())
+        more = self._next_command()
+        if self._atomic_state() == "stuck":
+            raise PreconditionError(one_line(f"{self._title()} {outcome}.  {more}"))
+        target = f"revision {to}" if to else "nothing: it was new"
+        _echo_error([f"{self._title()} {outcome}.  Taking the stack back to {target}."])
+        self._shown = set()
+        self._until = time.perf_counter() + self._timeout / 1e9 if self._timeout else None
+        self._poll(lambda: self._is_settled() or self._is_late())
+        self._board.finish(self._lines(), "")
+        is_back = self._is_settled() and to
+        state = (
+            "was removed" if not to else f"{'is' if is_back else 'is going'} back at revision {to}"
+        )
+        raise PreconditionError(one_line(f"Stack {self._sent.stack} {state}.  {more}"))
+
+    # ---- words
+
+    def _line(self, one: Json) -> str:
+        width = max(len(name) for name in (one["Name"], *(s["Name"] for s in self._services)))
+        failed = f"failed: {one['Cause']}" if one["State"] in _FAILED else ""
+        return one_line(f"{one['Name']:<{width}}  {'; '.join(filter(None, (failed, one['Text'])))}")
+
+    def _lines(self) -> dict[str, str]:
+        """Those for standard output, by service id."""
+        reported = [one for one, _ in self._failures.values() if one["State"] == "failed"]
+        return {
+            one["ID"]: self._line(one)
+            for one in self._services
+            if one["ID"] in self._shown and one not in reported
+        }
+
+    def _failure_lines(self) -> list[str]:
+        lines = []
+        for one, log in self._failures.values():
+            name = one["Name"].removeprefix(f"{self._sent.stack}_")
+            lines += [self._line(one), *(f"    {name}.{one['Slot']} | {line}" for line in log)]
+        return [one_line(line) for line in lines]
+
+    def _title(self) -> str:
+        return f"Revision {self._revision['Number']}" if self._revision else "The deployment"
+
+    def _success(self) -> str:
+        return f"{self._title()} is deployed." if self._sent.revision else "Nothing had to change."
+
+    def _summary(self, *sentences: str) -> str:
+        count = sum(one["ID"] not in self._shown for one in self._services)
+        unchanged = f"{count} service{'s' * (count != 1)} unchanged." if count else ""
+        return one_line("  ".join(filter(None, (unchanged, *sentences))))
+
+    def _next_command(self) -> str:
+        failed = [one for one, _ in self._failures.values()]
+        suspects = failed or [one for one in self._services if one["State"] != "done"]
+        first = next((one for one in suspects if one["TaskID"]), next(iter(suspects), None))
+        if first is None or self._atomic_state() == "undone":
+            return f"More: swarmd history {self._sent.stack}"
+        return f"More: swarmd service explain {first['Name']}"
+
+    def _fail(self, sentence: str) -> None:
+        self._board.finish(self._lines(), "")
+        summary = self._summary(sentence, self._next_command())
+        raise PreconditionError("\n".join((*self._failure_lines(), summary)))
+
+
+def _echo_error(lines: Collection[str]) -> None:
+    for line in lines:
+        click.echo(one_line(line), err=True)
+
+
+def _log_end(client: Client, task_id: str) -> list[str]:
+    """The last lines of a task's log, or why there are none."""
+    if not task_id:
+        return []
+    impatient = Client(client.host, patience_s=_LOG_S)
+    query = {"stdout": "1", "stderr": "1", "tail": str(_LOG_LINES)}
+    try:
+        container = impatient.get(path("tasks", task_id))["Spec"].get("ContainerSpec") or {}
+        chunks = impatient.call("GET", path("tasks", task_id, "logs"), query).chunks()
+        data = b"".join(chunks if container.get("TTY") else (line for _, line in frames(chunks)))
+    except (SwarmError, OSError) as error:
+        return [f"(its log could not be read: {error})"]
+    lines = _COLOUR.sub("", data.decode(errors="replace")).expandtabs(4).splitlines()[-_LOG_LINES:]
+    return [line if len(line) <= _LOG_CHARS else f"{line[:_LOG_CHARS]}…" for line in lines]
+
+
+class Board:
+    """The services' lines on standard output."""
+
+    def __init__(self, *, is_quiet: bool) -> None:
+        self._is_quiet, self._is_terminal = is_quiet, sys.stdout.isatty()
+        self._lines: dict[str, str] = {}
+        #: rows of the terminal that the next drawing replaces
+        self._rows = 0
+
+    def show(self, lines: dict[str, str], *, is_final: bool = False) -> None:
+        """Bring the display up to date."""
+        changed = [line for key, line in lines.items() if self._lines.get(key) != line]
+        is_same, self._lines = lines == self._lines, lines
+        if self._is_quiet or (is_same and not is_final):
+            return
+        if not self._is_terminal:
+            click.echo("".join(f"{line}\n" for line in changed), nl=False)
+            return
+        rows = list(lines.values())
+        if not is_final:  # what wraps or scrolls away cannot be drawn again
+            columns, height = os.get_terminal_size(sys.stdout.fileno())
+            rows = [row[: (columns or 80) - 1] for row in rows[: max(1, (height or 24) - 1)]]
+        up = f"\x1b[{self._rows}A" if self._rows else ""
+        click.echo(f"{up}\r\x1b[J" + "".join(f"{row}\n" for row in rows), nl=False, color=True)
+        self._rows = 0 if is_final else len(rows)
+
+    def keep(self) -> None:
+        """Leave the lines as they were last shown."""
+        self.finish(self._lines, "")
+
+    def finish(self, lines: dict[str, str], summary: str) -> None:
+        """Draw the lines in full, for good."""
+        self.show(lines, is_final=True)
+        self._lines = {}
+        if summary and not self._is_quiet:
+            click.echo(summary)

@@ -1,0 +1,54 @@
+"""`swarmd stats` without a container: what each service uses on each node.
+
+`docker stats` needs a stream for each container, so it cannot show a whole swarm.
+"""
+
+import sys
+import time
+
+import click
+
+from swarmd.cli.client import Client
+from swarmd.cli.format.tables import natural_key, table
+from swarmd.lib.golang import size_text
+from swarmd.lib.printable import one_line
+
+#: The nodes sample this often.  The manager asks them all, so a large swarm is asked less often.
+_PERIOD_S = 5.0
+_PERIOD_PER_NODE_S = 0.03
+_HEADER = ("SERVICE", "NODE", "TASKS", "CPU %", "MEM USAGE", "CONNECTIONS/S")
+
+
+def is_available(client: Client) -> bool:
+    """Whether the daemon is a swarmd manager."""
+    return bool(client.get("/info")["Swarm"].get("ControlAvailable")) and client.is_swarmd()
+
+
+def show(client: Client, *, is_once: bool) -> None:
+    """Print the table once, or until interrupted."""
+    while True:
+        usage = client.get("/swarmd/usage", {"services": "1"})
+        names = {one["ID"]: one["Spec"]["Name"] for one in client.list("/services")}
+        for one in client.list("/nodes"):
+            names[one["ID"]] = one_line(one.get("Description", {}).get("Hostname") or one["ID"])
+        rows = [
+            (
+                names.get(service_id, service_id),
+                names.get(node_id, node_id),
+                str(load["Tasks"]),
+                f"{load['Cores']:.2%}",
+                size_text(int(load["MemoryBytes"])),
+                f"{load['Connections']:.1f}",
+            )
+            for node_id, node in usage["Nodes"].items()
+            for service_id, load in node["Services"].items()
+        ]
+        rows.sort(key=lambda row: (natural_key(row[0]), natural_key(row[1])))
+        if not is_once and sys.stdout.isatty():
+            click.clear()
+        click.echo(table([_HEADER, *rows]).rstrip("\n"))
+        if missing := sorted(names.get(one, one) for one in usage["Missing"]):
+            click.echo(f"These nodes did not report their usage: {', '.join(missing)}", err=True)
+        if is_once:
+            return
+        time.sleep(max(_PERIOD_S, _PERIOD_PER_NODE_S * len(usage["Nodes"])))

@@ -1,0 +1,73 @@
+"""`swarmd swarm leave --dry-run`: what would happen if this node left."""
+
+import click
+
+from swarmd.cli.client import Client, filters
+from swarmd.cli.format.tables import Json
+from swarmd.cli.plan.client import PlannedClient, show
+from swarmd.errors import PreconditionError
+from swarmd.model.labels import SERVICE_NAME_LABEL, TASK_ID_LABEL, TASK_NAME_LABEL
+
+
+def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
+    """Print the forecast, and return the exit status of a plan."""
+    info = client.get("/info")
+    swarm = info["Swarm"]
+    if swarm["LocalNodeState"] == "inactive":
+        raise PreconditionError("This node is not part of a swarm")
+    is_manager = swarm.get("ControlAvailable")
+    # A manager that restarted without a majority has no `ControlAvailable` yet.
+    is_listed = any(one["NodeID"] == swarm["NodeID"] for one in swarm.get("RemoteManagers") or [])
+    if (is_manager or is_listed or swarm["LocalNodeState"] == "locked") and not force:
+        raise PreconditionError(
+            "a manager leaves only with --force: add it, or demote the node first"
+        )
+    if not is_manager:
+        click.echo(
+            "This node knows only which tasks would stop. To see where they would start, run "
+            f"`swarmd whatif --down {info['Name']}` on a manager.",
+            err=True,
+        )
+        return show(_local(client, info["Name"]), is_json=is_json)
+    nodes = [node for node in client.list("/nodes") if node["ID"] != swarm["NodeID"]]
+    others = [node["ManagerStatus"] for node in nodes if node.get("ManagerStatus")]
+    if not others:
+        click.echo("This is the last manager: leaving erases the swarm's state.", err=True)
+        return show(_local(client, info["Name"]), is_json=is_json)
+    if 2 * sum(one["Reachability"] == "reachable" for one in others) <= len(others) + 1:
+        click.echo("The other managers may lose their quorum: demote this node first.", err=True)
+    planning = PlannedClient(client.host)
+    planning.post("/swarm/leave", query={"node": swarm["NodeID"]})
+    return show(planning.outcome(), is_json=is_json)
+
+
+def _local(client: Client, hostname: str) -> Json:
+    """A forecast from this node's containers: their tasks stop."""
+    stopping: dict[str, list[Json]] = {}
+    for container in client.list("/containers/json", filters({"label": [TASK_ID_LABEL]})):
+        labels = container["Labels"]
+        name = labels[TASK_NAME_LABEL].rpartition(".")[0]
+        tasks = stopping.setdefault(labels[SERVICE_NAME_LABEL], [])
+        tasks.append({"Task": name, "Before": hostname, "After": None})
+    left = {"Field": "membership", "Before": "member", "After": "left"}
+    found = [_difference("node", hostname, Action="update", Fields=[left])]
+    found += [_difference("service", name, Tasks=stopping[name]) for name in sorted(stopping)]
+    return {"Differences": found, "IsExact": True}
+
+
+def _difference(kind: str, name: str, **parts: object) -> Json:
+    return {
+        "Kind": kind,
+        "Name": name,
+        "Action": "",
+        "Fields": [],
+        "Tasks": [],
+        "Waiting": 0,
+        "Reason": "",
+        "Remedy": "",
+        "Outdated": 0,
+        "HasGap": False,
+        "LeftVolumes": [],
+        "Capacity": [],
+        **parts,
+    }

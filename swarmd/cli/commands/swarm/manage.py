@@ -1,0 +1,217 @@
+"""`swarmd swarm`: make a swarm, join one, leave it, change its settings."""
+
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from swarmd.cli.client import ApiError, Client, path
+from swarmd.cli.command import Parsed, Session, command, given_names, repeated, switch
+from swarmd.cli.commands.doctor import say_worst
+from swarmd.cli.commands.swarm.flags import availability, listen_address, merged_spec, swarm_flags
+from swarmd.cli.commands.swarm.lock import show_unlock_key
+from swarmd.cli.flags.parse import unsigned
+from swarmd.defaults import LISTEN_ADDRESS
+from swarmd.errors import InvalidArgumentError, SwarmError
+
+_NEEDS_ADDRESS = (
+    "could not choose an IP address to advertise",
+    "could not find the system's IP address",
+)
+_REACH_ADVICE = (
+    "Give the address of a manager that is up, and allow this host to reach it on 2377/tcp, "
+    "7946/udp and 4789/udp."
+)
+_COPY_ADVICE = "Copy the whole command that 'swarmd swarm join-token worker' prints on a manager."
+#: What helps, by words of the refusal.
+_JOIN_ADVICE = {
+    "join token": _COPY_ADVICE,
+    "does not match fingerprint": _COPY_ADVICE,  # another swarm's
+    "cannot connect to": _REACH_ADVICE,
+    "does not answer": _REACH_ADVICE,
+}
+_LISTEN = ("--listen-addr",)
+_ADDRESS_HELP = 'format: "<ip|interface>[:port]"'
+_DATA_PATH_HELP = 'Address or interface to use for data path traffic (format: "<ip|interface>")'
+
+
+@command("init")
+@click.option(
+    *_LISTEN,
+    default=LISTEN_ADDRESS,
+    show_default=True,
+    help=f"Listen address ({_ADDRESS_HELP})",
+)
+@click.option("--advertise-addr", default="", help=f"Advertised address ({_ADDRESS_HELP})")
+@click.option("--data-path-addr", default="", help=_DATA_PATH_HELP)
+@click.option(
+    "--data-path-port",
+    type=Parsed("uint32", unsigned),
+    default=0,
+    help="Port number to use for data path traffic (1024 - 49151). If no value is set or is set "
+    "to 0, the default port (4789) is used.",
+)
+@switch("--force-new-cluster", text="Force create a new cluster from current state")
+@switch(
+    "--autolock",
+    default=None,
+    text="Enable manager autolocking (requiring an unlock key to start a stopped manager)",
+)
+@click.option("--availability", help='Availability of the node ("active", "pause", "drain")')
+@repeated("--default-addr-pool", text="default address pool in CIDR format")
+@click.option(
+    "--default-addr-pool-mask-length",
+    type=Parsed("uint32", unsigned),
+    default=24,
+    show_default=True,
+    help="default address pool subnet mask length",
+)
+@swarm_flags
+def init(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Initialize a swarm."""
+    del args
+    pools = [pool for text in flags["default_addr_pool"] for pool in text.split(",")]
+    request = {
+        "ListenAddr": listen_address(flags["listen_addr"]),
+        "AdvertiseAddr": flags["advertise_addr"],
+        "DataPathAddr": flags["data_path_addr"],
+        "DataPathPort": flags["data_path_port"],
+        "DefaultAddrPool": pools,
+        "ForceNewCluster": flags["force_new_cluster"],
+        "Spec": merged_spec({}, flags),
+        "AutoLockManagers": bool(flags["autolock"]),
+        "SubnetSize": flags["default_addr_pool_mask_length"],
+        **availability(flags["availability"]),
+    }
+    try:
+        node_id = session.client.post("/swarm/init", request)
+    except ApiError as error:
+        raise _with_advice(error) from error
+    click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
+    address = _show_join_command(session.client, str(node_id), ("worker",))
+    if address.startswith(("127.", "[::1]")):
+        click.echo(
+            f"Only this host reaches {address}. For a swarm of several hosts run 'swarmd swarm leave "
+            "--force', then 'swarmd swarm init --advertise-addr' with an address that the others reach.\n"
+        )
+    click.echo(
+        "To add a manager to this swarm, run 'swarmd swarm join-token manager' and follow the "
+        "instructions."
+    )
+    if request["AutoLockManagers"]:
+        show_unlock_key(session.client)
+    say_worst(session)
+
+
+@command("join", "HOST:PORT", count=(1, 1))
+@click.option(
+    *_LISTEN,
+    default=LISTEN_ADDRESS,
+    show_default=True,
+    help=f"Listen address ({_ADDRESS_HELP})",
+)
+@click.option("--advertise-addr", default="", help=f"Advertised address ({_ADDRESS_HELP})")
+@click.option("--data-path-addr", default="", help=_DATA_PATH_HELP)
+@click.option("--token", default="", help="Token for entry into the swarm")
+@click.option("--availability", help='Availability of the node ("active", "pause", "drain")')
+def join(session: Session, args: list[str], **flags: str | None) -> None:
+    """Join a swarm as a node and/or manager."""
+    request = {
+        "JoinToken": flags["token"],
+        "ListenAddr": listen_address(flags["listen_addr"] or ""),
+        "AdvertiseAddr": flags["advertise_addr"],
+        "DataPathAddr": flags["data_path_addr"],
+        "RemoteAddrs": args,
+        **availability(flags["availability"]),
+    }
+    try:
+        session.client.post("/swarm/join", request)
+    except ApiError as error:
+        for words, advice in _JOIN_ADVICE.items():
+            if words in error.message:
+                raise InvalidArgumentError(f"{error}\n{advice}") from error
+        raise _with_advice(error) from error
+    is_manager = session.client.get("/info")["Swarm"].get("ControlAvailable")
+    click.echo(f"This node joined a swarm as a {'manager' if is_manager else 'worker'}.")
+    say_worst(session)
+
+
+@command("join-token", "(worker|manager)", count=(1, 1))
+@switch("--rotate", text="Rotate join token")
+@switch("-q", "--quiet", text="Only display token")
+def join_token(session: Session, args: list[str], *, rotate: bool, quiet: bool) -> None:
+    """Manage join tokens."""
+    role, client = args[0], session.client
+    if role not in ("worker", "manager"):
+        raise InvalidArgumentError(f"unknown role {role}")
+    if rotate:
+        swarm = client.get("/swarm")
+        query = {
+            "version": str(swarm["Version"]["Index"]),
+            f"rotate{role.capitalize()}Token": "true",
+        }
+        client.post("/swarm/update", swarm["Spec"], query)
+        if not quiet:
+            click.echo(f"Successfully rotated {role} join token.\n")
+    if quiet:
+        click.echo(client.get("/swarm")["JoinTokens"][role.capitalize()])
+        return
+    _show_join_command(client, client.get("/info")["Swarm"]["NodeID"], (role,))
+
+
+@command("leave")
+@switch("-f", "--force", text="Force this node to leave the swarm, ignoring warnings")
+@switch("--dry-run", text="Show what would change, without changing it")
+@switch("--json", text="With --dry-run: print it as JSON")
+def leave(session: Session, args: list[str], *, force: bool, dry_run: bool, json: bool) -> int:
+    """Leave the swarm."""
+    del args
+    if dry_run:
+        from swarmd.cli.commands.swarm.leave_plan import plan_leave  # noqa: PLC0415 - only for a dry run
+
+        return plan_leave(session.client, force=force, is_json=json)
+    if json:
+        raise InvalidArgumentError("--json requires --dry-run")
+    session.client.post("/swarm/leave", query={"force": "1"} if force else None)
+    click.echo("Node left the swarm.")
+    return 0
+
+
+@command("update")
+@switch("--autolock", default=None, text="Change manager autolocking setting (true|false)")
+@swarm_flags
+@click.pass_context
+def update(ctx: click.Context, session: Session, args: list[str], /, **flags: Any) -> None:
+    """Update the swarm."""
+    del args
+    if not given_names(ctx):
+        click.echo(ctx.get_help())
+        return
+    client = session.client
+    swarm = client.get("/swarm")
+    spec = merged_spec(swarm["Spec"], flags)
+    client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
+    click.echo("Swarm updated.")
+    was_locking = (swarm["Spec"].get("EncryptionConfig") or {}).get("AutoLockManagers")
+    if flags["autolock"] and not was_locking:
+        show_unlock_key(client)
+
+
+def _with_advice(error: ApiError) -> SwarmError:
+    if any(words in error.message for words in _NEEDS_ADDRESS):
+        return InvalidArgumentError(f"{error} - specify one with --advertise-addr")
+    return error
+
+
+def _show_join_command(client: Client, node_id: str, roles: Sequence[str]) -> str:
+    """Returns the address in it; empty if the node is no manager."""
+    tokens = client.get("/swarm")["JoinTokens"]  # refused outside of a swarm, in words
+    node = client.get(path("nodes", node_id))
+    address = (node.get("ManagerStatus") or {}).get("Addr")
+    for role in roles if address else ():
+        token = tokens[role.capitalize()]
+        click.echo(
+            f"To add a {role} to this swarm, run the following command:\n\n"
+            f"    swarmd swarm join --token {token} {address}\n"
+        )
+    return address or ""

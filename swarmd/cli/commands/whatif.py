@@ -1,0 +1,119 @@
+"""`swarmd whatif`: where tasks would be after changes of nodes, services and stacks."""
+
+import contextlib
+import io
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Session, command, repeated, switch
+from swarmd.cli.format.tables import Json
+from swarmd.cli.plan.client import PlannedClient
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.printable import one_line
+
+#: If a service is on more nodes, only those that change are listed.
+_LISTED = 12
+
+
+@command("whatif")
+@repeated("--down", text="Assume that this node is down (NODE)")
+@repeated("--drain", text="Assume that this node is drained (NODE)")
+@repeated("--add", text="Assume more nodes like this one (NODE or NODE=COUNT)")
+@repeated("--scale", text="Assume this number of replicas (SERVICE=REPLICAS)")
+@repeated("--stack", text="Assume that this Compose file is deployed (STACK=FILE)")
+@click.option("--backup", default="", help="Use this backup file instead of a running swarm")
+@click.option("--passphrase-file", default="", help="Read the backup's passphrase from this file")
+@switch("--json", text="Print it as JSON")
+def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Show where tasks would run after changes, without making them.
+
+    The forecast uses the leader's real scheduler.  It assumes that tasks start and keep running.
+    """
+    del args
+    asked = {key: ",".join(flags[key]) for key in ("down", "drain", "add", "scale") if flags[key]}
+    stacks = _stacks(flags["stack"])
+    if not (asked or stacks):
+        raise InvalidArgumentError(
+            "name a change: --down NODE, --drain NODE, --add NODE, --scale SERVICE=N or "
+            "--stack STACK=FILE"
+        )
+    client = _client(session, flags)
+    for stack, files in stacks.items():
+        from swarmd.cli.commands.stack.deploy import deploy_files  # noqa: PLC0415 - slow to import
+
+        # Without a daemon no registry can be asked, so unchanged images keep their digests.
+        with contextlib.redirect_stdout(io.StringIO()):
+            deploy_files(client, stack, files, "changed" if flags["backup"] else "always")
+    found = client.whatif(asked)
+    if "add" in asked and "IsExact" not in found:
+        raise InvalidArgumentError("the leader's swarmd is too old for --add: upgrade it")
+    if flags["json"]:
+        click.echo(json.dumps(found, indent=4, ensure_ascii=False))
+    else:
+        click.echo("\n".join(map(one_line, (*told(found["Services"]), *_totals(found)))))
+        for warning in found.get("Warnings", ()):
+            click.echo(one_line(f"Warning: {warning}"))
+
+
+def _client(session: Session, flags: Mapping[str, Any]) -> PlannedClient:
+    if flags["backup"]:
+        from swarmd.cli.plan.backup_client import BackupClient  # noqa: PLC0415 - slow to import
+
+        return BackupClient(flags["backup"], flags["passphrase_file"])
+    if flags["passphrase_file"]:
+        raise InvalidArgumentError("--passphrase-file requires --backup")
+    return PlannedClient(session.client.host)
+
+
+def _stacks(given: Sequence[str]) -> dict[str, list[str]]:
+    """The files of each stack, in the order in which they are merged."""
+    stacks: dict[str, list[str]] = {}
+    for text in given:
+        stack, _, file = text.partition("=")
+        if not (stack and file):
+            raise InvalidArgumentError(f"invalid --stack {text}: write STACK=FILE")
+        stacks.setdefault(stack, []).append(file)
+    return stacks
+
+
+def _totals(found: Json) -> Iterator[str]:
+    if found["Services"] and "IsExact" in found:  # an older leader counts no moves
+        moves, waiting = (
+            sum(one[key] for one in found["Services"]) for key in ("Moves", "Waiting")
+        )
+        yield from (
+            "",
+            f"Tasks that would move: {moves}. Tasks that would stay pending: {waiting}.",
+        )
+        if not found["IsExact"]:
+            yield "So many tasks are updated that some may run on other nodes than shown."
+
+
+def told(moves: Sequence[Json]) -> Iterator[str]:
+    """The forecast as human-readable lines, service by service."""
+    if not moves:
+        yield "Every task would stay where it is."
+        return
+    for move in moves:
+        before, after = move["Before"], move["After"]
+        places = _places(before, after)
+        count = f"{sum(before.values())} → {sum(after.values())} tasks"
+        yield f"{move['Service']}: {count}{f' ({places})' if places else ''}"
+        if move["Waiting"]:
+            yield f"  {move['Waiting']} without a node: {move['Reason'] or 'no suitable node'}"
+
+
+def _places(before: Json, after: Json) -> str:
+    names = listed = sorted({**before, **after})
+    if len(names) > _LISTED:
+        listed = [name for name in names if before.get(name) != after.get(name)][:_LISTED]
+    more = [f"nodes not shown: {len(names) - len(listed)}"] if listed != names else []
+    return ", ".join([*(_change(name, before, after) for name in listed), *more])
+
+
+def _change(name: str, before: Json, after: Json) -> str:
+    one, other = before.get(name, 0), after.get(name, 0)
+    return f"{name} {one}" if one == other else f"{name} {one} → {other}"

@@ -1,0 +1,282 @@
+"""Parses flag values into API values: numbers, sizes, times, pairs, references.  Pure.
+
+Error messages are Docker's, or Go's where Docker uses Go's parsers.  The long syntaxes are in
+`ports` and `mounts`.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from ipaddress import ip_address
+from typing import TypeVar
+
+from swarmd.cli.format.tables import Json, utc_now
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib import golang
+
+T = TypeVar("T")
+
+#: For help and errors: what `moment` takes.
+MOMENTS = 'such as "3h", "2d" or "2026-01-02T13:23"'
+
+_UNSIGNED = re.compile(r"0[xX](_?[0-9a-fA-F])+|0[oO]?(_?[0-7])+|0[bB](_?[01])+|0|[1-9](_?[0-9])*")
+_CSV_FIELD = re.compile(r'"((?:[^"]|"")*)("?)|[^",\n]*')
+#: The engine replaces it with the host's address.
+_HOST_GATEWAY = "host-gateway"
+_ULIMITS = (
+    *("core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc"),
+    *("rss", "rtprio", "rttime", "sigpending", "stack"),
+)
+_ASSIGNMENT = re.compile(r"\w+=\w+(,\w+=\w+)*")
+
+
+def unsigned(text: str, bits: int = 64) -> int:
+    """An unsigned number; 0x…, 0o…, 0… and 1_000 as in Go."""
+    problem = f"strconv.ParseUint: parsing {golang.quoted(text)}: "
+    value = _number(text)
+    if value is None:
+        raise InvalidArgumentError(f"{problem}invalid syntax")
+    if value >> bits:
+        raise InvalidArgumentError(f"{problem}value out of range")
+    return value
+
+
+def integer(text: str, *, is_decimal: bool = False) -> int:
+    """A signed 64-bit number, written as `unsigned` takes it; with `is_decimal`, 010 is ten."""
+    problem = f"strconv.ParseInt: parsing {golang.quoted(text)}: "
+    digits = text[1:] if text.startswith(("+", "-")) else text
+    if is_decimal:
+        value = int(digits) if digits.isascii() and digits.isdecimal() else None
+    else:
+        value = _number(digits)
+    if value is None:
+        raise InvalidArgumentError(f"{problem}invalid syntax")
+    value = -value if text.startswith("-") else value
+    if not -(2**63) <= value < 2**63:
+        raise InvalidArgumentError(f"{problem}value out of range")
+    return value
+
+
+def _number(text: str) -> int | None:
+    """A number without a sign in Go's notation; None if it is none."""
+    if not _UNSIGNED.fullmatch(text):
+        return None
+    return int(text, 8 if re.fullmatch("0[0-7_]+", text) else 0)
+
+
+def ratio(text: str) -> float:
+    """A decimal number."""
+    try:
+        return float(text)
+    except ValueError as error:
+        problem = f"strconv.ParseFloat: parsing {golang.quoted(text)}: invalid syntax"
+        raise InvalidArgumentError(problem) from error
+
+
+def duration(text: str) -> int:
+    """A Go duration ("1m30s") in nanoseconds."""
+    return _read(golang.nanoseconds, text)
+
+
+def positive_duration(text: str) -> int:
+    """A Go duration of at least zero."""
+    found = duration(text)
+    if found < 0:
+        raise InvalidArgumentError("duration cannot be negative")
+    return found
+
+
+def memory(text: str) -> int:
+    """A size in bytes: "64m", "1.5g", "1024"; units are binary."""
+    return _read(golang.size_bytes, text)
+
+
+def nano_cpus(text: str) -> int:
+    """Cores, "0.5" or "1/2", in billionths."""
+    return _read(golang.nano_cpus, text)
+
+
+def words(text: str) -> list[str]:
+    """A command line, cut into words."""
+    return _read(golang.split_command, text)
+
+
+def _read(reader: Callable[[str], T], text: str) -> T:
+    try:
+        return reader(text)
+    except ValueError as error:
+        raise InvalidArgumentError(str(error)) from error
+
+
+def csv_fields(text: str) -> list[str]:
+    """The fields of one line of CSV.  A second line is refused; Docker drops it without a word."""
+    text = text.strip("\r\n")
+    fields: list[str] = []
+    at = 0
+    while text and at <= len(text):
+        field = _CSV_FIELD.match(text, at)
+        assert field is not None
+        at = field.end() + 1
+        follows, is_quoted = text[at - 1 : at], field[1] is not None
+        if follows == "\n":
+            raise InvalidArgumentError("the value has a line break: write all fields on one line")
+        if follows not in ("", ",") or (is_quoted and not field[2]):
+            problem = 'extraneous or missing " in quoted' if is_quoted else 'bare " in non-quoted'
+            column = at - 1 if field[2] else at
+            raise InvalidArgumentError(f"parse error on line 1, column {column}: {problem}-field")
+        fields.append(field[1].replace('""', '"') if is_quoted else field[0])
+    return fields
+
+
+def is_long_syntax(text: str) -> bool:
+    """True for `key=value,…`, as ports and networks tell their two syntaxes apart."""
+    return _ASSIGNMENT.search(text) is not None
+
+
+def pair(field: str) -> tuple[str, str]:
+    """`key=value` of a long syntax, the key in lower case."""
+    key, equals, value = field.partition("=")
+    if not equals or not key:
+        raise InvalidArgumentError(f"invalid field '{field}' must be a key=value pair")
+    return key.lower(), value
+
+
+def key_values(given: Iterable[str]) -> dict[str, str]:
+    """`key=value` and `key` to a mapping; the last of a key counts."""
+    return {key: value for key, _, value in (text.partition("=") for text in given)}
+
+
+def label(text: str) -> str:
+    """`text`, if it can be a label."""
+    if not text.partition("=")[0].strip():
+        raise InvalidArgumentError(f"invalid label '{text}': empty name")
+    return text
+
+
+def env(text: str, environment: Mapping[str, str]) -> str:
+    """`NAME=value`; `NAME` alone takes the client's value, if it has one."""
+    name, equals, _ = text.partition("=")
+    if not name:
+        raise InvalidArgumentError(f"invalid environment variable: {text}")
+    if equals or name not in environment:
+        return text
+    return f"{name}={environment[name]}"
+
+
+def env_file(text: str, name: str, environment: Mapping[str, str]) -> list[str]:
+    """The assignments of an `--env-file`; a name without value takes the client's or is left out."""
+    found: list[str] = []
+    for number, raw in enumerate(text.removeprefix("\ufeff").split("\n"), start=1):
+        line = raw.lstrip()
+        if not line or line.startswith("#"):
+            continue
+        key, equals, _ = line.partition("=")
+        if not key or re.search(r"\s", key):
+            # The line is not quoted: any part of it may be a password.
+            problem = "the variable name contains whitespace" if key else "no variable name"
+            raise InvalidArgumentError(
+                f"invalid env file ({name}): line {number}: {problem}: write NAME=value"
+            )
+        if equals or key in environment:
+            found.append(env(line, environment))
+    return found
+
+
+def ip(text: str) -> str:
+    """`text`, if it is an address."""
+    try:
+        return str(ip_address(text.strip()))
+    except ValueError as error:
+        raise InvalidArgumentError(f"IP address is not correctly formatted: {text}") from error
+
+
+def extra_host(text: str) -> str:
+    """`host:ip` or `host=ip` as `host:ip`; the address may be `host-gateway`."""
+    host, separator, address = (
+        text.partition("=") if "=" in text.partition(":")[0] else text.partition(":")
+    )
+    if not separator or not host:
+        raise InvalidArgumentError(f'bad format for add-host: "{text}"')
+    address = address.removeprefix("[").removesuffix("]")
+    try:
+        if address != _HOST_GATEWAY:
+            ip_address(address.strip())
+    except ValueError as error:
+        raise InvalidArgumentError(f'invalid IP address in add-host: "{address}"') from error
+    return f"{host}:{address.strip()}"
+
+
+def swarm_hosts(given: Sequence[str]) -> list[str]:
+    """`host:ip` to the API's `ip host`."""
+    return [f"{address} {host}" for host, _, address in (text.partition(":") for text in given)]
+
+
+def placement_preference(text: str) -> Json:
+    """`spread=<label>`."""
+    strategy, equals, descriptor = text.partition("=")
+    if not equals or not strategy:
+        problem = 'placement preference must be of the format "<strategy>=<arg>"'
+        raise InvalidArgumentError(problem)
+    if strategy != "spread":
+        problem = f"unsupported placement preference {strategy} (only spread is supported)"
+        raise InvalidArgumentError(problem)
+    return {"Spread": {"SpreadDescriptor": descriptor}}
+
+
+def generic_resource(text: str) -> Json:
+    """`KIND=COUNT`; named resources cannot be asked for."""
+    kind, equals, count = text.partition("=")
+    if not equals or not kind:
+        raise InvalidArgumentError(
+            f"invalid generic-resource format `{text}` expected `name=value`"
+        )
+    try:
+        return {"DiscreteResourceSpec": {"Kind": kind, "Value": int(count)}}
+    except ValueError as error:
+        problem = f"invalid generic-resource request `{text}`, Named Generic Resources is not "
+        raise InvalidArgumentError(f"{problem}supported for service create or update") from error
+
+
+def ulimit(text: str) -> Json:
+    """`name=soft[:hard]`."""
+    name, equals, limits = text.partition("=")
+    if not equals:
+        raise InvalidArgumentError(f"invalid ulimit argument: {text}")
+    if name.lower() not in _ULIMITS:
+        raise InvalidArgumentError(f"invalid ulimit type: {name}")
+    soft, colon, hard = limits.partition(":")
+    if ":" in hard:
+        raise InvalidArgumentError(
+            f"too many limit value arguments - {limits}, can only have up to two, `soft[:hard]`"
+        )
+    high = integer(hard if colon else soft, is_decimal=True)
+    low = integer(soft, is_decimal=True)
+    if high != -1 and (low == -1 or low > high):
+        given = f"soft: -1 (unlimited), hard: {high}" if low == -1 else f"{low} > {high}"
+        problem = f"ulimit soft limit must be less than or equal to hard limit: {given}"
+        raise InvalidArgumentError(problem)
+    return {"Name": name, "Hard": high, "Soft": low}
+
+
+def credential_spec(text: str) -> Json:
+    """`config://…`, `file://…`, `registry://…`; empty for none."""
+    for scheme, key in (("config", "Config"), ("file", "File"), ("registry", "Registry")):
+        if text.startswith(f"{scheme}://"):
+            return {key: text.removeprefix(f"{scheme}://")}
+    if text:
+        raise InvalidArgumentError(
+            'invalid credential spec: value must be prefixed with "config://", "file://", or '
+            '"registry://"'
+        )
+    return {}
+
+
+def moment(flag: str, text: str) -> str:
+    """Convert a Unix time, an RFC 3339 time or an age such as "1d12h" to a Unix time for the API."""
+    if not text or re.fullmatch(r"[0-9]+(\.[0-9]{1,9})?", text):
+        return text
+    in_hours = re.sub(r"^([0-9]{1,5}(\.[0-9]+)?)d", lambda days: f"{float(days[1]) * 24:f}h", text)
+    try:
+        at_ns = golang.moment_ns(in_hours, round(utc_now() * 1e9))
+    except ValueError as error:
+        raise InvalidArgumentError(f"invalid --{flag} {text}: use a time {MOMENTS}") from error
+    return "{}.{:09}".format(*divmod(max(at_ns, 0), 10**9))

@@ -1,0 +1,98 @@
+"""`--publish`: `[[address:]published[-last]:]target[/protocol]`, and the long `target=…,…`.  Pure."""
+
+from swarmd.cli.flags.parse import csv_fields, is_long_syntax
+from swarmd.cli.format.tables import Json
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.names import PROTOCOLS
+from swarmd.model.port_addresses import HOST_IP, normal_address, split_short
+
+_MODES = ("ingress", "host")
+_MAX_PORT = 65535
+
+
+def ports(text: str) -> list[Json]:
+    """The port configs that one `--publish` asks for; `port_addresses.to_label` finishes them.
+
+    Raises:
+        InvalidArgumentError: neither syntax.
+    """
+    if is_long_syntax(text):
+        return [_long(text)]
+    address, rest = split_short(text)
+    return [port | _host_ip(address) for port in _short(rest)]
+
+
+def _host_ip(text: str) -> Json:
+    return {HOST_IP: address} if (address := normal_address(text)) else {}
+
+
+def _long(text: str) -> Json:
+    port: Json = {}
+    for field in csv_fields(text):
+        key, equals, value = field.lower().partition("=")
+        if not equals or not key:
+            raise InvalidArgumentError(f"invalid field: {field}")
+        match key:
+            case "protocol":
+                if value not in PROTOCOLS:
+                    raise InvalidArgumentError(f"invalid protocol value '{value}'")
+                port["Protocol"] = value
+            case "mode":
+                if value not in _MODES:
+                    raise InvalidArgumentError(
+                        f"invalid publish mode value ({value}): must be either 'ingress' or 'host'"
+                    )
+                port["PublishMode"] = value
+            case "target" | "published":
+                port[f"{key.capitalize()}Port"] = _number(value, key)
+            case "host_ip" | "host-ip":
+                port |= _host_ip(value)
+            case _:
+                raise InvalidArgumentError(f"invalid field key: {key}")
+    if not port.get("TargetPort"):
+        raise InvalidArgumentError("missing mandatory field 'target'")
+    return {"Protocol": "tcp", "PublishMode": "ingress", **port}
+
+
+def _number(text: str, name: str) -> int:
+    problem = f"invalid {name} port ({text}): value must be an integer: "
+    if not text.isdecimal():
+        raise InvalidArgumentError(f"{problem}invalid syntax")
+    if int(text) > _MAX_PORT:
+        raise InvalidArgumentError(f"{problem}value out of range")
+    return int(text)
+
+
+def _short(text: str) -> list[Json]:
+    spec, _, protocol = text.partition("/")
+    protocol = protocol.lower() or "tcp"
+    if protocol not in PROTOCOLS:
+        raise InvalidArgumentError(f"invalid proto: {protocol}")
+    published, _, target = spec.rpartition(":")
+    if not target:
+        raise InvalidArgumentError(f"no port specified: {text}<empty>")
+    targets = _range(target, "containerPort")
+    if not published:
+        return [_port(protocol, number, 0) for number in targets]
+    wanted = _range(published, "hostPort")
+    if len(targets) == 1:
+        return [_port(protocol, targets[0], number) for number in wanted]
+    if len(targets) != len(wanted):
+        raise InvalidArgumentError(
+            f"invalid ranges specified for container and host Ports: {target} and {published}"
+        )
+    return [_port(protocol, *numbers) for numbers in zip(targets, wanted, strict=True)]
+
+
+def _range(text: str, name: str) -> range:
+    first, dash, last = text.partition("-")
+    numbers = (first, last if dash else first)
+    are_ports = all(number.isdecimal() and int(number) <= _MAX_PORT for number in numbers)
+    if not are_ports or int(numbers[1]) < int(numbers[0]):
+        raise InvalidArgumentError(f"invalid {name}: {text}")
+    return range(int(numbers[0]), int(numbers[1]) + 1)
+
+
+def _port(protocol: str, target: int, published: int) -> Json:
+    port: Json = {"Protocol": protocol, "TargetPort": target, "PublishMode": "ingress"}
+    return {**port, "PublishedPort": published} if published else port

@@ -1,0 +1,287 @@
+"""Computes a service's progress lines and verdict from its tasks and nodes.  Pure.
+
+A service has converged when every task it wants is running and no update is under way.  Docker's
+own client then waits five more seconds "to verify that tasks are stable"; that is the update
+monitor's work, which the cluster does itself and reports as a paused update or a rollback, so
+nothing is waited for here.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from swarmd.cli.format.tables import Json, parse_time, short_id
+from swarmd.lib.printable import one_line
+
+#: States in the order in which a task goes through them, from 1; those after running are ends.
+STATES = {
+    state: number
+    for number, state in enumerate(
+        (
+            "new",
+            "allocated",
+            "pending",
+            "assigned",
+            "accepted",
+            "preparing",
+            "ready",
+            "starting",
+            "running",
+            "complete",
+            "shutdown",
+            "failed",
+            "rejected",
+        ),
+        start=1,
+    )
+}
+RUNNING = STATES["running"]
+
+_MAX_BARS = 20
+_BAR_WIDTH = 50
+_ERROR_WIDTH = 75
+_STATE_WIDTH = max(map(len, STATES))
+_UPDATING = ("updating", "rollback_started")
+_PAUSED = {"paused": "service update paused", "rollback_paused": "service rollback paused"}
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """One line of the display; a later line with the same name takes its place."""
+
+    name: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"{self.name}: {self.text}"
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """What to show now.
+
+    Attributes:
+        lines: overall progress first, then a line for each task if they are few.
+        is_done: the service has converged, or its rollback has ended.
+        error: why the wait is over without success; empty while there is hope.
+        is_rolled_back: the service runs again as it did before its last update.
+    """
+
+    lines: tuple[Line, ...]
+    is_done: bool
+    error: str = ""
+    is_rolled_back: bool = False
+
+
+def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Progress:
+    """Compute a service's progress from one snapshot.
+
+    `tasks` are those up to date with the service's spec; `nodes` all of the cluster.
+    """
+    status = service.get("UpdateStatus") or {}
+    state, message = status.get("State", ""), status.get("Message", "")
+    if state in _PAUSED:
+        return Progress((), is_done=False, error=f"{_PAUSED[state]}: {message}")
+    is_rolling_back = state.startswith("rollback")
+    mode = service["Spec"]["Mode"]
+    active = {node["ID"] for node in nodes if node.get("Status", {}).get("State", "") != "down"}
+    if "ReplicatedJob" in mode or "GlobalJob" in mode:
+        found = _job(service, tasks)
+    elif "Replicated" in mode:
+        found = _replicated(mode["Replicated"], tasks, active, is_rolling_back=is_rolling_back)
+    else:
+        found = _global(tasks, active, is_rolling_back=is_rolling_back)
+    rollback = (Line("rollback", message),) if is_rolling_back and message else ()
+    is_done = (found.is_done or _has_finished(service["Spec"], tasks)) and state not in _UPDATING
+    is_rolled_back = is_done and is_rolling_back
+    return Progress(found.lines + rollback, is_done, found.error, is_rolled_back)
+
+
+def run_progress(service: Json, tasks: Sequence[Json], run: int) -> Progress:
+    """The progress of a job's run after a later one has begun.  `tasks` are those of all runs."""
+    found = _job({**service, "JobStatus": {"JobIteration": {"Index": run}}}, tasks)
+    own = [task for task in tasks if run_of(task) == run]
+    is_done = found.is_done
+    if "GlobalJob" in service["Spec"]["Mode"]:  # a task that the later run stopped counts too
+        is_done &= all(map(_has_completed, _by_place(own, "NodeID").values()))
+    if is_done or _is_active([task for task in own if _is_wanted(task)]):
+        return Progress(found.lines, is_done)
+    error = (
+        "this run was not seen to complete, and a later one has begun. To see how it ended: "
+        f"swarmd service runs {service['Spec']['Name']}"
+    )
+    return Progress(found.lines, is_done=False, error=error)
+
+
+def given_up(service: Json, tasks: Sequence[Json]) -> list[Json]:
+    """The failed tasks that nothing will replace, once all other replicas run or have completed."""
+    mode = service["Spec"]["Mode"].get("Replicated")
+    if mode is None or (service.get("UpdateStatus") or {}).get("State") in _UPDATING:
+        return []
+    slots = _by_place([task for task in tasks if task["DesiredState"] != "remove"], "Slot").values()
+    lost = [s[0] for s in slots if _is_given_up(s[:1]) and not any(map(_is_wanted, s))]
+    good = sum(any(map(_is_running, slot)) or _has_completed(slot[:1]) for slot in slots)
+    return lost if len(lost) + good == len(slots) == mode.get("Replicas", 1) else []
+
+
+def _has_finished(spec: Json, tasks: Sequence[Json]) -> bool:
+    """Whether every replica has exited with 0 and will not be restarted, as after a migration."""
+    policy = spec.get("TaskTemplate", {}).get("RestartPolicy") or {}
+    if policy.get("Condition", "any") == "any":
+        return False
+    if "Global" in spec["Mode"]:
+        by_node = _by_node(tasks).values()
+        return bool(by_node) and all(_has_completed(slot[:1]) for slot in by_node)
+    if "Replicated" not in spec["Mode"]:
+        return False
+    slots = _by_place(tasks, "Slot").values()
+    finished = sum(_has_completed(slot[:1]) for slot in slots)
+    return bool(finished == spec["Mode"]["Replicated"].get("Replicas", 1))
+
+
+def _replicated(
+    mode: Json, tasks: Sequence[Json], active: set[str], *, is_rolling_back: bool
+) -> Progress:
+    replicas = mode.get("Replicas", 1)
+    usable = [task for task in tasks if not task.get("NodeID") or task["NodeID"] in active]
+    by_slot = _foremost(usable, "Slot")
+    running = sum(map(_is_running, by_slot.values()))
+    overall = _overall(running, replicas, is_rolling_back=is_rolling_back)
+    bars: list[Line] = []
+    if replicas <= _MAX_BARS:
+        slots = [by_slot[slot] for slot in sorted(by_slot)][:replicas]
+        texts = [_bar(task) for task in slots] + [" "] * (replicas - len(slots))
+        bars = [Line(f"{n}/{replicas}", text) for n, text in enumerate(texts, start=1)]
+    return Progress((overall, *bars), running == replicas)
+
+
+def _global(tasks: Sequence[Json], active: set[str], *, is_rolling_back: bool) -> Progress:
+    """Which nodes are eligible only the scheduler knows: those that got a task are."""
+    eligible = active & _by_node(tasks).keys()
+    by_node = _foremost([task for task in tasks if task.get("NodeID") in eligible], "NodeID")
+    if not by_node:
+        return Progress((Line("overall progress", "waiting for new tasks"),), is_done=False)
+    running = sum(map(_is_running, by_node.values()))
+    overall = _overall(running, len(by_node), is_rolling_back=is_rolling_back)
+    bars: list[Line] = []
+    if len(by_node) <= _MAX_BARS:
+        bars = [Line(short_id(str(node)), _bar(by_node[node])) for node in sorted(by_node)]
+    return Progress((overall, *bars), running == len(by_node))
+
+
+def _job(service: Json, tasks: Sequence[Json]) -> Progress:
+    """Slots that have completed, those at work, and those whose restart policy ended them."""
+    iteration = run_of(service.get("JobStatus"))
+    mode = service["Spec"]["Mode"].get("ReplicatedJob")
+    own = [task for task in tasks if run_of(task) == iteration]
+    slots = _by_node(own) if mode is None else _by_place(own, "Slot")
+    if mode is None and not slots:
+        return Progress((Line("job progress", "waiting for tasks"),), is_done=False)
+    total = len(slots) if mode is None else mode.get("TotalCompletions", 1)
+    completed = sum(map(_has_completed, slots.values()))
+    lines = [Line("job progress", f"{completed:{len(str(total))}} out of {total} complete")]
+    if mode is not None:
+        most = min(mode.get("MaxConcurrent", 1), total - completed)
+        active = sum(map(_is_active, slots.values()))
+        lines.append(Line("active tasks", f"{active} out of {most} tasks"))
+    if total <= _MAX_BARS:
+        lines.extend(
+            Line(short_id(place) if isinstance(place, str) else f"{place + 1}/{total}", _work(slot))
+            for place, slot in sorted(slots.items())
+        )
+    lost = sum(map(_is_given_up, slots.values()))
+    if lost and completed + lost >= total:
+        error = (
+            f"job ended with {completed} out of {total} complete: its restart policy does not "
+            "allow retrying the failed tasks"
+        )
+        return Progress(tuple(lines), is_done=False, error=error)
+    return Progress(tuple(lines), is_done=completed >= total)
+
+
+def _by_place(tasks: Sequence[Json], key: str) -> dict[int | str, list[Json]]:
+    """The tasks of each slot or node, newest first."""
+    found: dict[int | str, list[Json]] = {}
+    for task in sorted(tasks, key=lambda task: parse_time(task["CreatedAt"]), reverse=True):
+        found.setdefault(task.get(key, 0), []).append(task)
+    return found
+
+
+def _by_node(tasks: Sequence[Json]) -> dict[int | str, list[Json]]:
+    """The tasks of each node, without nodes where the swarm stopped the task and made no other.
+
+    Those are down, drained or no longer meet the constraints.
+    """
+    return {
+        node: slot
+        for node, slot in _by_place(tasks, "NodeID").items()
+        if any(map(_is_wanted, slot))
+        or slot[0]["Status"]["State"] in ("complete", "failed", "rejected")
+    }
+
+
+def _is_wanted(task: Json) -> bool:
+    return task["DesiredState"] not in ("shutdown", "remove")
+
+
+def _has_completed(slot: Sequence[Json]) -> bool:
+    return any(task["Status"]["State"] == "complete" for task in slot)
+
+
+def _is_active(slot: Sequence[Json]) -> bool:
+    return any(STATES.get(task["Status"]["State"], 99) <= RUNNING for task in slot)
+
+
+def _is_given_up(slot: Sequence[Json]) -> bool:
+    """The last attempt failed, and no other is to come."""
+    has_failed = slot[0]["Status"]["State"] in ("failed", "rejected")
+    return has_failed and not any(map(_is_wanted, slot)) and not _has_completed(slot)
+
+
+def _work(slot: Sequence[Json]) -> str:
+    """What its newest task does; nothing more is to be told of one that completed."""
+    return "complete" if _has_completed(slot) else _bar(slot[0])
+
+
+def run_of(holder: Json | None) -> int:
+    """The number of the run in a task, or in a job's status."""
+    index = ((holder or {}).get("JobIteration") or {}).get("Index", 0)
+    assert isinstance(index, int)
+    return index
+
+
+def _foremost(tasks: Sequence[Json], key: str) -> Mapping[int | str, Json]:
+    """Of the tasks of a slot or node the one with the lowest desired, then observed, state.
+
+    There are several after a failure, and during an update that starts the new task first.
+    """
+    found: dict[int | str, Json] = {}
+    for task in tasks:
+        place, rank = task.get(key, 0), _rank(task)
+        if 0 not in rank and (place not in found or rank < _rank(found[place])):
+            found[place] = task
+    return found
+
+
+def _rank(task: Json) -> tuple[int, int]:
+    return STATES.get(task["DesiredState"], 0), STATES.get(task["Status"]["State"], 0)
+
+
+def _is_running(task: Json) -> bool:
+    return STATES[task["DesiredState"]] <= RUNNING and task["Status"]["State"] == "running"
+
+
+def _overall(running: int, wanted: int, *, is_rolling_back: bool) -> Line:
+    prefix = "rolling back update: " if is_rolling_back else ""
+    return Line("overall progress", f"{prefix}{running} out of {wanted} tasks")
+
+
+def _bar(task: Json) -> str:
+    error = one_line(task["Status"].get("Err", "").replace("\n", " "))
+    if error:
+        return error if len(error) <= _ERROR_WIDTH else error[: _ERROR_WIDTH - 1] + "…"
+    state: str = task["Status"]["State"]
+    desired, observed = _rank(task)
+    if observed > RUNNING or desired > STATES["complete"]:
+        return " "
+    filled = _BAR_WIDTH * STATES[state] // RUNNING
+    return f"{state:<{_STATE_WIDTH}} [{'=' * filled}>{' ' * (_BAR_WIDTH - filled)}]"

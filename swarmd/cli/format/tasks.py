@@ -1,0 +1,168 @@
+"""The task list that `service ps`, `node ps` and `stack ps` share.
+
+A `--format` gets Docker's values, because scripts make containers' names of them.  The default table
+calls a job's first slot 0, as plans and logs do, and errors that it cuts follow in full.
+"""
+
+from collections.abc import Iterator, Sequence
+
+import click
+
+from swarmd.cli.client import Client, path
+from swarmd.cli.format.listing import Row, listed
+from swarmd.cli.format.tables import (
+    Json,
+    age,
+    capitalized,
+    ellipsis,
+    image_name,
+    natural_key,
+    parse_time,
+    short_id,
+)
+from swarmd.lib.printable import one_line
+from swarmd.model.port_addresses import bracketed
+
+_COLUMNS = (
+    "{{.ID}}\t{{.Name}}\t{{.Image}}\t{{.Node}}\t{{.DesiredState}}\t{{.CurrentState}}\t{{.Error}}"
+    "\t{{.Ports}}"
+)
+_HEADINGS = {
+    "ID": "ID",
+    "Name": "NAME",
+    "Image": "IMAGE",
+    "Node": "NODE",
+    "DesiredState": "DESIRED STATE",
+    "CurrentState": "CURRENT STATE",
+    "Error": "ERROR",
+    "Ports": "PORTS",
+}
+_RAW = {
+    "id": "ID",
+    "name": "Name",
+    "image": "Image",
+    "node": "Node",
+    "desired_state": "DesiredState",
+    "current_state": "CurrentState",
+    "error": "Error",
+    "ports": "Ports",
+}
+_ERROR_WIDTH = 30
+#: So many different errors follow a table, each with so many names.
+_ERRORS, _NAMED = 10, 3
+
+
+class Names:
+    """Resolves ids to names, with a cache.  An unknown id is returned unchanged."""
+
+    def __init__(self, client: Client, *, is_resolving: bool = True) -> None:
+        self._client = client
+        self._is_resolving = is_resolving
+        self._known: dict[str, Json] = {}
+
+    def service(self, service_id: str) -> str:
+        """The service's name."""
+        return self._name("services", service_id)
+
+    def node(self, node_id: str) -> str:
+        """The node's name, or its host's."""
+        return self._name("nodes", node_id)
+
+    def network(self, network_id: str) -> str:
+        """The network's name."""
+        return self._name("networks", network_id)
+
+    def is_replicated_job(self, service_id: str) -> bool:
+        """Whether the service is known to be one."""
+        return "ReplicatedJob" in self._found("services", service_id).get("Spec", {}).get(
+            "Mode", {}
+        )
+
+    def _name(self, kind: str, object_id: str) -> str:
+        found = self._found(kind, object_id)
+        name = found.get("Name") or found.get("Spec", {}).get("Name")
+        return name or found.get("Description", {}).get("Hostname") or object_id
+
+    def _found(self, kind: str, object_id: str) -> Json:
+        if self._is_resolving and object_id and object_id not in self._known:
+            self._known[object_id] = self._client.find(path(kind, object_id)) or {}
+        return self._known.get(object_id, {})
+
+
+def print_tasks(
+    tasks: Sequence[Json],
+    names: Names,
+    now: float,
+    *,
+    format_: str,
+    is_quiet: bool,
+    is_truncating: bool,
+) -> None:
+    """Print tasks by name, newest first; older tasks of the same slot are indented in a table."""
+    is_default = format_ in ("", "table") and not is_quiet
+    named = [(_task_name(task, names, is_dockers=not is_default), task) for task in tasks]
+    named.sort(key=lambda pair: parse_time(pair[1].get("CreatedAt", "")), reverse=True)
+    errors = list(_cut_errors(named)) if is_default and is_truncating else []
+    named.sort(key=lambda pair: natural_key(pair[0]))
+    is_table = not format_ or format_.startswith("table")
+    rows: list[Row] = []
+    last = ""
+    for name, task in named:
+        shown = f" \\_ {name}" if is_table and name == last else name
+        node = names.node(task.get("NodeID", ""))
+        rows.append(
+            {"Name": shown, "Node": node, **task_row(task, now, is_truncating=is_truncating)}
+        )
+        last = name
+    text = listed(rows, _HEADINGS, format_=format_, default=_COLUMNS, is_quiet=is_quiet, raw=_RAW)
+    click.echo(text, nl=False)
+    if errors:
+        click.echo("\n".join(["", "Errors in full, the latest first:", *errors]), err=True)
+
+
+def _task_name(task: Json, names: Names, *, is_dockers: bool) -> str:
+    service_id = task.get("ServiceID", "")
+    is_numbered = not is_dockers and names.is_replicated_job(service_id)
+    place = task.get("Slot") or (0 if is_numbered else task.get("NodeID", ""))
+    return f"{names.service(service_id)}.{place}"
+
+
+def _cut_errors(named: Sequence[tuple[str, Json]]) -> Iterator[str]:
+    """A line for each error that is too long for its column, with the slots that have it."""
+    found: dict[str, set[str]] = {}
+    for name, task in named:
+        error = task.get("Status", {}).get("Err", "")
+        if ellipsis(error, _ERROR_WIDTH) != error:
+            found.setdefault(error, set()).add(name)
+    for error, slots in list(found.items())[:_ERRORS]:
+        more = f" and {len(slots) - _NAMED} more" if len(slots) > _NAMED else ""
+        yield one_line(f"  {', '.join(sorted(slots, key=natural_key)[:_NAMED])}{more}: {error}")
+    if len(found) > _ERRORS:
+        yield "  To see the others, use --no-trunc."
+
+
+def task_row(task: Json, now: float, *, is_truncating: bool) -> dict[str, str]:
+    """The columns that the task alone determines."""
+    status = task.get("Status", {})
+    error = status.get("Err", "")
+    image = task.get("Spec", {}).get("ContainerSpec", {}).get("Image", "")
+    ports = status.get("PortStatus", {}).get("Ports") or []
+    if is_truncating:
+        error, image = ellipsis(error, _ERROR_WIDTH), image_name(image)
+    return {
+        "ID": short_id(task["ID"]) if is_truncating else task["ID"],
+        "Image": image,
+        "DesiredState": capitalized(task.get("DesiredState", "")),
+        "CurrentState": _current_state(status, now),
+        "Error": f'"{error}"' if error else "",
+        "Ports": ",".join(
+            f"{bracketed(address)}:{port.get('PublishedPort', 0)}->{port.get('TargetPort', 0)}"
+            f"/{port.get('Protocol', '')}"
+            for port in ports
+            for address in port.get("HostIPs") or ("*",)
+        ),
+    }
+
+
+def _current_state(status: Json, now: float) -> str:
+    return f"{capitalized(status.get('State', ''))} {age(status.get('Timestamp', ''), now).lower()}"

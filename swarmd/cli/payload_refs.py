@@ -1,0 +1,38 @@
+"""How the command line finds the secrets and configs that services name."""
+
+import re
+from collections.abc import Mapping, Sequence
+
+from swarmd.cli.client import Client, filters, path
+from swarmd.cli.format.tables import Json
+from swarmd.errors import InvalidArgumentError
+
+_ID = re.compile(r"[0-9a-z]{25}")
+
+
+def name_of(client: Client, kind: str, reference: str) -> str:
+    """The name of a secret or config that was named by its id; anything else as it is."""
+    found = client.find(path(f"{kind}s", reference)) if _ID.fullmatch(reference) else None
+    return str(found["Spec"]["Name"]) if found else reference
+
+
+def named(client: Client, kind: str, names: Sequence[str]) -> dict[str, Json]:
+    """The existing secrets or configs (`kind`) with these names, by name."""
+    if not names:
+        return {}
+    # The only filter that Docker has for both kinds; it finds longer names too.
+    found = client.list(f"/{kind}s", filters({"name": list(names)}))
+    return {item["Spec"]["Name"]: item for item in found if item["Spec"]["Name"] in names}
+
+
+def with_ids(kind: str, references: Sequence[Json], found: Mapping[str, Json]) -> list[Json]:
+    """A service's secrets or configs with the ids of those that `named` found.
+
+    Raises:
+        InvalidArgumentError: one of them does not exist.
+    """
+    noun = kind.capitalize()
+    for reference in references:
+        if reference[f"{noun}Name"] not in found:
+            raise InvalidArgumentError(f"{kind} not found: {reference[f'{noun}Name']}")
+    return [{**item, f"{noun}ID": found[item[f"{noun}Name"]]["ID"]} for item in references]

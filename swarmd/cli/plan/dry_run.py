@@ -1,0 +1,35 @@
+"""`--dry-run`: a command says what it would do, and does none of it."""
+
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Command, Session
+from swarmd.errors import InvalidArgumentError
+
+
+def plannable(command: Command) -> Command:
+    """Add `--dry-run` to a command, and `--json` for machine-readable output of it."""
+    run = command.callback
+    assert run is not None
+
+    def either(session: Session, args: list[str], /, **flags: Any) -> object:
+        is_dry, is_json = flags.pop("dry_run"), flags.pop("json")
+        if not is_dry:
+            if is_json:
+                raise InvalidArgumentError("--json requires --dry-run")
+            return run(session, args, **flags)
+        from swarmd.cli.plan.client import plan  # noqa: PLC0415 - who acts needs none of it
+
+        if "detach" in flags:
+            flags["detach"] = True  # there is nothing to wait for
+        return plan(session, lambda planning: run(planning, args, **flags), is_json=is_json)
+
+    command.callback = either
+    command.params += [
+        click.Option(
+            ["--dry-run"], is_flag=True, help="Show what would change, without changing it"
+        ),
+        click.Option(["--json"], is_flag=True, help="With --dry-run: print it as JSON"),
+    ]
+    return command

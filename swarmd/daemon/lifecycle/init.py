@@ -1,0 +1,221 @@
+"""Founding a swarm: its keys, its first records, and the node that writes them."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Sequence
+
+import msgspec
+
+from swarmd.ca.issue import facts_of_node
+from swarmd.ca.locks import KEY_BYTES, next_lock
+from swarmd.ca.tokens import SECRET_BYTES, new_secret
+from swarmd.daemon.node_runner import READY_S, Life
+from swarmd.defaults import VXLAN_PORT
+from swarmd.dispatcher.control.ipv6_pools import by_family
+from swarmd.dispatcher.control.pools import ingress_subnet, network_length
+from swarmd.errors import SwarmError, UnavailableError
+from swarmd.manager.manager import Manager
+from swarmd.model import node as records
+from swarmd.model.cluster import DEFAULT_ADDR_POOL, Cluster, ClusterSpec, JoinSecrets, Lock
+from swarmd.model.ids import ClusterID, NetworkID, NodeID, RequestID, id_from, id_of
+from swarmd.model.network import IPAMConfig, Network, NetworkSpec
+from swarmd.model.node import Availability, Member, NodeSpec, NodeStatus, Role
+from swarmd.node.node import Node
+from swarmd.overlay.apply import look_at_host
+from swarmd.overlay.host_ranges import host_subnets
+from swarmd.peers.addresses import Addresses
+from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
+from swarmd.peers.sealed_keys import save
+from swarmd.ports import Address, Timestamp
+from swarmd.ports.bundle import Ports
+from swarmd.raft import identity as raft_identity
+from swarmd.raft.seal import KeySealer
+from swarmd.store.entry import FEATURE_LEVEL, Change, PutCluster, PutNetwork, PutNode
+from swarmd.store.sequencer import Write
+from swarmd.wire.swarm import InitRequest
+
+GOSSIP_KEY_BYTES = 32
+
+log = logging.getLogger(__name__)
+
+
+class Founding(msgspec.Struct, frozen=True, kw_only=True):
+    """What `swarm init` asks for."""
+
+    spec: ClusterSpec
+    listen_address: Address
+    advertise_address: Address
+    data_path_address: str = ""
+    data_path_port: int = VXLAN_PORT
+    availability: Availability = Availability.ACTIVE
+    default_addr_pool: tuple[str, ...] = DEFAULT_ADDR_POOL
+    subnet_size: int = 24
+
+
+def found(
+    founding: Founding, ports: Ports, own_root: tuple[str, str] | None = None
+) -> tuple[Identity, Cluster]:
+    """The founder's identity and the cluster record; nothing is written yet.
+
+    Raises InvalidArgumentError if the user's own root (certificate, key) cannot serve.
+    """
+    token = ports.random.token
+    cluster_id, node_id = ClusterID(id_of(token(16))), NodeID(id_of(token(16)))
+    now = ports.clock.wall()
+    crypto = ports.crypto
+    root = crypto.own_root(*own_root, now) if own_root else crypto.new_root(cluster_id, now)
+    cluster = Cluster(
+        id=cluster_id,
+        spec=founding.spec,
+        root_certificate=root[0],
+        root_key=root[1],
+        join_secrets=JoinSecrets(
+            worker=new_secret(token(SECRET_BYTES)), manager=new_secret(token(SECRET_BYTES))
+        ),
+        gossip_keys=(token(GOSSIP_KEY_BYTES),),
+        default_addr_pool=founding.default_addr_pool,
+        subnet_size=founding.subnet_size,
+        data_path_port=founding.data_path_port,
+        feature_level=FEATURE_LEVEL,
+        lock=next_lock(
+            Lock(),
+            is_wanted=founding.spec.encryption_config.auto_lock_managers,
+            is_rotated=False,
+            new_key=token(KEY_BYTES),
+        ),
+    )
+    request, key = ports.crypto.new_request()
+    facts = facts_of_node(node_id, Role.MANAGER, cluster, now)
+    identity = Identity(
+        node_id=node_id,
+        cluster_id=cluster_id,
+        role=Role.MANAGER,
+        certificate=ports.crypto.issue(request, root, facts),
+        key=key,
+        trusted=root[0],
+        listen_address=founding.listen_address,
+        advertise_address=founding.advertise_address,
+        data_path_address=founding.data_path_address,
+        gossip_keys=cluster.gossip_keys,
+        raft_key=token(RAFT_KEY_BYTES),
+        is_founding=True,
+        availability=founding.availability,
+        lock=cluster.lock,
+    )
+    return identity, cluster
+
+
+def genesis(
+    identity: Identity, cluster: Cluster, taken: Collection[str], now: int
+) -> Sequence[Change]:
+    """The first entry of the log: the cluster, its founder, the ingress network.
+
+    The ingress network avoids the host's subnets (`taken`) if the address pool has room.
+    """
+    member = Member(
+        raft_id=identity.raft_id,
+        address=identity.advertise_address,
+        feature_level=FEATURE_LEVEL,
+    )
+    node = records.Node(
+        id=identity.node_id,
+        spec=NodeSpec(labels={}, role=Role.MANAGER, availability=identity.availability),
+        status=NodeStatus(addr=identity.host, since=now),
+        role=Role.MANAGER,
+        member=member,
+        certificate_expires_at=facts_of_node(
+            identity.node_id, Role.MANAGER, cluster, now
+        ).not_after,
+    )
+    pools, _ = by_family(cluster.default_addr_pool)
+    ingress = Network(
+        id=NetworkID(id_from("ingress", cluster.id)),
+        spec=NetworkSpec(
+            name="ingress",
+            labels={},
+            ingress=True,
+            ipam_configs=(IPAMConfig(subnet=ingress_subnet(pools, taken)),),
+        ),
+    )
+    return [PutCluster(record=cluster), PutNode(record=node), PutNetwork(record=ingress)]
+
+
+async def begin(request: InitRequest, addresses: Addresses, life: Life) -> NodeID:
+    """Start the first node of a new swarm, and return once it is the leader.
+
+    Raises InvalidArgumentError or UnavailableError, with no node and no files left.
+    """
+    ipv4, ipv6 = by_family(request.default_addr_pool)
+    pools = ipv4 or DEFAULT_ADDR_POOL
+    founding = Founding(
+        spec=request.spec,
+        listen_address=addresses.listen,
+        advertise_address=addresses.advertise,
+        data_path_address=addresses.data_path,
+        data_path_port=request.data_path_port or VXLAN_PORT,
+        availability=request.availability,
+        default_addr_pool=(*pools, *ipv6),
+        subnet_size=network_length(pools, request.subnet_size or 24),
+    )
+    own_root = (request.root_certificate, request.root_key) if request.root_certificate else None
+    identity, cluster = found(founding, life.ports, own_root)
+    name_servers = life.settings.upstreams().needed
+    subnets = host_subnets(await look_at_host(life.ports.kernel, name_servers))
+    with life.on_trial():
+        try:
+            identity = await _keep(identity, life)
+            node = life.begin(identity)
+            async with asyncio.timeout(READY_S):
+                await _write_genesis(
+                    node, lambda now: genesis(identity, cluster, subnets, now), life
+                )
+            await node.keep_for_good(msgspec.structs.replace(node.identity, is_founding=False))
+        except (TimeoutError, SwarmError, OSError) as error:
+            await life.undo()
+            raise UnavailableError(f"the swarm could not be created: {error}") from error
+        except asyncio.CancelledError:
+            await life.undo()  # the client went away, and was told of no swarm
+            raise
+    return identity.node_id
+
+
+async def _keep(identity: Identity, life: Life) -> Identity:
+    """On the disk, with an empty log; the identity has the log's id from then on."""
+    disk, random = life.ports.disk, life.ports.random
+    await save(identity, life.ports)
+    sealer, raft = KeySealer(life.ports.crypto, identity.raft_key), life.settings.raft
+    raft_id = await disk.run(lambda: raft_identity.bootstrap(disk, sealer, random, raft))
+    return msgspec.structs.replace(identity, raft_id=raft_id)
+
+
+async def _write_genesis(
+    node: Node, first: Callable[[Timestamp], Sequence[Change]], life: Life
+) -> None:
+    manager = await _leading(node, life)
+    await manager.store.write(
+        Write(
+            request_id=RequestID(id_of(life.ports.random.token(16))),
+            principal="init",
+            decide=lambda view, now: () if view.cluster else first(now),
+        )
+    )
+
+
+async def _leading(node: Node, life: Life) -> Manager:
+    def leads() -> bool:
+        life.check_running()
+        manager = node.managing.manager
+        return manager is not None and manager.is_leader()
+
+    await life.until(leads)
+    assert node.managing.manager is not None
+    return node.managing.manager
+
+
+async def await_session(life: Life) -> None:
+    """Wait a limited time for the first node's session, so that it is usable after `init`."""
+    try:
+        async with asyncio.timeout(READY_S):
+            await life.until(life.has_session)
+    except TimeoutError:
+        log.warning("swarm created, but this node is not ready yet")

@@ -1,0 +1,167 @@
+"""Joining a swarm: its managers admit this node, which runs from then on."""
+
+import asyncio
+
+import msgspec
+
+from swarmd.ca.authorize import AccessPolicy, authorize_server
+from swarmd.ca.tokens import JoinToken, check_root, parse_token
+from swarmd.daemon.node_runner import READY_S, Life
+from swarmd.errors import (
+    BadRequestError,
+    NoLeaderError,
+    OutcomeUnknownError,
+    UnavailableError,
+)
+from swarmd.lib.redact import discreet
+from swarmd.manager.ca_server import Issued, JoinCall
+from swarmd.model.node import Availability, Role
+from swarmd.node.node import Node
+from swarmd.peers import methods
+from swarmd.peers.addresses import Addresses, manager_address
+from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
+from swarmd.peers.pool import Links
+from swarmd.peers.sealed_keys import save
+from swarmd.ports import Address, Credentials, Peer
+from swarmd.ports.bundle import Ports
+from swarmd.wire.packed import pack, unpack
+from swarmd.wire.swarm import JoinRequest
+
+JOIN_CALL_S = 15.0
+#: Pause before managers that had no leader are asked again.
+JOIN_AGAIN_S = 0.5
+STILL_JOINING = (
+    "Timeout was reached before node joined. The attempt to join the swarm will continue in the "
+    'background. Use the "docker info" command to see the current swarm status of your node.'
+)
+
+
+class Joining(msgspec.Struct, frozen=True, kw_only=True):
+    """What `swarm join` asks for."""
+
+    remote_addresses: tuple[str, ...]
+    token: str
+    listen_address: Address
+    advertise_address: Address
+    data_path_address: str = ""
+    availability: Availability = Availability.ACTIVE
+
+    def __repr__(self) -> str:
+        return discreet(self, "token")
+
+
+async def begin(request: JoinRequest, addresses: Addresses, life: Life) -> Node:
+    """Join the swarm and start the node.  Raises SwarmError, leaving no node and no files."""
+    asked = Joining(
+        remote_addresses=tuple(map(manager_address, request.remote_addrs)),
+        token=request.join_token,
+        listen_address=addresses.listen,
+        advertise_address=addresses.advertise,
+        data_path_address=addresses.data_path,
+        availability=request.availability,
+    )
+    identity = await join(asked, life.ports)
+    try:
+        await save(identity, life.ports)
+    except OSError as error:
+        await life.undo()
+        raise UnavailableError(f"this node could not join the swarm: {error}") from error
+    return life.begin(identity)
+
+
+async def await_joined(node: Node, life: Life) -> None:
+    """Wait until the new node is active in the swarm.
+
+    Raises UnavailableError.  The join is undone if the node stopped, but not on a timeout.
+    """
+    with life.on_trial():
+        try:
+            async with asyncio.timeout(READY_S):
+                await life.until(lambda: _has_joined(node, life))
+        except TimeoutError:
+            raise UnavailableError(STILL_JOINING) from None
+        except UnavailableError:
+            async with life.changing:
+                if life.node is node:
+                    await life.undo()
+            raise
+
+
+def _has_joined(node: Node, life: Life) -> bool:
+    return life.has_session() and (node.identity.role is Role.WORKER or life.is_manager)
+
+
+async def join(joining: Joining, ports: Ports) -> Identity:
+    """Ask each manager in turn to admit this node, and retry during a leader election.
+
+    The request's key identifies it, so it is safe to repeat after a lost reply.  Raises
+    BadRequestError for an invalid request, and otherwise the last manager's error.
+    """
+    if not joining.remote_addresses:
+        raise BadRequestError("at least 1 RemoteAddr is required to join")
+    if not joining.token:
+        raise BadRequestError("A valid join token is necessary to join this cluster")
+    token = parse_token(joining.token)
+    request, key = ports.crypto.new_request()
+    asked = JoinCall(token=joining.token, request=request, availability=joining.availability)
+    give_up_at = ports.clock.monotonic() + JOIN_CALL_S
+    while True:
+        is_worth_a_retry = False
+        for address in joining.remote_addresses:
+            try:
+                issued = await _ask(address, asked, token, ports)
+            except UnavailableError as unavailable:
+                error = unavailable
+                is_worth_a_retry |= isinstance(error, NoLeaderError | OutcomeUnknownError)
+            else:
+                return _identity(joining, issued, key, ports)
+        if not is_worth_a_retry or ports.clock.monotonic() >= give_up_at:
+            raise error
+        await asyncio.sleep(JOIN_AGAIN_S)
+
+
+async def _ask(address: str, asked: JoinCall, token: JoinToken, ports: Ports) -> Issued:
+    anybody = Links(ports.network, Credentials, _take_anybody)
+    answer = await anybody.call_once(address, methods.ROOT, b"", timeout_s=JOIN_CALL_S)
+    root = answer.decode("ascii", "replace")
+    check_root(token, root)
+    manager = _links_to_manager(root, ports)
+    answer = await manager.call_once(
+        address, methods.JOIN, pack(asked), timeout_s=JOIN_CALL_S, is_write=True
+    )
+    return unpack(answer, Issued)
+
+
+def _take_anybody(_peer: Peer, _address: str, _node_id: str) -> None:
+    """The root is compared with the token, whoever hands it out."""
+
+
+def _links_to_manager(root: str, ports: Ports) -> Links:
+    """To a manager of the swarm that has this root: nobody else is shown the token."""
+
+    def judge(peer: Peer, _address: str, node_id: str) -> None:
+        # The token names the root, not the swarm: a root of the user's own may be that of several.
+        known = AccessPolicy(rules=methods.RULES, cluster_id=peer.cluster_id)
+        authorize_server(peer, known, ports.clock.wall(), node_id=node_id)
+
+    return Links(ports.network, lambda: Credentials(trusted=root), judge)
+
+
+def _identity(joining: Joining, issued: Issued, key: str, ports: Ports) -> Identity:
+    return Identity(
+        node_id=issued.node_id,
+        cluster_id=issued.cluster_id,
+        role=issued.role,
+        certificate=issued.certificate,
+        key=key,
+        trusted=issued.trusted,
+        listen_address=joining.listen_address,
+        advertise_address=joining.advertise_address,
+        data_path_address=joining.data_path_address,
+        managers=issued.managers,
+        gossip_keys=issued.gossip_keys,
+        begun_at=issued.begun_at,
+        raft_key=ports.random.token(RAFT_KEY_BYTES),
+        lock=issued.lock,
+        availability=joining.availability,
+    )

@@ -1,0 +1,92 @@
+"""Leaving a swarm: notifies the other nodes, and removes the swarm's state from this machine."""
+
+import asyncio
+import logging
+
+import msgspec
+
+from swarmd.agent.loop import leave as agent_leave
+from swarmd.daemon.lifecycle.transfer_leadership import hand_over
+from swarmd.daemon.node_runner import Life
+from swarmd.errors import EngineError, SwarmError, UnavailableError
+from swarmd.gossip.keyring import KEY_BYTES
+from swarmd.node.node import Node
+from swarmd.peers import methods
+from swarmd.ports import Seconds
+from swarmd.ports.bundle import Ports
+
+log = logging.getLogger(__name__)
+
+RETIRE_CALL_S: Seconds = 5.0
+
+
+async def leave(life: Life) -> None:
+    """End the node and remove what it made.  Raises UnavailableError if the engine does not answer."""
+    node, ports = life.node or _locked_node(life), life.ports
+    if node is None:
+        return
+    try:
+        await ports.engine.info()
+    except EngineError as error:
+        raise UnavailableError(
+            f"the node's containers cannot be removed: {error}; fix that, then leave again"
+        ) from error
+    if life.locked is None:
+        leader = await _goodbye(node, life)
+        await life.end()
+        await _retire(node, leader)
+    # From here on there is no way back: a node that is half gone would be of no use.
+    try:
+        await _clear_away(node, ports)
+    finally:
+        await life.forget()
+
+
+def _locked_node(life: Life) -> Node | None:
+    """Never run: it knows what the swarm has made on this machine, and nobody lets it in."""
+    if life.locked is None:
+        return None
+    stand_in = msgspec.structs.replace(life.locked, gossip_keys=(bytes(KEY_BYTES),))
+    return Node(stand_in, life.ports, life.settings, life.hooks)
+
+
+async def _clear_away(node: Node, ports: Ports) -> None:
+    """Containers and networks of the swarm that was left; what resists is told to the operator."""
+    cluster_id = node.identity.cluster_id
+    try:
+        await agent_leave(ports.engine, ports.disk, ports.memory_files, cluster_id)
+    except (EngineError, OSError) as error:
+        log.error(  # noqa: TRY400  no trace needed
+            "could not remove some containers or networks of the swarm that this node left",
+            extra={"reason": error},
+        )
+    await node.planes.remove()
+
+
+async def _goodbye(node: Node, life: Life) -> str:
+    """Let others lead and know; the address of the leader, empty if none is known."""
+    try:
+        async with asyncio.timeout(RETIRE_CALL_S):
+            manager = node.managing.manager
+            if manager is not None and manager.is_leader():
+                if len(manager.raft.status().members) < 2:
+                    return ""
+                await hand_over(life)
+            await node.goodbye()
+            return manager.leader_address() if manager is not None else node.following.leader
+    except (TimeoutError, SwarmError, ConnectionError) as error:
+        log.info(
+            "leaving although the other nodes could not be notified first",
+            extra={"reason": str(error)},
+        )
+    return ""
+
+
+async def _retire(node: Node, leader: str) -> None:
+    """Tell the leader that this node runs no more; best effort, the leader finds out anyway."""
+    if not leader:
+        return
+    try:
+        await node.links.call_once(leader, methods.RETIRE, b"", timeout_s=RETIRE_CALL_S)
+    except (SwarmError, ConnectionError) as error:
+        log.info("could not tell the leader that this node left", extra={"reason": str(error)})

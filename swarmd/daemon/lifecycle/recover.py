@@ -1,0 +1,134 @@
+"""`swarm init --force-new-cluster`: one manager continues after the others are lost.
+
+The node restarts under its own identity, so its containers keep running.  Once that identity is on
+disk, the recovery cannot be undone: a daemon that stops midway resumes it (`manager.role_watcher`).
+"""
+
+import asyncio
+
+from swarmd.daemon.node_runner import READY_S, Life
+from swarmd.defaults import LISTEN_ADDRESS
+from swarmd.errors import BadRequestError, NotManagerError, SwarmError, UnavailableError
+from swarmd.manager.manager import Manager
+from swarmd.manager.recovery import alone
+from swarmd.manager.role_watcher import go_on_alone
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Role
+from swarmd.node.node import Node
+from swarmd.peers.addresses import interfaces, resolve
+from swarmd.peers.identity import Identity
+from swarmd.peers.sealed_keys import save
+from swarmd.ports import Seconds
+from swarmd.ports.bundle import Ports
+from swarmd.wire.errors import IS_REMOVED, IS_STARTING, IS_WORKER, NOT_LOST
+from swarmd.wire.swarm import InitRequest
+
+#: Long enough to detect a host that lost power, and to finish an election.
+LOST_S: Seconds = 12.0
+LOOK_S: Seconds = 0.25
+
+_NO_VOTE = (
+    "this manager had not caught up with the others when they were lost: run this on another one, or "
+    "restore a backup"
+)
+_GOES_ON = (
+    "the swarm is being recovered, and this manager is still reading its log. Recovery continues "
+    'in the background: "docker node ls" answers when it is done'
+)
+
+
+async def begin(request: InitRequest, life: Life) -> NodeID:
+    """Recover the swarm, and return once this node is its leader and only manager.
+
+    Raises NotManagerError, BadRequestError or UnavailableError without changing the swarm.  Also
+    raises UnavailableError if the recovery times out.
+    """
+    node = life.node
+    assert node is not None
+    manager = _manager_of(node)
+    await _check_lost(manager)
+    if node.agent.is_removed:
+        # It hears no leader, but the swarm has one.  The workers would follow its older state.
+        raise BadRequestError(IS_REMOVED)
+    before = await _placed(node.identity, request, life.ports)
+    # A host without a battery may have yet to learn the time: what its records say was before.
+    identity = alone(before, max(life.ports.clock.wall(), manager.store.now()))
+    with life.on_trial():
+        await _start(before, identity, life)
+        try:
+            async with asyncio.timeout(READY_S):
+                await life.until(lambda: has_begun(life))
+        except TimeoutError:
+            raise UnavailableError(_GOES_ON) from None
+    return identity.node_id
+
+
+def _manager_of(node: Node) -> Manager:
+    if node.identity.role is Role.WORKER:
+        raise NotManagerError(IS_WORKER)
+    if node.managing.manager is None:
+        raise NotManagerError(IS_STARTING)
+    return node.managing.manager
+
+
+async def _check_lost(manager: Manager) -> None:
+    """Raises BadRequestError if others would lead on beside this manager."""
+    if not manager.raft.status().is_voter:
+        raise UnavailableError(_NO_VOTE)
+    try:
+        async with asyncio.timeout(LOST_S):
+            while not _is_lost(manager):  # noqa: ASYNC110  links end without a word
+                await asyncio.sleep(LOOK_S)
+    except TimeoutError:
+        raise BadRequestError(NOT_LOST) from None
+
+
+def _is_lost(manager: Manager) -> bool:
+    """Whether this manager has no others, or hears no leader and too few to elect one with."""
+    voters = [member for member in manager.raft.status().members if member.is_voter]
+    answering = sum(member.is_connected for member in voters)
+    return len(voters) == 1 or (not manager.raft.hears_leader and 2 * answering <= len(voters))
+
+
+async def _placed(identity: Identity, request: InitRequest, ports: Ports) -> Identity:
+    """At the addresses that were asked for; those that were not stay.  Raises BadRequestError."""
+    is_listen_given = request.listen_addr not in ("", LISTEN_ADDRESS)
+    if not is_listen_given and not request.advertise_addr:
+        return identity
+    system = interfaces(await ports.kernel.list_links())
+    listen, advertise = resolve(
+        request.listen_addr if is_listen_given else identity.listen_address,
+        request.advertise_addr or identity.advertise_address,
+        "",
+        system,
+    )
+    return identity.at(listen, advertise)
+
+
+async def _start(before: Identity, identity: Identity, life: Life) -> None:
+    """End the node, and run it as the only manager.  Raises UnavailableError with all as it was."""
+    try:
+        await life.end()
+        await save(identity, life.ports)
+        await go_on_alone(identity, life.ports, life.settings.raft)
+    except (SwarmError, OSError) as error:
+        life.begin(before).keep(before)
+        raise UnavailableError(f"the swarm could not be recovered: {error}") from error
+    except asyncio.CancelledError:
+        # The client went away.  How far it came is not known, so it goes on.
+        life.begin(identity).keep(identity)
+        raise
+    life.begin(identity)
+
+
+def has_begun(life: Life) -> bool:
+    """Whether this manager is the leader and the recovery is recorded.
+
+    Raises UnavailableError if the node has stopped.
+    """
+    life.check_running()
+    node = life.node
+    assert node is not None
+    manager = node.managing.manager
+    is_leader = manager is not None and manager.is_leader()
+    return is_leader and not node.identity.is_beginning_anew

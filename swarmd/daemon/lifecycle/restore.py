@@ -1,0 +1,121 @@
+"""Restores a swarm from a backup, on a host that is not in a swarm.
+
+The root of trust stays the same, so surviving nodes recognise their swarm when they get its address
+(`manager.announce_leader`).  A host that runs containers of the swarm keeps its node id and adopts them.  Any
+other host becomes a new node.
+"""
+
+import asyncio
+
+import msgspec
+
+from swarmd.ca.issue import facts_of_node
+from swarmd.daemon.lifecycle.recover import has_begun
+from swarmd.daemon.node_runner import READY_S, Life
+from swarmd.errors import BadRequestError, SwarmError, UnavailableError, WireError
+from swarmd.manager.recovery import alone, first_term, own_address
+from swarmd.manager.signer import Issuing
+from swarmd.model.cluster import Cluster
+from swarmd.model.ids import NodeID, id_of
+from swarmd.model.labels import NODE_ID_LABEL
+from swarmd.model.node import Role
+from swarmd.peers.addresses import Addresses
+from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
+from swarmd.peers.sealed_keys import save
+from swarmd.ports import Credentials, Engine, Timestamp
+from swarmd.ports.bundle import Ports
+from swarmd.raft.journalfile import NoSpaceError
+from swarmd.raft.recovery import begin_with
+from swarmd.raft.seal import KeySealer
+from swarmd.raft.storage import Storage
+from swarmd.store.apply import restore
+from swarmd.store.view import View
+from swarmd.wire.backup import State
+from swarmd.wire.container import CLUSTER_LABEL
+
+
+async def begin(state: State, addresses: Addresses, life: Life) -> NodeID:
+    """Restore the backup, and return once this node is the leader and only manager.
+
+    Raises BadRequestError for a state that this version cannot read, and UnavailableError, with no
+    node and no files left.
+    """
+    try:
+        view = restore(state.slices)
+    except WireError as error:
+        raise BadRequestError(f"this backup cannot be read: {error}") from error
+    if view.cluster is None:
+        raise BadRequestError("this backup holds no swarm")
+    node_id = await _node_here(life.ports.engine, view.cluster, view)
+    node_id = node_id or _new_id(life.ports)
+    # A host without a battery may have yet to learn the time: what the backup says was before.
+    now = max(life.ports.clock.wall(), view.time)
+    identity = await _identity(node_id, view.cluster, addresses, life.ports, now)
+    with life.on_trial():
+        try:
+            life.begin(await _keep(identity, state, life))
+            async with asyncio.timeout(READY_S):
+                await life.until(lambda: has_begun(life))
+            node = life.node
+            assert node is not None
+            await node.keep_for_good(msgspec.structs.replace(node.identity, is_founding=False))
+        except (TimeoutError, SwarmError, OSError, NoSpaceError) as error:
+            await life.undo()
+            reason = str(error) or "it took too long"
+            raise UnavailableError(f"the swarm could not be restored: {reason}") from error
+        except asyncio.CancelledError:
+            await life.undo()  # the client went away, and was told of no swarm
+            raise
+    return identity.node_id
+
+
+def _new_id(ports: Ports) -> NodeID:
+    return NodeID(id_of(ports.random.token(16)))
+
+
+async def _node_here(engine: Engine, cluster: Cluster, view: View) -> NodeID | None:
+    """The node whose containers are on this host; None if there are none.  Raises EngineError."""
+    for container_id in await engine.list_containers(f"{CLUSTER_LABEL}={cluster.id}"):
+        container = await engine.inspect_container(container_id)
+        node_id = container.labels.get(NODE_ID_LABEL, "") if container else ""
+        if view.node(node_id) is not None:
+            return NodeID(node_id)
+    return None
+
+
+async def _identity(
+    node_id: NodeID, cluster: Cluster, addresses: Addresses, ports: Ports, now: Timestamp
+) -> Identity:
+    request, key = ports.crypto.new_request()
+    identity = Identity(
+        node_id=node_id,
+        cluster_id=cluster.id,
+        role=Role.MANAGER,
+        certificate=await Issuing(ports, Credentials).issue(
+            request, facts_of_node(node_id, Role.MANAGER, cluster, now), cluster
+        ),
+        key=key,
+        trusted=cluster.trusted,
+        listen_address=addresses.listen,
+        advertise_address=addresses.advertise,
+        data_path_address=addresses.data_path,
+        gossip_keys=cluster.gossip_keys,
+        raft_key=ports.random.token(RAFT_KEY_BYTES),
+        begun_at=cluster.begun_at,
+        is_founding=True,
+        lock=cluster.lock,
+    )
+    return alone(identity, now)
+
+
+async def _keep(identity: Identity, state: State, life: Life) -> Identity:
+    """On the disk, with the state; the identity has the log's id from then on."""
+    ports = life.ports
+    await save(identity, ports)
+    sealer = KeySealer(ports.crypto, identity.raft_key)
+    storage = Storage(ports.disk, sealer, ports.random, life.settings.raft)
+    raft_id = await begin_with(
+        state.slices, state.index, first_term(identity), ports.disk, storage, ports.random
+    )
+    identity = msgspec.structs.replace(identity, raft_id=raft_id)
+    return msgspec.structs.replace(identity, managers=(own_address(identity),))

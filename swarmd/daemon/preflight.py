@@ -1,0 +1,133 @@
+"""Checks before a daemon changes anything: its engine answers, and its ports are free.
+
+A failed check changes nothing, so systemd can restart the daemon until the checks pass.  If the
+engine goes away later, the agent waits for it.
+"""
+
+import asyncio
+import errno
+import logging
+from collections.abc import Callable
+
+from swarmd.errors import BadRequestError, EngineError, StateError, UnavailableError
+from swarmd.peers.addresses import (
+    Addresses,
+    cards,
+    gossip_address,
+    interfaces,
+    on_the_way,
+    resolve,
+    resolve_data_path,
+)
+from swarmd.ports import (
+    Address,
+    Connection,
+    Credentials,
+    Engine,
+    EngineInfo,
+    Network,
+    Seconds,
+)
+from swarmd.ports.bundle import Ports
+from swarmd.wire.swarm import InitRequest, JoinRequest
+
+log = logging.getLogger(__name__)
+
+#: A dockerd that starts together with swarmd answers within this on an idle machine; on a busier one
+#: swarmd is started again.
+ENGINE_S: Seconds = 6.0
+AGAIN_S: Seconds = 0.5
+
+SWARM_MODE = (
+    "the engine beside swarmd is itself in swarm mode: run `docker swarm leave` on the engine's own "
+    "socket, or give swarmd another engine. Before you leave, `swarmd import --swarm` on a manager "
+    "saves the services as a stack file"
+)
+
+
+async def reach(engine: Engine) -> EngineInfo:
+    """Wait for the engine and return its info.  Raises StateError on a timeout."""
+    reason = f"the engine did not answer within {ENGINE_S:g} s"
+    try:
+        async with asyncio.timeout(ENGINE_S):
+            while True:
+                try:
+                    return await engine.info()
+                except EngineError as error:
+                    if str(error) != reason:
+                        log.warning(
+                            "could not reach the engine, trying again",
+                            extra={"reason": error, "tried_for_s": ENGINE_S},
+                        )
+                    reason = str(error)
+                await asyncio.sleep(AGAIN_S)
+    except TimeoutError:
+        raise StateError(
+            f"{reason}: start or repair the engine, or name another one with --engine"
+        ) from None
+
+
+def is_in_swarm_mode(info: EngineInfo) -> bool:
+    """Whether the engine has a swarm of its own, or has begun to join one."""
+    return info.swarm_state not in ("inactive", "")
+
+
+async def check_ports(
+    network: Network, listen: Address, credentials: Callable[[], Credentials]
+) -> None:
+    """Check that the node's two ports can be bound.  Raises StateError naming the busy one."""
+    gossip = gossip_address(listen)
+    try:
+        (await network.listen(listen, credentials, _hang_up)).close()
+    except OSError as error:
+        raise StateError(_taken("TCP", listen, error)) from error
+    try:
+        (await network.open_datagrams(gossip, lambda _data, _origin: None)).close()
+    except OSError as error:
+        raise StateError(_taken("UDP", gossip, error)) from error
+
+
+async def _hang_up(connection: Connection) -> None:
+    connection.close()
+
+
+def _taken(protocol: str, address: Address, error: OSError) -> str:
+    if error.errno == errno.EADDRNOTAVAIL:
+        return (
+            f"cannot listen on {address}: this machine does not have the address; choose one that "
+            "`ip address` shows, or, if the machine's address has changed, leave the swarm and "
+            "join again"
+        )
+    return (
+        f"cannot listen on {protocol} {address} for the swarm's other nodes: {error}; stop the "
+        "program that uses the port, or, if this machine's address has changed, leave the swarm "
+        "and join again"
+    )
+
+
+async def prepare(
+    asked: InitRequest | JoinRequest, ports: Ports, default_advertise: str
+) -> Addresses:
+    """Check the engine and the ports for a new node, and return the node's addresses.
+
+    An existing node waits for its engine instead.  Raises UnavailableError or BadRequestError.
+    """
+    try:
+        info = await ports.engine.info()
+    except EngineError as error:
+        raise UnavailableError(f"the node needs its engine: {error}") from error
+    if is_in_swarm_mode(info):
+        raise BadRequestError(SWARM_MODE)
+    links = await ports.kernel.list_links()
+    system, first = interfaces(links), cards(links)
+    if isinstance(asked, JoinRequest):
+        first = on_the_way(asked.remote_addrs, ports.network) or first
+    listen, advertise = resolve(
+        asked.listen_addr, asked.advertise_addr, default_advertise, system, first
+    )
+    data_path = resolve_data_path(asked.data_path_addr, system)
+    try:
+        await check_ports(ports.network, listen, Credentials)
+    except StateError as error:
+        raise UnavailableError(str(error)) from error
+    return Addresses(listen=listen, advertise=advertise, data_path=data_path)

@@ -1,0 +1,127 @@
+"""A core that removes dead backends from the data plane that the leader sent.
+
+Three sources can remove backends: gossip reports a node dead, a node withdraws its own tasks, or
+the local agent sees a container exit.  Only the leader adds backends.  So if a message is late or
+lost, the leader's next plane corrects the result.
+
+Backends on nodes that are unreachable over the overlay are skipped if others exist.  A service
+never loses all backends that way, because a probe may be wrong.  The same holds for a node whose daemon
+announced its stop: its containers run on, but it could not withdraw one that exits.
+"""
+
+from collections.abc import Collection, Iterable
+
+from swarmd.dataplane.filtered_plane import Fault, Sifting
+from swarmd.model.dataplane import Backend, DataPlane, Endpoint
+from swarmd.model.dataplane_diff import differing
+from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID
+
+#: A node may withdraw a task before a plane names it.  So many of those are kept for each node.
+_MOST_UNKNOWN = 4096
+
+
+class Serving:
+    """One node's newest data plane, and which of its backends no longer serve."""
+
+    def __init__(self, node_id: NodeID) -> None:
+        self._node_id = node_id
+        #: as the leader sent it; None before the first
+        self.told: DataPlane | None = None
+        self._dead: set[NodeID] = set()
+        #: those whose daemon announced its stop
+        self._left: set[NodeID] = set()
+        #: by `overlay.reachability`: for encrypted networks (True), and for the others
+        self._unreached: dict[bool, frozenset[NodeID]] = {False: frozenset(), True: frozenset()}
+        self._encrypted: set[NetworkID] = set()
+        #: tasks of this node that traffic may go to; None until the agent has looked
+        self._here: frozenset[TaskID] | None = None
+        #: (node, task of it that serves no more), by the node's own word
+        self._withdrawn: set[tuple[NodeID, TaskID]] = set()
+        #: by node and task
+        self._endpoints: dict[tuple[NodeID, TaskID], dict[NetworkID, Endpoint]] = {}
+        self._sifting = Sifting(self._fault_of)
+
+    def take(self, plane: DataPlane) -> None:
+        """Store the newest data plane from the leader."""
+        before, self.told = self.told or DataPlane(), plane
+        self._encrypted = {network.id for network in plane.networks if network.is_encrypted}
+        old, new = ({n.id: n.endpoints for n in one.networks} for one in (before, plane))
+        for network_id in old | new:
+            gone, come = differing(old.get(network_id, ()), new.get(network_id, ()))
+            self._index(network_id, gone, come)
+        # Once it has no endpoint any more, no plane will name it again.
+        ended = {key for key in self._withdrawn if key not in self._endpoints}
+        self._withdrawn -= ended
+        self._sifting.take(plane)
+        self._sifting.judge(task_id for _, task_id in ended)
+
+    def addresses(self, node_id: NodeID, task_id: TaskID) -> dict[str, NetworkID]:
+        """The addresses of a task and their networks; none unless it runs on `node_id`."""
+        endpoints = self._endpoints.get((node_id, task_id), {})
+        return {address: i for i, endpoint in endpoints.items() for address in endpoint.addresses}
+
+    def serve(self, task_ids: Collection[TaskID]) -> tuple[TaskID, ...]:
+        """Set which local tasks serve, and return those that stopped serving."""
+        before, self._here = self._here, frozenset(task_ids)
+        if before is None:
+            self._sifting.judge()
+            return ()
+        self._sifting.judge(before ^ self._here)
+        return tuple(sorted(before - self._here))
+
+    def withdraw(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
+        """Record that these tasks no longer serve.  A node can withdraw only its own tasks."""
+        known = self._endpoints
+        own = {task_id for task_id in task_ids if (node_id, task_id) in known}
+        room = _MOST_UNKNOWN - sum(k[0] == node_id and k not in known for k in self._withdrawn)
+        own.update([i for i in task_ids if i not in own and len(i) <= ID_LENGTH][:room])
+        self._withdrawn.update((node_id, task_id) for task_id in own)
+        self._sifting.judge(own)
+
+    def live(self, node_id: NodeID, *, is_alive: bool) -> None:
+        """Record gossip's report that a node is alive or dead."""
+        if is_alive is (node_id in self._dead):
+            self._dead ^= {node_id}
+            self._sifting.judge()
+
+    def leave(self, node_id: NodeID, *, has_left: bool) -> None:
+        """Record whether gossip reports that a node's daemon announced its stop."""
+        if has_left is not (node_id in self._left):
+            self._left ^= {node_id}
+            self._sifting.judge()
+
+    def reach_all_but(self, node_ids: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
+        """Set the nodes with which this node cannot exchange traffic in networks of this kind."""
+        self._unreached[is_encrypted] = node_ids
+        self._sifting.judge()
+
+    def plane(self) -> DataPlane | None:
+        """The data plane without dead backends; None before the first one arrives.
+
+        If no backend is dead, this is the same object that `take` received.
+        """
+        return None if self.told is None else self._sifting.plane()
+
+    def _index(
+        self, network_id: NetworkID, gone: Iterable[Endpoint], come: Iterable[Endpoint]
+    ) -> None:
+        """Update the tasks' endpoints in one network; the nodes' own are left out."""
+        for key in ((one.node_id, one.task_id) for one in gone if one.task_id):
+            del self._endpoints[key][network_id]
+            if not self._endpoints[key]:
+                del self._endpoints[key]
+        for one in come:
+            if one.task_id:
+                self._endpoints.setdefault((one.node_id, one.task_id), {})[network_id] = one
+
+    def _fault_of(self, network_id: NetworkID, backend: Backend) -> Fault | None:
+        if self._is_gone(backend):
+            return Fault.GONE
+        is_unreached = backend.node_id in self._unreached[network_id in self._encrypted]
+        return Fault.UNREACHED if is_unreached or backend.node_id in self._left else None
+
+    def _is_gone(self, backend: Backend) -> bool:
+        if backend.node_id == self._node_id and not backend.is_plain:
+            return self._here is not None and backend.task_id not in self._here
+        is_withdrawn = (backend.node_id, backend.task_id) in self._withdrawn
+        return is_withdrawn or (backend.node_id in self._dead and backend.node_id not in self._left)

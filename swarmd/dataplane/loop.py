@@ -1,0 +1,436 @@
+"""Receives this node's data plane, removes dead backends, and passes it to the network loops.
+
+The store and the sessions decide which endpoints exist; gossip can only remove backends.  While no
+leader answers, the node keeps its last data plane.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Collection, Iterable, Sequence
+from functools import partial
+
+import msgspec
+
+from swarmd.agent.node_local import LocalNetworks
+from swarmd.agent.presence import LocalContainer
+from swarmd.autoscale.wake import Waking
+from swarmd.dataplane.backend_filter import Serving
+from swarmd.dataplane.standalone import PlainLoop, PlainPorts
+from swarmd.dataplane.stream import PlaneStream
+from swarmd.dataplane.withdrawal_delivery import Delivery
+from swarmd.dataplane.withdrawals import TOLD_S, Withdrawals, Withdrawn
+from swarmd.defaults import VXLAN_PORT
+from swarmd.dns.server import Resolver
+from swarmd.dns.upstreams import Upstreams
+from swarmd.errors import EngineError, UnavailableError
+from swarmd.ingress.balance import ipv4
+from swarmd.ingress.firewall import is_ours
+from swarmd.ingress.loop import MeshLoop
+from swarmd.ingress.loop import leave as leave_mesh
+from swarmd.ingress.virtual_ips.counters import ContainerCounts
+from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
+from swarmd.ingress.virtual_ips.loop import VipLoop
+from swarmd.lib.repairs import Kept, Upkeep
+from swarmd.model.assignment import SessionMessage
+from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork, PlaneNode
+from swarmd.model.devices import BRIDGE_PREFIX, VXLAN_PREFIX
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.segments import split
+from swarmd.model.spec import ContainerSpec
+from swarmd.model.task import Task
+from swarmd.overlay.apply import leave as leave_overlay
+from swarmd.overlay.loop import OverlayLoop
+from swarmd.overlay.prober import WayLoop
+from swarmd.overlay.routing import RouteLoop
+from swarmd.peers.pool import Links
+from swarmd.ports import Peer
+from swarmd.ports.bundle import Ports
+from swarmd.wire.packed import unpack
+from swarmd.wire.task_networks import TaskNetworks
+
+log = logging.getLogger(__name__)
+
+#: When a backend leaves, UDP flows that stay idle for this long are moved explicitly.
+SILENT_S = 0.2
+
+
+class DataPlanes:
+    """Owns the overlay's, the mesh's and the resolver's loops."""
+
+    def __init__(
+        self,
+        ports: Ports,
+        links: Links,
+        node_id: NodeID,
+        upstreams: Callable[[], Upstreams],
+        delivery: Delivery,
+        on_host: Callable[[], None],
+    ) -> None:
+        self._ports, self._links = ports, links
+        self._upkeep = Upkeep()
+        self._mesh = MeshLoop(ports.kernel, upkeep=self._upkeep)
+        self._overlay = OverlayLoop(
+            ports.engine,
+            ports.kernel,
+            on_made=self._mesh.look,
+            on_host=on_host,
+            name_servers=lambda: upstreams().needed,
+            upkeep=self._upkeep,
+            guarded=self._mesh.guarded,
+        )
+        self.connection_counts = self._mesh.connection_counts
+        self.tunnel = self._overlay.tunnel
+        self._ipv6_nat = IPv6Nat(ports.kernel, self._tell)
+        self._vips = VipLoop(ports.kernel, upkeep=self._upkeep, ipv6_nat=self._ipv6_nat)
+        self.container_counts = ContainerCounts(ports.kernel, ports.clock, self._vips.counting_pids)
+        self._waking = Waking(links, self.connection_counts, self.container_counts.connections)
+        self._routes = RouteLoop(ports.kernel)
+        self._resolver = Resolver(
+            self._connected,
+            listen=ports.resolver_sockets,
+            servers=lambda: upstreams().servers,
+        )
+        known = ports.standby.take() if ports.standby else None
+        if known and known.plane.node_id == node_id:
+            self._resolver.resume(known)
+        self._ways = WayLoop(ports.probe, self._on_ways)
+        self._tunnel_ways = WayLoop(
+            ports.probe, partial(self._on_ways, is_encrypted=True), is_encrypted=True
+        )
+        self._upstreams = upstreams
+        self._serving = Serving(node_id)
+        #: processes of this node's containers
+        self._pids: frozenset[int] = frozenset()
+        self._delivery = delivery
+        self._withdrawals = Withdrawals(delivery.tell)
+        #: set once a leader has told what is to be
+        self._is_told = asyncio.Event()
+        self._tasks: Sequence[LocalTask] = ()
+        self.local = LocalNetworks(ports.engine)
+        #: tasks whose engine asks name servers of the user's
+        self._with_own_servers: frozenset[TaskID] = frozenset()
+        self.plain = PlainLoop(
+            PlainPorts(
+                engine=ports.engine,
+                kernel=ports.kernel,
+                random=ports.random,
+                links=links,
+                attach=self._endpoints,
+                local=self.local,
+            ),
+            on_tasks=self._follow_containers,
+            on_needed=self._run_plain,
+        )
+        #: where the loop of plain containers is to run; None once it does
+        self._group_for_plain: asyncio.TaskGroup | None = None
+        #: the same for the loop that polls the mailbox
+        self._group_for_mailbox: asyncio.TaskGroup | None = None
+        self._stream = PlaneStream(links, self._take, self._upkeep, ports.random.uniform)
+
+    # ---- the loops
+
+    async def run(self) -> None:
+        """Run the data plane's loops until cancelled.  Interfaces and rules stay in place."""
+        async with asyncio.TaskGroup() as group:
+            self._group_for_plain = self._group_for_mailbox = group
+            for name, run in (
+                ("overlay", self._overlay.run),
+                ("node-local networks", self.local.run),
+                ("ways", self._ways.run),
+                ("encrypted ways", self._tunnel_ways.run),
+                ("mesh", self._mesh.run),
+                ("relay", self._mesh.relaying.run),
+                ("vips", self._vips.run),
+                ("routes", self._routes.run),
+                ("resolver", self._resolver.run),
+                ("plane", self._stream.run),
+                ("withdrawals", self._withdrawals.run),
+                ("waking", self._waking.run),
+                ("link changes", self._watch_links),
+                ("rule changes", self._watch_rules),
+            ):
+                group.create_task(self._ports.supervise(name, run))
+
+    def _run_plain(self) -> None:
+        """Only on demand: most nodes have no network that plain containers may join."""
+        group, self._group_for_plain = self._group_for_plain, None
+        if group is not None:
+            group.create_task(self._ports.supervise("plain containers", self.plain.run))
+
+    def _poll_if_behind_nat(self, node_id: NodeID) -> None:
+        group = self._group_for_mailbox
+        if group is not None and self._delivery.is_behind_nat(self.node(node_id)):
+            self._group_for_mailbox = None
+            poll = partial(self._delivery.poll, self._withdraw)
+            group.create_task(self._ports.supervise("mailbox", poll))
+
+    def _take(self, plane: DataPlane) -> None:
+        """The leader's newest."""
+        self._serving.take(plane)
+        self._poll_if_behind_nat(plane.node_id)
+        bridges = split(plane)
+        self._ways.follow(bridges)
+        self._tunnel_ways.follow(bridges)
+        self._waking.follow(plane)
+        self._is_told.set()
+        self._tell()
+
+    async def _watch_links(self) -> None:
+        """A bridge or tunnel that somebody deletes is made anew at once."""
+        async with contextlib.aclosing(self._ports.kernel.links_gone()) as names:
+            async for name in names:
+                if not name or name.startswith((BRIDGE_PREFIX, VXLAN_PREFIX)):
+                    self.look()
+
+    async def _watch_rules(self) -> None:
+        """Rules of the mesh that somebody takes away, or puts his own behind, are mended at once."""
+        async with contextlib.aclosing(self._ports.kernel.rules_touched()) as places:
+            async for table, chain in places:
+                if is_ours(table, chain):
+                    self._mesh.look()
+
+    def _tell(self) -> None:
+        plane = self._serving.plane()
+        if plane is None:
+            return
+        # Forwarding entries before the names and maps that send traffic there.
+        bridges = split(plane)
+        self._overlay.follow(bridges)
+        self._mesh.follow(bridges)
+        self._routes.follow(plane)
+        self._vips.follow(plane)
+        self._resolver.follow(self._ipv6_nat.usable(plane))
+        self.plain.follow(plane)
+
+    async def _connected(self, task_id: TaskID) -> None:
+        """Wait until a container can reach the addresses that the resolver gives it."""
+        await self._vips.written(task_id)
+        await self._routes.written(task_id)
+
+    async def hand_over_names(self) -> None:
+        """Have another process answer the containers' queries, because the daemon stops."""
+        if self._ports.standby and (known := self._resolver.known):
+            try:
+                await self._ports.standby.start(known)
+            except OSError as error:
+                extra = {"reason": str(error)}
+                log.warning("service names do not resolve here until swarmd is back", extra=extra)
+
+    async def remove(self) -> None:
+        """Remove the swarm's networks and rules once the node left and its containers are gone."""
+        try:
+            await self._vips.clear(self.plain.tasks)
+            await self.plain.remove()
+            try:
+                await leave_overlay(self._ports.engine, self._ports.kernel)
+            finally:
+                await leave_mesh(self._ports.kernel)
+            await self.tunnel.remove()
+        except (EngineError, OSError) as error:
+            log.warning(
+                "could not remove the swarm's networks and rules", extra={"reason": str(error)}
+            )
+
+    # ---- between nodes
+
+    async def withdrawn(self, peer: Peer, payload: bytes) -> bytes:
+        """Handle a peer's `Withdrawn`; reply once this node no longer routes to those tasks."""
+        await self._withdraw(NodeID(peer.node_id), unpack(payload, Withdrawn))
+        return b""
+
+    async def _withdraw(self, node_id: NodeID, withdrawn: Withdrawn) -> None:
+        task_ids = dict.fromkeys(withdrawn.task_ids)
+        self._serving.withdraw(node_id, task_ids)
+        self._tell()
+        try:
+            async with asyncio.timeout(TOLD_S):
+                await self._lead_away(node_id, task_ids)
+        except TimeoutError:
+            raise UnavailableError("the tables are not written yet") from None
+
+    async def _lead_away(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
+        """Returns when nothing here leads to these tasks of a node, which serve no more."""
+        await self._settled()
+        # Sockets that go on sending leave them by themselves meanwhile.
+        await asyncio.sleep(SILENT_S)
+        addresses: dict[str, NetworkID] = {}
+        for task_id in task_ids:
+            addresses |= self._serving.addresses(node_id, task_id)
+        await self._mesh.lead_silent(ipv4(addresses))
+        await self._vips.lead_silent(addresses, frozenset(addresses.values()))
+        await self._mesh.forget_closed(addresses)
+
+    async def _settled(self) -> None:
+        # A daemon that has just begun has yet to look at what the one before it left in the kernel.
+        await self._is_told.wait()
+        await self._mesh.settled()
+        await self._vips.settled()
+
+    @property
+    def networks(self) -> Sequence[PlaneNetwork]:
+        """The networks that the leader sent this node, and its node-local networks."""
+        plane = self._serving.plane()
+        return (*(() if plane is None else plane.networks), *self.local.networks)
+
+    def node(self, node_id: NodeID) -> PlaneNode | None:
+        """A node as the leader described it."""
+        return next((n for n in (self._serving.told or DataPlane()).nodes if n.id == node_id), None)
+
+    @property
+    def service_names(self) -> dict[ServiceID, str]:
+        """The names of the services in this node's networks."""
+        return {one.id: one.name for one in (self._serving.told or DataPlane()).services}
+
+    @property
+    def name_servers(self) -> tuple[str, ...]:
+        """The upstream servers that the resolver asks for names outside the cluster."""
+        return self._upstreams().servers
+
+    async def overlay_port(self) -> int:
+        """The swarm's VXLAN port.  A node that has just joined waits briefly to learn it."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(TOLD_S):
+                await self._is_told.wait()
+        told = self._serving.told
+        return VXLAN_PORT if told is None else told.vxlan_port
+
+    @property
+    def host_subnets(self) -> tuple[str, ...]:
+        """The subnets that the host reaches without the swarm, as of the last check."""
+        return self._overlay.host_subnets
+
+    @property
+    def host_addresses(self) -> tuple[str, ...]:
+        """The addresses from which the host may connect to others, as of the last check."""
+        return self._overlay.host_addresses
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The data plane's warnings for users of this node."""
+        loops = (self._mesh, self._overlay, self._ways, self._tunnel_ways, self._resolver)
+        known = [warning for one in (*loops, self._ipv6_nat) for warning in one.warnings]
+        return self._upkeep.warnings(known)
+
+    @property
+    def kept(self) -> Kept:
+        """Recent repairs of the node's networks, and the problems that could not be repaired."""
+        return self._upkeep.kept(asyncio.get_running_loop().time())
+
+    # ---- what the node tells it
+
+    def look(self) -> None:
+        """Check the node's networks again, as after an engine restart or the loss of a bridge."""
+        self._overlay.look()
+        self.local.look()
+        self._mesh.look()
+        self.plain.look_anew()
+
+    def on_session(self, leader: str, message: SessionMessage) -> None:
+        """Use the agent's current session with `leader` for the data plane too."""
+        self._waking.leader = leader
+        session = (leader, message.session_id)
+        if self._stream.on_session(session):
+            self.plain.on_session(session)
+
+    def on_local(self, containers: tuple[LocalContainer, ...]) -> None:
+        """Update the data plane from the full list of task containers on this node."""
+        ended = self._serving.serve([c.task.id for c in containers if c.is_serving])
+        if self._serving.told is not None:
+            self._withdrawals.announce(ended, self._serving.told)
+        self._tasks = attached_tasks(containers)
+        self._with_own_servers = frozenset(
+            c.task.id for c in containers if _has_servers(c.spec.task_template.container_spec)
+        )
+        self._follow_containers()
+        self._tell()
+
+    def _follow_containers(self) -> None:
+        """Those of tasks, and plain ones."""
+        tasks = (*self._tasks, *self.plain.tasks)
+        self._vips.follow_tasks(tasks)
+        self._routes.follow_tasks(tasks)
+        self._resolver.leave_to_users(self._with_own_servers | self.plain.with_own_servers)
+        self._overlay.follow_tasks(tasks)
+        pids = frozenset(task.pid for task in tasks)
+        if pids - self._pids:
+            self._mesh.container_started()
+        self._pids = pids
+
+    def on_plain(self) -> None:
+        """Handle the creation, removal, start or exit of a plain container."""
+        self.plain.look()
+        self.local.container_gone()
+
+    def on_liveness(self, node_id: NodeID, *, is_alive: bool) -> None:
+        """Handle gossip's report that a node is alive or dead."""
+        self._serving.live(node_id, is_alive=is_alive)
+        self._withdrawals.live(node_id, is_alive=is_alive)
+        self._tunnel_ways.live(node_id, is_alive=is_alive)
+        self._ways.live(node_id, is_alive=is_alive)
+        self._tell()
+
+    def on_left(self, node_id: NodeID, *, has_left: bool) -> None:
+        """Note whether a node's daemon announced its stop.  Call before `on_liveness`."""
+        self._serving.leave(node_id, has_left=has_left)
+
+    def _on_ways(self, unreached: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
+        self._serving.reach_all_but(unreached, is_encrypted=is_encrypted)
+        self._tell()
+
+    async def networks_ready(self, task: Task) -> TaskNetworks:
+        """Wait until a task's networks are set up on this node, and return its endpoints."""
+        networks = TaskNetworks()
+        if task.attachments:
+            networks = await self._endpoints(task.id, [a.network_id for a in task.attachments])
+        plane = self._serving.told
+        inner = plane.own_addresses() if plane else ()
+        own = set(self._ports.network.addresses()).difference(inner)
+        return msgspec.structs.replace(networks, host_addresses=tuple(sorted(own)))
+
+    async def _endpoints(self, task_id: TaskID, network_ids: Sequence[NetworkID]) -> TaskNetworks:
+        """Of a task or a plain container."""
+        networks = await self._overlay.attach(task_id, network_ids)
+        upstreams = self._upstreams()
+        return msgspec.structs.replace(
+            networks, upstreams=upstreams.reachable, dns_options=upstreams.options
+        )
+
+    async def led_away(self, task: Task) -> None:
+        """Returns when neither this node nor another sends new connections to a task."""
+        await self._is_told.wait()
+        assert self._serving.told is not None
+        # The daemon may have been restarted since it began to tell the others.
+        self._withdrawals.announce([task.id], self._serving.told)
+        await self._lead_away(task.node_id, [task.id])
+        await self._withdrawals.heard(task.id)
+
+
+def _has_servers(container: ContainerSpec | None) -> bool:
+    """The user has named those that are asked."""
+    dns = container and container.dns_config
+    return bool(dns and dns.nameservers)
+
+
+def attached_tasks(containers: Iterable[LocalContainer]) -> list[LocalTask]:
+    """The tasks that are running and have addresses in cluster networks.
+
+    Other tasks need no rules, and tasks on the host network share the host's namespace.
+    """
+    return [_local_task(c) for c in containers if c.pid and c.task.attachments]
+
+
+def _local_task(container: LocalContainer) -> LocalTask:
+    task = container.task
+    return LocalTask(
+        task_id=task.id,
+        service_id=task.service_id,
+        container_id=container.container_id,
+        pid=container.pid,
+        addresses={a.network_id: a.addresses for a in task.attachments},
+        host_ports=tuple(
+            (port.protocol or "tcp", port.target_port)
+            for port in container.spec.ports
+            if not port.is_ingress
+        ),
+    )

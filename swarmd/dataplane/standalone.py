@@ -1,0 +1,361 @@
+"""Reports this node's plain containers in cluster networks to the leader.
+
+Level-triggered.  The node lists the engine's containers when one is added or removed, and every
+half minute.  It sends the leader the full list after a change and in each new session.  So an
+outage of swarmd, the engine, the host or a manager loses nothing: containers keep their addresses,
+and addresses of removed containers are freed.
+
+A new endpoint is the exception: its address is asked for before the engine makes it.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+
+import msgspec
+
+from swarmd.agent.node_local import LocalNetworks
+from swarmd.dispatcher.standalone import TOO_OLD
+from swarmd.errors import NotPermittedError, PreconditionError, SwarmError, UnavailableError
+from swarmd.lib.bell import Bell
+from swarmd.linux.table_writer import TableWriter
+from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.devices import engine_name
+from swarmd.model.ids import NetworkID, TaskID, id_of
+from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.segments import engine_names, split, without_segment
+from swarmd.model.standalone import (
+    Attached,
+    AttachRequest,
+    Misplaced,
+    PlainContainers,
+    Reserved,
+)
+from swarmd.overlay.attach import task_networks
+from swarmd.overlay.standalone import attachable, local_tasks, mac_rules, told, with_own_servers
+from swarmd.peers import methods
+from swarmd.peers.pool import Links
+from swarmd.ports import Container, Engine, Kernel, Random, Seconds
+from swarmd.wire.node_local import NodeLocal
+from swarmd.wire.packed import pack, unpack
+from swarmd.wire.standalone import connect_body, moved
+from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
+
+log = logging.getLogger(__name__)
+
+#: Interval of full checks.
+PERIOD_S: Seconds = 30.0
+#: Pause after a failed check or call.
+AGAIN_S: Seconds = 1.0
+#: Pause after each check; the next one sees what happened meanwhile.
+REST_S: Seconds = 0.05
+#: A call waits for a commit.
+CALL_S: Seconds = 5.0
+#: Docker waits as long for an attachment.
+ATTACH_S: Seconds = 20.0
+#: Between two tries to find a leader.
+RETRY_S: Seconds = 0.2
+
+#: What a leader says that is older than the call.
+_UNKNOWN_CALL = f"nobody may call {methods.ATTACH}"
+#: Docker's words.
+_FAILED = "attaching to network failed"
+_NEEDS_LEADER = "Only the swarm's leader can assign an address: run `swarmd doctor`"
+
+
+class PlainPorts(msgspec.Struct, frozen=True, kw_only=True):
+    """The ports that `PlainLoop` uses, and the loops that it notifies about containers."""
+
+    engine: Engine
+    kernel: Kernel
+    random: Random
+    links: Links
+    #: returns a container's endpoints once its networks are set up here
+    attach: Callable[[TaskID, Sequence[NetworkID]], Awaitable[TaskNetworks]]
+    local: LocalNetworks
+
+
+class PlainLoop:
+    """Tracks one node's plain containers and reports them to the leader."""
+
+    def __init__(
+        self, ports: PlainPorts, on_tasks: Callable[[], None], on_needed: Callable[[], None]
+    ) -> None:
+        self._ports = ports
+        #: called with each plane that has an attachable network: `run` has to run then
+        self._on_needed = on_needed
+        #: called when `tasks` are others than before
+        self._on_tasks = on_tasks
+        #: those that run
+        self.tasks: tuple[LocalTask, ...] = ()
+        #: those of `tasks` for which the user set name servers
+        self.with_own_servers: frozenset[TaskID] = frozenset()
+        self._plane = DataPlane()
+        self._found: Sequence[Container] = ()
+        #: the engine's id → (mark in its list, what it said then)
+        self._looks: dict[str, tuple[str, Container | None]] = {}
+        #: (leader's address, session id)
+        self._session: tuple[str, str] | None = None
+        #: what the leader has heard; None = nothing, or it may have changed since
+        self._told: PlainContainers | None = None
+        #: containers whose address is another's, and where
+        self._misplaced: Sequence[tuple[str, NetworkID]] = ()
+        #: as written; empty = not known
+        self._writer = TableWriter(ports.kernel)
+        #: endpoints that the engine is about to make
+        self._reserved: dict[Reserved, None] = {}
+        #: node-local networks of containers that are being made
+        self._joining: dict[TaskID, list[NodeLocal]] = {}
+        #: containers that are being made → network → the container whose address they ask for
+        self._sharing: dict[TaskID, dict[NetworkID, TaskID]] = {}
+        #: held by whoever tells the leader: what is told must not be older than a reservation
+        self._telling = asyncio.Lock()
+        self._bell = Bell()
+
+    # -- what happens
+
+    def follow(self, plane: DataPlane) -> None:
+        """Switch to the newest data plane."""
+        before, self._plane = self._plane, plane
+        if attachable(plane):
+            self._on_needed()
+        if plane.networks == before.networks:
+            return
+        if attachable(before) != attachable(plane):
+            self._bell.ring()
+        self._show()
+
+    def on_session(self, session: tuple[str, str]) -> None:
+        """Report through this session from now on: (leader's address, session id)."""
+        self._session = session
+        self._bell.ring()
+
+    def look(self) -> None:
+        """Schedule a check, because a container was created, removed, started or stopped."""
+        if attachable(self._plane):
+            self._bell.ring()
+
+    def look_anew(self) -> None:
+        """Report all containers again: managers may have dropped them in an engine outage."""
+        self._told = None
+        self.look()
+
+    # -- the loop
+
+    async def run(self) -> None:
+        """Check and report the containers until cancelled."""
+        pause_s: Seconds | None = None
+        while True:
+            if not await self._bell.wait(pause_s):
+                # Something may have been missed; somebody may have taken the rules away.
+                self._looks = {}
+                self._writer.forget()
+            try:
+                await self._look_and_tell()
+                for container_id, network_id in self._misplaced:
+                    await self._move(container_id, network_id)
+            except (SwarmError, ConnectionError, OSError) as error:
+                log.info(
+                    "could not tell the leader about containers in the swarm's networks, trying again",
+                    extra={"reason": str(error)},
+                )
+                pause_s = AGAIN_S
+            else:
+                pause_s = PERIOD_S if attachable(self._plane) else None
+            await asyncio.sleep(REST_S)
+
+    async def remove(self) -> None:
+        """Remove the containers' rules after the node left the swarm.  Raises OSError."""
+        if attachable(self._plane):
+            await self._writer.write([mac_rules(self._plane, ())])
+
+    async def settle(self) -> None:
+        """Report the current containers to the leader now.  A failure is only logged."""
+        if not attachable(self._plane):
+            return
+        try:
+            await self._look_and_tell()
+        except (SwarmError, ConnectionError, OSError) as error:
+            log.info(
+                "could not tell the leader about containers in the swarm's networks, trying again",
+                extra={"reason": str(error)},
+            )
+
+    async def _look_and_tell(self) -> None:
+        """Raises EngineError, and what a call raises."""
+        async with self._telling:
+            plane, session = self._plane, self._session
+            # Before the look: what is made meanwhile may not be seen.
+            reserved = tuple(self._reserved)
+            self._found = await self._look(plane)
+            self._show()
+            await self._lead_frames(plane)
+            if session is None or not attachable(plane):
+                return
+            leader, session_id = session
+            news = PlainContainers(
+                session_id=session_id, containers=told(plane, self._found), reserved=reserved
+            )
+            if news == self._told:
+                return
+            self._told = None
+            answer = await self._ports.links.call(
+                leader, methods.CONTAINERS, pack(news), timeout_s=CALL_S
+            )
+            self._told = news
+            self._misplaced = unpack(answer, Misplaced).places
+            if self._misplaced:
+                self._bell.ring()
+
+    async def _look(self, plane: DataPlane) -> Sequence[Container]:
+        names = [name for n in plane.networks if n.is_attachable for name in engine_names(n)]
+        if not names:
+            return ()
+        engine = self._ports.engine
+        before, self._looks = self._looks, {}
+        for container_id, mark in (await engine.list_members(names, TASK_ID_LABEL)).items():
+            known = before.get(container_id)
+            if known is None or known[0] != mark:
+                known = mark, await engine.inspect_container(container_id)
+            self._looks[container_id] = known
+        return [container for _, container in self._looks.values() if container is not None]
+
+    def _show(self) -> None:
+        """Let the node's loops know those that run."""
+        if not (self._found or self.tasks):
+            return
+        tasks = local_tasks(self._plane, self._found)
+        if tasks != self.tasks:
+            self.tasks = tasks
+            self.with_own_servers = with_own_servers(tasks, self._found)
+            self._on_tasks()
+
+    async def _lead_frames(self, plane: DataPlane) -> None:
+        """To containers with a MAC address of their own."""
+        try:
+            await self._writer.write([mac_rules(plane, self._found)])
+        except OSError as error:
+            log.warning(
+                "could not write the rules for containers with their own MAC addresses",
+                extra={"reason": str(error)},
+            )
+
+    async def _move(self, container_id: str, network_id: NetworkID) -> None:
+        """To another address: its own was given to somebody while this node was away."""
+        container = next((c for c in self._found if c.id == container_id), None)
+        first, joined = engine_name(network_id), container.ends if container else ()
+        name = next((one for one in joined if without_segment(one) == first), "")
+        if container is None or not name:
+            return
+        extra = {"container": container.name, "network": network_id}
+        log.warning("the container's address was reassigned: giving it a new one", extra=extra)
+        attached = await self.attach(network_id, container_id=container_id)
+        try:
+            networks = await self.endpoints(attached.id, [network_id])
+            (endpoint,) = [e for e in networks.endpoints if without_segment(e.network) == first]
+            body = connect_body(container_id, endpoint, moved(container.ends[name].aliases))
+            await self._ports.engine.disconnect_network(name, container_id)
+            await self._ports.engine.connect_network(endpoint.network, body)
+        finally:
+            self.release(attached.id)
+
+    # -- a new endpoint
+
+    async def attach(
+        self, network: str, *, identity: str = "", container_id: str = "", address: str = ""
+    ) -> Attached:
+        """Reserve addresses until `release`.  `network` is the name or id that the user gave.
+
+        For a new container's further networks, pass the `identity` from the first result.  Raises
+        the leader's SwarmError, or UnavailableError if no leader answered in time.
+        """
+        if container_id or address:
+            # The leader knows the container, and which addresses have become free.
+            await self.settle()
+        request = AttachRequest(
+            id=TaskID(identity or id_of(self._ports.random.token(16))),
+            container_id=container_id,
+            network=network,
+            address=address,
+        )
+        reason = "no manager answered"
+        try:
+            async with asyncio.timeout(ATTACH_S):
+                while True:
+                    try:
+                        return await self._attach(request)
+                    except (UnavailableError, ConnectionError) as error:
+                        reason = str(error) or reason
+                    await asyncio.sleep(RETRY_S)
+        except TimeoutError:
+            raise UnavailableError(f"{_FAILED}: {reason.rstrip('.')}. {_NEEDS_LEADER}") from None
+
+    async def _attach(self, request: AttachRequest) -> Attached:
+        if self._session is None:
+            raise UnavailableError("this node has no session with a manager")
+        async with self._telling:
+            self._told = None
+            leader, _ = self._session
+            try:
+                answer = await self._ports.links.call(
+                    leader, methods.ATTACH, pack(request), timeout_s=CALL_S, is_write=True
+                )
+            except NotPermittedError as error:
+                if str(error) == _UNKNOWN_CALL:
+                    raise PreconditionError(TOO_OLD) from error
+                raise
+            attached = unpack(answer, Attached)
+            if attached.node_local is not None:
+                network = NodeLocal(id=attached.network_id, spec=attached.node_local)
+                self._ports.local.hold([network])
+                self._joining.setdefault(attached.id, []).append(network)
+                return attached
+            if attached.holder:
+                self._sharing.setdefault(attached.id, {})[attached.network_id] = attached.holder
+            else:
+                self._reserved[Reserved(id=attached.id, network_id=attached.network_id)] = None
+            return attached
+
+    async def endpoints(self, identity: TaskID, network_ids: Sequence[NetworkID]) -> TaskNetworks:
+        """Wait for the container's networks here and return its endpoints.  Raises SwarmError."""
+        local = self._joining.get(identity, [])
+        shared = self._sharing.get(identity, {})
+        overlays = [i for i in network_ids if i not in {*shared, *(one.id for one in local)}]
+        try:
+            async with asyncio.timeout(ATTACH_S):
+                await self._ports.local.make(local)
+                found = await self._ports.attach(identity, overlays) if overlays else TaskNetworks()
+                for network_id, holder in shared.items():
+                    theirs = await self._endpoint_of(holder, network_id)
+                    both = (*found.endpoints, *theirs.endpoints)
+                    found = msgspec.structs.replace(
+                        found if found.resolver else theirs, endpoints=both
+                    )
+        except TimeoutError:
+            raise UnavailableError(
+                f"{_FAILED}: the network could not be set up on this node; run `swarmd doctor`"
+            ) from None
+        own = tuple(TaskEndpoint(network=network.name) for network in local)
+        return msgspec.structs.replace(found, endpoints=(*found.endpoints, *own))
+
+    async def _endpoint_of(self, holder: TaskID, network_id: NetworkID) -> TaskNetworks:
+        """The settings of a container that is only in this network, with the holder's address."""
+        found = await self._ports.attach(holder, [network_id])
+        networks = tuple(one for one in self._plane.networks if one.id == network_id)
+        alone = task_networks(
+            split(msgspec.structs.replace(self._plane, networks=networks)), holder
+        )
+        return msgspec.structs.replace(found, endpoints=alone.endpoints, resolver=alone.resolver)
+
+    def release(self, identity: TaskID) -> None:
+        """End the reservation from `attach`.  From now on the engine's endpoints count."""
+        for reserved in [one for one in self._reserved if one.id == identity]:
+            del self._reserved[reserved]
+        self._sharing.pop(identity, None)
+        self._ports.local.release(self._joining.pop(identity, []))
+        self._bell.ring()
+
+    @property
+    def networks(self) -> Sequence[PlaneNetwork]:
+        """The cluster networks on this node, including node-local ones."""
+        return (*self._plane.networks, *self._ports.local.networks)

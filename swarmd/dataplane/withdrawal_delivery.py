@@ -1,0 +1,156 @@
+"""Delivers withdrawals to other nodes: directly, or through the leader if they are behind NAT.
+
+Nobody can connect to a node behind NAT, so it long-polls a mailbox in the leader's memory.  Its next
+poll confirms what it has applied, and the leader then answers the sender.
+"""
+
+import asyncio
+import contextlib
+import itertools
+import logging
+from collections.abc import Callable, Coroutine, Iterable
+
+import msgspec
+
+from swarmd.dataplane.withdrawals import TOLD_S, Withdrawn
+from swarmd.errors import SwarmError, UnavailableError
+from swarmd.gossip.messages import GossipMember
+from swarmd.lib.bell import Bell
+from swarmd.model.base import Record
+from swarmd.model.dataplane import PlaneNode
+from swarmd.model.ids import NodeID
+from swarmd.net.addresses import ip_in
+from swarmd.peers import methods
+from swarmd.peers.pool import Links
+from swarmd.ports import Peer, Seconds
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+#: A poll is answered after this time at the latest, so that the next one finds a new leader.
+POLL_S: Seconds = 5.0
+#: Pause after a failed poll.
+AGAIN_S: Seconds = 1.0
+#: A sender waits this long for the leader before it tries the direct path.
+POST_S: Seconds = 3.0
+#: These keep the answer to a poll within one frame.  A notice holds over a thousand tasks.
+MOST_NOTICES, MOST_NOTICE_BYTES = 64, 32 << 10
+
+
+class Notice(Record, frozen=True, kw_only=True):
+    """A withdrawal on its way through the leader."""
+
+    #: in a post, the receiver; in a poll, the sender, from its certificate
+    node_id: NodeID
+    withdrawn: Withdrawn
+
+
+class Mailboxes:
+    """The leader's side.  A notice is kept only while its sender waits."""
+
+    def __init__(self) -> None:
+        #: of the nodes that poll
+        self._bells: dict[str, Bell] = {}
+        #: set on confirmation → receiver, notice
+        self._waiting: dict[asyncio.Event, tuple[NodeID, Notice]] = {}
+
+    async def post(self, peer: Peer, payload: bytes) -> bytes:
+        """Handle a `Notice`; reply once its receiver has confirmed it."""
+        if len(payload) > MOST_NOTICE_BYTES:
+            raise UnavailableError("the withdrawal is too large for a mailbox")
+        posted, confirmed = unpack(payload, Notice), asyncio.Event()
+        if posted.node_id not in self._bells:
+            raise UnavailableError(f"node {posted.node_id} does not poll this manager")
+        notice = Notice(node_id=NodeID(peer.node_id), withdrawn=posted.withdrawn)
+        self._waiting[confirmed] = posted.node_id, notice
+        self._bells[posted.node_id].ring()
+        try:
+            await confirmed.wait()
+        finally:
+            del self._waiting[confirmed]
+        return b""
+
+    async def poll(self, peer: Peer, payload: bytes) -> bytes:
+        """Take the notices that the peer has applied, and wait for its next ones."""
+        applied = unpack(payload, frozenset[Notice])
+        for confirmed, notice in self._unconfirmed(peer).items():
+            if notice in applied:
+                confirmed.set()
+        bell = self._bells[peer.node_id] = Bell()
+        try:
+            if not self._unconfirmed(peer):
+                await bell.wait(POLL_S)
+        except asyncio.CancelledError:
+            if self._bells.get(peer.node_id) is bell:
+                del self._bells[peer.node_id]
+            raise
+        return pack(_round_robin(self._unconfirmed(peer).values()))
+
+    def _unconfirmed(self, peer: Peer) -> dict[asyncio.Event, Notice]:
+        return {
+            confirmed: notice
+            for confirmed, (receiver, notice) in self._waiting.items()
+            if receiver == peer.node_id and not confirmed.is_set()
+        }
+
+
+def _round_robin(notices: Iterable[Notice]) -> list[Notice]:
+    """The notices for one answer.  Senders take turns, so that none can crowd out the others."""
+    by_sender: dict[NodeID, list[Notice]] = {}
+    for notice in notices:
+        by_sender.setdefault(notice.node_id, []).append(notice)
+    turns = itertools.chain.from_iterable(itertools.zip_longest(*by_sender.values()))
+    return list(itertools.islice(filter(None, turns), MOST_NOTICES))
+
+
+class Delivery(msgspec.Struct, frozen=True, kw_only=True):
+    """A node's side."""
+
+    managers: Links
+    peers: Links
+    #: the leader's address; empty if it is unknown
+    leader: Callable[[], str]
+    member: Callable[[str], GossipMember | None]
+    address_of: Callable[[PlaneNode], str]
+
+    def is_behind_nat(self, node: PlaneNode | None) -> bool:
+        """Whether the leader sees another address than the node advertises."""
+        if node is None or (member := self.member(node.id)) is None:
+            return False
+        return ip_in(member.address) not in node.addresses
+
+    async def tell(self, node: PlaneNode, withdrawn: Withdrawn) -> None:
+        """As `withdrawals.Tell`."""
+        address = self.address_of(node)
+        if self.is_behind_nat(node):
+            # The leader may be down or older, and the router may forward the port.
+            with contextlib.suppress(SwarmError, ConnectionError):
+                notice = Notice(node_id=node.id, withdrawn=withdrawn)
+                await self._call_leader(methods.POST_MAILBOX, pack(notice), POST_S)
+                return
+            if (await self.peers.to(address)).peer.node_id != node.id:
+                raise UnavailableError(f"another node answers at {address}")
+        await self.peers.call(address, methods.WITHDRAWN, pack(withdrawn), timeout_s=TOLD_S)
+
+    async def poll(self, apply: Callable[[NodeID, Withdrawn], Coroutine[None, None, None]]) -> None:
+        """Apply the notices from this node's mailbox until cancelled."""
+        applied: list[Notice] = []
+        while True:
+            try:
+                answer = await self._call_leader(
+                    methods.POLL_MAILBOX, pack(applied), POLL_S + POST_S
+                )
+                notices = unpack(answer, list[Notice])
+                async with asyncio.TaskGroup() as group:
+                    for notice in notices:
+                        group.create_task(apply(notice.node_id, notice.withdrawn))
+                applied = notices
+            except* (SwarmError, ConnectionError) as errors:
+                extra = {"reason": str(errors.exceptions[0])}
+                log.debug("could not poll the leader for stopping tasks, trying again", extra=extra)
+                await asyncio.sleep(AGAIN_S)
+
+    async def _call_leader(self, method: str, payload: bytes, timeout_s: Seconds) -> bytes:
+        if not (leader := self.leader()):
+            raise UnavailableError("this node knows no leader")
+        return await self.managers.call(leader, method, payload, timeout_s=timeout_s)

@@ -1,0 +1,193 @@
+"""The leader's decisions: a sequence of passes over the services affected by a change.
+
+    of a service:  orphan → enforce_options → renew → enforce → drain → restart
+                   → replicated | global → update → prove → release_homes
+                   → end_unplaced → release → rebalance → reap
+    of a job:      orphan → enforce_options → schedule → retire → expire → enforce → restart
+                   → replicated | global job → prove → end_unplaced → release → reap
+    across:        allocate (networks, then services and tasks) → place → preempt → bind_homes
+                   → allocate (nodes) → unused revisions
+
+Each pass sees the cluster as those before it would leave it, so a new service goes from its spec to
+placed tasks in one commit.  Looking at a service that nothing touched changes nothing:
+`control(dirty) == control(all)` is a property test.
+"""
+
+from collections.abc import Callable
+from typing import assert_never
+
+import msgspec
+
+from swarmd.autoscale.demand import Usage
+from swarmd.dispatcher.control.allocate import (
+    allocate_networks,
+    allocate_node,
+    allocate_nodes,
+    allocate_service,
+)
+from swarmd.dispatcher.control.draft import Draft
+from swarmd.dispatcher.control.drain import drain
+from swarmd.dispatcher.control.enforce import enforce, enforce_options, orphan
+from swarmd.dispatcher.control.global_services import global_service
+from swarmd.dispatcher.control.homes import bind_homes, release_homes
+from swarmd.dispatcher.control.jobs import expire, global_job, replicated_job, retire, schedule
+from swarmd.dispatcher.control.preempt import preempt
+from swarmd.dispatcher.control.prove import prove
+from swarmd.dispatcher.control.reap import reap, reap_gone
+from swarmd.dispatcher.control.rebalance import rebalance
+from swarmd.dispatcher.control.replicated import replicated
+from swarmd.dispatcher.control.restart import end_unplaced, release, restart
+from swarmd.dispatcher.control.revisions import renew, unused
+from swarmd.dispatcher.control.step import CHANGE_TASKS, Step, earliest
+from swarmd.dispatcher.control.update import update
+from swarmd.dispatcher.scheduler.filters import priority_of
+from swarmd.dispatcher.scheduler.place import needs_usage, place
+from swarmd.model.ids import NetworkID, NodeID, ServiceID
+from swarmd.model.service import Service
+from swarmd.model.spec import ModeKind
+from swarmd.model.task import TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change
+from swarmd.store.view import Contact, View
+
+Pass = Callable[[View, Service, Timestamp], Step]
+
+
+class Plan(msgspec.Struct, frozen=True, kw_only=True):
+    """What a round decided."""
+
+    changes: tuple[Change, ...]
+    #: service → when to look at it again though nothing touched it
+    wakes: dict[ServiceID, Timestamp]
+    #: services with tasks that found no place or no address, or that wait for their turn to move
+    waiting: frozenset[ServiceID]
+    #: services that could not be finished in one round
+    unfinished: frozenset[ServiceID]
+    #: some of the waiting services are placed only in a round that has `Docket.usage`
+    needs_usage: bool = False
+
+
+class Docket(msgspec.Struct, frozen=True, kw_only=True):
+    """The work of one round: which services to process, and whether nodes too."""
+
+    services: tuple[ServiceID, ...]
+    #: whether nodes, networks or the cluster changed
+    has_nodes: bool
+    #: the measured usage of the nodes that answered; None if it has to be collected first
+    usage: Usage | None = {}
+    #: whether schedules start the runs that are due
+    starts_runs: bool = True
+    contact: Contact = Contact()
+
+
+def control(view: View, docket: Docket, now: Timestamp) -> Plan:
+    """One round over the services of the docket, in their order."""
+    dirty = docket.services
+    draft = Draft(view, now)
+    draft.after.contact = docket.contact
+    if view.cluster is None:
+        return Plan(changes=(), wakes={}, waiting=frozenset(), unfinished=frozenset())
+    if docket.has_nodes:
+        draft.add(allocate_networks(draft.after))
+    steps = {service_id: _reconcile(draft, docket, service_id, now) for service_id in dirty}
+    by_priority = sorted(dirty, key=lambda i: -priority_of(draft.after, i))
+    placed = {i: _allocate_and_place(draft, i, now, docket.usage) for i in by_priority}
+    services = filter(None, map(draft.after.service, dirty))
+    if docket.has_nodes:
+        # Every node takes part in the ingress network: the mesh answers on all of them.
+        draft.add(allocate_nodes(draft.after))
+    draft.add(unused(view, draft.after, draft.deletes))
+    return Plan(
+        changes=tuple(draft.changes()),
+        wakes={i: step.wake_at for i, step in steps.items() if step.wake_at is not None},
+        waiting=frozenset(i for i in dirty if steps[i].is_waiting or _has_waiting(draft.after, i)),
+        unfinished=frozenset(i for i in dirty if steps[i].is_unfinished or not placed[i]),
+        needs_usage=docket.usage is None and any(needs_usage(draft.after, s) for s in services),
+    )
+
+
+def _reconcile(draft: Draft, docket: Docket, service_id: ServiceID, now: Timestamp) -> Step:
+    """Run the row of one service; the combined verdict, its changes made."""
+    step = orphan(draft.after, draft.after.tasks_of(service_id).values(), now)
+    draft.add(step.changes)
+    service = draft.after.service(service_id)
+    if service is None:
+        gone = reap_gone(draft.after, service_id)
+        draft.add(gone.changes)
+        unfinished = step.is_unfinished or gone.is_unfinished
+        return Step(wake_at=step.wake_at, is_unfinished=unfinished)
+    wake, is_waiting = step.wake_at, False
+    for one in (enforce_options, *_row(draft.after, service)):
+        if step.is_unfinished:
+            break  # the next pass would see a service that is half done
+        if one is schedule and not docket.starts_runs:
+            continue
+        step = one(draft.after, service, now)
+        if step.changes:
+            draft.add(step.changes)
+            service = draft.after.services()[service_id]  # `update` writes the record
+        if step.wake_at is not None:
+            wake = earliest(wake, step.wake_at)
+        is_waiting |= step.is_waiting
+    return Step(wake_at=wake, is_unfinished=step.is_unfinished, is_waiting=is_waiting)
+
+
+def _row(view: View, service: Service) -> tuple[Pass, ...]:
+    tidy = (end_unplaced, release)
+    match kind := view.spec(service).mode.kind:
+        case ModeKind.REPLICATED:
+            fill = (renew, enforce, drain, restart, replicated)
+            return (*fill, update, prove, release_homes, *tidy, rebalance, reap)
+        case ModeKind.GLOBAL:
+            return (renew, enforce, restart, global_service, update, prove, *tidy, reap)
+        case ModeKind.REPLICATED_JOB:
+            return (schedule, retire, expire, enforce, restart, replicated_job, prove, *tidy, reap)
+        case ModeKind.GLOBAL_JOB:
+            return (schedule, retire, expire, enforce, restart, global_job, prove, *tidy, reap)
+        case _:
+            assert_never(kind)
+
+
+def _allocate_and_place(
+    draft: Draft, service_id: ServiceID, now: Timestamp, usage: Usage | None
+) -> bool:
+    """Whether all that could be done was done."""
+    service = draft.after.service(service_id)
+    if service is None:
+        return True
+    allocated = allocate_service(draft.after, service, now)
+    draft.add(allocated)
+    service = draft.after.service(service_id)
+    assert service is not None
+    draft.add(bind_homes(draft.after, service))  # the service may just have become sticky
+    if usage is None and needs_usage(draft.after, service):
+        return len(allocated) < CHANGE_TASKS
+    placed = draft.add(place(draft.after, service, now, most=CHANGE_TASKS, usage=usage or {}))
+    if placed < CHANGE_TASKS:
+        draft.add(preempt(draft.after, service, now))
+    draft.add(bind_homes(draft.after, service))
+    for node_id in _newcomers(draft.after, service_id):
+        draft.add(allocate_node(draft.after, node_id))
+    return len(allocated) < CHANGE_TASKS and placed < CHANGE_TASKS
+
+
+def _newcomers(view: View, service_id: ServiceID) -> list[NodeID]:
+    """Nodes to which a task came, and that have no address of their own in one of its networks."""
+    needed: dict[NodeID, dict[NetworkID, None]] = {}
+    for task in view.tasks_of(service_id).values():
+        if task.attachments and task.status.state is TaskState.ASSIGNED:
+            networks = needed.setdefault(task.node_id, {})
+            for attachment in task.attachments:
+                networks[attachment.network_id] = None
+    return [
+        node_id
+        for node_id, networks in needed.items()
+        if (node := view.node(node_id)) is not None
+        and any(node.address_in(network_id) is None for network_id in networks)
+    ]
+
+
+def _has_waiting(view: View, service_id: ServiceID) -> bool:
+    new, pending = TaskState.NEW, TaskState.PENDING
+    tasks = view.tasks_of(service_id).values()
+    return any(task.is_wanted for task in tasks if task.status.state in (new, pending))

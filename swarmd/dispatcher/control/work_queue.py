@@ -1,0 +1,185 @@
+"""The agenda: which services the leader must process, and when.
+
+The core between the store's changes and the passes.  A change marks services dirty, and a plan sets
+wake-up times.  A service with unplaced tasks is processed again when any node changes or any task
+ends.  A new leader marks everything dirty and processes it in slices.
+"""
+
+import heapq
+from collections.abc import Collection, Sequence
+from typing import assert_never
+
+from swarmd.dispatcher.control.dependents import Dependents
+from swarmd.dispatcher.control.passes import Docket, Plan
+from swarmd.dispatcher.scheduler.filters import priority_of
+from swarmd.model.ids import ServiceID
+from swarmd.model.settings import MIN_RUNNING, REBALANCE
+from swarmd.model.task import TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.apply import Touched
+from swarmd.store.entry import Kind
+from swarmd.store.rows import ROW_OF
+from swarmd.store.view import View
+
+#: Tasks examined in one round, so that it does not block the event loop for long.
+LOOK_TASKS = 400
+
+#: Observed states between which no pass tells a difference: reports of them make nothing dirty.
+_UNREAD = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
+
+
+class Agenda:
+    """Tracks which services the leader has to process, and when."""
+
+    def __init__(self) -> None:
+        #: in the order in which they became dirty
+        self._dirty: dict[ServiceID, None] = {}
+        #: (when, service); entries that `_wakes` no longer has are void
+        self._queue: list[tuple[Timestamp, ServiceID]] = []
+        self._wakes: dict[ServiceID, Timestamp] = {}
+        self._waiting: set[ServiceID] = set()
+        #: services with a priority that are waiting, or in the current round
+        self._preemptors: set[ServiceID] = set()
+        self._dependents = Dependents()
+        #: nodes or networks changed: a round is due even if no service is dirty
+        self._is_due = False
+
+    def everything(self, view: View) -> None:
+        """Mark every service dirty: after an election, or after a snapshot was installed."""
+        ids = dict.fromkeys((*view.services(), *view.services_with_tasks()))
+        self._dirty.update(ids)
+        self._is_due = True
+
+    def touched(self, view: View, touched: Sequence[Touched]) -> None:
+        """Mark as dirty everything that a batch of entries affects."""
+        self._shared(view, {one.kind for one in touched})
+        self._preemption(view, touched)
+        changed = (one.service_id for one in touched if one.kind in (Kind.SERVICE, Kind.TASK))
+        self._dirty.update(self._dependents.take(view, changed))
+        for one in touched:
+            match one.kind:
+                case Kind.SERVICE | Kind.SPEC:
+                    self._dirty[one.service_id] = None
+                case Kind.TASK:
+                    self._task(view, one)
+                case Kind.NODE:
+                    for task in view.tasks_on(one.id).values():
+                        self._dirty[task.service_id] = None
+                case Kind.SECRET | Kind.CONFIG:
+                    self._payload(view, one)
+                case Kind.CONTAINER:
+                    if one.is_deleted:
+                        self.release_waiting()  # for its addresses
+                case Kind.CLUSTER | Kind.NETWORK | Kind.STACK | Kind.STACK_OBJECT | Kind.PLAN:
+                    pass  # they concern no service more than others: see `_shared`
+                case _:
+                    assert_never(one.kind)
+
+    def _shared(self, view: View, kinds: Collection[Kind]) -> None:
+        """What concerns more than one service; once for a batch, which may touch every node."""
+        if Kind.CLUSTER in kinds:
+            self.everything(view)
+        if Kind.NODE in kinds:
+            self._dirty.update(self._dependents.take_all())
+            for service in view.services().values():
+                spec = view.spec(service)
+                if spec.mode.kind.is_per_node or REBALANCE in spec.labels:
+                    self._dirty[service.id] = None
+        if Kind.NODE in kinds or Kind.NETWORK in kinds or Kind.CLUSTER in kinds:
+            self._is_due = True
+            self.release_waiting()
+
+    def _preemption(self, view: View, touched: Sequence[Touched]) -> None:
+        if self._preemptors and any(_affects_preemption(view, one) for one in touched):
+            self._dirty.update(dict.fromkeys(sorted(self._preemptors)))
+            if any(one.kind is Kind.SERVICE for one in touched):
+                self.release_waiting()  # with another priority, room may no longer be held
+
+    def _payload(self, view: View, one: Touched) -> None:
+        """A new revision concerns the services that have an older one."""
+        payload = ROW_OF[one.kind].find(view, one.id)
+        for revision in view.revisions(payload) if payload else ():
+            self._dirty.update(dict.fromkeys(service for service, _ in view.users(revision)))
+
+    def _task(self, view: View, one: Touched) -> None:
+        task = view.task(one.id)
+        if one.is_status and task is not None and task.state in _UNREAD:
+            return
+        self._dirty[one.service_id] = None
+        if task is None or task.is_terminal:
+            self.release_waiting()
+
+    def release_waiting(self) -> None:
+        """Mark the services with unplaced tasks dirty."""
+        self._dirty.update(dict.fromkeys(sorted(self._waiting)))
+        self._waiting.clear()
+
+    # ---- rounds
+
+    def is_due(self, now: Timestamp) -> bool:
+        """Whether there is work for a round now."""
+        self._wake(now)
+        return bool(self._dirty) or self._is_due
+
+    def take(self, view: View, now: Timestamp) -> Docket:
+        """Take the work for the next round: oldest first, up to the limit of one round."""
+        self._wake(now)
+        has_nodes, self._is_due = self._is_due, False
+        taken: list[ServiceID] = []
+        size = 0
+        for service_id in self._dirty:
+            size += _size(view, service_id)
+            if taken and size > LOOK_TASKS:
+                break
+            taken.append(service_id)
+        for service_id in taken:
+            del self._dirty[service_id]
+            self._wakes.pop(service_id, None)
+            self._waiting.discard(service_id)
+            self._dependents.subscribe(view, service_id)
+        self._preemptors.update(i for i in taken if priority_of(view, i))
+        return Docket(services=tuple(taken), has_nodes=has_nodes)
+
+    def planned(self, plan: Plan) -> None:
+        """Record the remaining work and the wake-up times of a committed plan."""
+        self._dirty.update(dict.fromkeys(sorted(plan.unfinished)))
+        self._waiting |= plan.waiting
+        self._preemptors = {i for i in self._preemptors if i in self._waiting or i in self._dirty}
+        for service_id, at in plan.wakes.items():
+            self._wakes[service_id] = at
+            heapq.heappush(self._queue, (at, service_id))
+
+    def failed(self, docket: Docket) -> None:
+        """Mark the docket dirty again, because its round was not committed."""
+        self._dirty.update(dict.fromkeys(docket.services))
+        self._is_due = self._is_due or docket.has_nodes
+
+    def next_wake(self) -> Timestamp | None:
+        """When the next round is due if nothing changes."""
+        while self._queue and self._wakes.get(self._queue[0][1]) != self._queue[0][0]:
+            heapq.heappop(self._queue)
+        return self._queue[0][0] if self._queue else None
+
+    def _wake(self, now: Timestamp) -> None:
+        while (at := self.next_wake()) is not None and at <= now:
+            _, service_id = heapq.heappop(self._queue)
+            del self._wakes[service_id]
+            self._dirty[service_id] = None
+
+
+def _affects_preemption(view: View, one: Touched) -> bool:
+    """Whether the change may alter a priority, the room on a node, or a budget."""
+    if not one.is_status or one.kind is not Kind.TASK:
+        return one.kind in (Kind.SERVICE, Kind.TASK, Kind.NODE)
+    task, service = view.task(one.id), view.service(one.service_id)
+    return bool(task and task.is_running and service and MIN_RUNNING in view.spec(service).labels)
+
+
+def _size(view: View, service_id: ServiceID) -> int:
+    """Tasks that a look at the service has to do with, those not yet made included."""
+    service = view.service(service_id)
+    have = len(view.tasks_of(service_id))
+    if service is None:
+        return 1 + have
+    slots = view.scaled_spec(service).slots
+    return 1 + max(have, len(view.nodes()) if slots is None else slots)

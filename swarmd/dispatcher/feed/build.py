@@ -1,0 +1,348 @@
+"""The parts of the data plane: from the committed state to what nodes must know of each object.
+
+Backends are wanted, running tasks whose node is not down.  Endpoints are all tasks that may have a
+container, so forwarding works before a task's name resolves and after it stops resolving.
+"""
+
+from collections.abc import Iterator
+from typing import assert_never
+
+import msgspec
+
+from swarmd.defaults import TUNNEL_PORT
+from swarmd.dispatcher.assignments import is_assigned
+from swarmd.model.autoscale import policy_of
+from swarmd.model.dataplane import (
+    Backend,
+    Endpoint,
+    PlaneNetwork,
+    PlaneNode,
+    PlanePort,
+    ServiceNetwork,
+)
+from swarmd.model.dataplane_delta import (
+    BackendPart,
+    EndpointPart,
+    NetworkPart,
+    NodePart,
+    Part,
+    ServicePart,
+)
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.network import MTU_OPTION, Network
+from swarmd.model.node import Node, NodeDescription, NodeState
+from swarmd.model.port_addresses import addresses_of, port_addresses
+from swarmd.model.service import Service
+from swarmd.model.settings import has_ipv6_vip, is_stateful, port_map
+from swarmd.model.standalone import PlainContainer
+from swarmd.model.task import Attachment, Task, task_name
+from swarmd.store.view import View
+from swarmd.wire.container import hostname_of
+
+#: Characters of a container's id that the engine makes its hostname of.
+_SHORT_ID = 12
+#: Linux takes up to 65535.
+_MTU_DIGITS = 5
+
+
+def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
+    """All parts of a network but its header."""
+    for node in view.nodes().values():
+        address = node.address_in(network_id)
+        if address is not None:
+            yield node_part(view, node.id, network_id, address)
+    for task_id in dict.fromkeys(view.holders(network_id).values()):
+        task = view.task(task_id)
+        if task is not None and has_endpoint(task):
+            yield endpoint_part(view, task.id, network_id, task)
+    for service in view.services().values():
+        for part in service_parts(view, service):
+            if part.network_id == network_id:
+                yield part
+                yield from _backends(view, service, network_id)
+    for container in view.containers().values():
+        yield from (p for p in plain_parts(view, container) if p.network_id == network_id)
+
+
+def all_parts(view: View) -> Iterator[Part]:
+    """The parts of all networks, their headers and the nodes, each once and in one walk."""
+    for node in view.nodes().values():
+        shown = plane_node(node)
+        if shown is not None:
+            yield NodePart(id=node.id, node=shown)
+        for address in node.addresses:
+            yield node_part(view, node.id, address.network_id, address.address)
+    for network in view.networks().values():
+        yield network_part(network)
+    for service_id in view.services_with_tasks():
+        yield from _task_parts(view, service_id)
+    for service in view.services().values():
+        yield from service_parts(view, service)
+    for container in view.containers().values():
+        yield from plain_parts(view, container)
+
+
+def _task_parts(view: View, service_id: ServiceID) -> Iterator[Part]:
+    service = view.service(service_id)
+    parts = {part.network_id for part in service_parts(view, service)} if service else ()
+    for task in view.tasks_of(service_id).values():
+        if has_endpoint(task):
+            networks = [attachment.network_id for attachment in task.attachments]
+            for network_id in networks:
+                yield endpoint_part(view, task.id, network_id, task)
+            for network_id in networks if is_serving(view, task) else ():
+                if network_id in parts:
+                    yield backend_part(view, task, network_id)
+
+
+PlainPart = EndpointPart | ServicePart | BackendPart
+
+
+def plain_parts(view: View, container: PlainContainer) -> Iterator[PlainPart]:
+    """A plain container in each of its networks; it has names there while it runs."""
+    node = view.node(container.node_id)
+    is_serving = container.is_running and node is not None and node.status.state != NodeState.DOWN
+    for attachment in container.attachments:
+        network_id, network = attachment.network_id, view.network(attachment.network_id)
+        if network is None:
+            continue
+        addresses = network.addresses(attachment.addresses)
+        endpoint = Endpoint(addresses=addresses, node_id=container.node_id, task_id=container.id)
+        yield EndpointPart(network_id=network_id, task_id=container.id, endpoint=endpoint)
+        if is_serving:
+            yield from _named(container, network_id, addresses)
+
+
+def _named(
+    container: PlainContainer, network_id: NetworkID, addresses: tuple[str, ...]
+) -> Iterator[PlainPart]:
+    service_id = ServiceID(container.id)
+    aliases = container.aliases.get(network_id, ())
+    yield ServicePart(
+        id=service_id,
+        network_id=network_id,
+        name=container.id,
+        part=ServiceNetwork(network_id=network_id, aliases=aliases),
+    )
+    yield BackendPart(
+        service_id=service_id,
+        network_id=network_id,
+        task_id=container.id,
+        backend=Backend(
+            addresses=addresses,
+            node_id=container.node_id,
+            task_id=container.id,
+            names=container.names,
+            is_plain=True,
+        ),
+    )
+
+
+def gone(part: PlainPart) -> PlainPart:
+    """The part that announces the removal of `part`."""
+    match part:
+        case EndpointPart():
+            return EndpointPart(network_id=part.network_id, task_id=part.task_id)
+        case ServicePart():
+            return ServicePart(id=part.id, network_id=part.network_id)
+        case BackendPart():
+            return msgspec.structs.replace(part, backend=None)
+        case _:
+            assert_never(part)
+
+
+def has_endpoint(task: Task) -> bool:
+    """Whether the task may have a container on some node, and so needs an endpoint."""
+    return bool(task.node_id) and task.holds_resources and is_assigned(task)
+
+
+def is_serving(view: View, task: Task) -> bool:
+    """Whether new connections may go to the task."""
+    if not (task.is_running and task.is_wanted):
+        return False
+    node = view.node(task.node_id)
+    return node is not None and node.status.state is not NodeState.DOWN
+
+
+def _backends(view: View, service: Service, network_id: NetworkID) -> Iterator[BackendPart]:
+    for task in view.tasks_of(service.id).values():
+        if is_serving(view, task) and _attachment(task, network_id):
+            yield backend_part(view, task, network_id)
+
+
+def backend_part(view: View, task: Task, network_id: NetworkID) -> BackendPart:
+    """A task that new connections may go to, in one network of its service."""
+    return BackendPart(
+        service_id=task.service_id,
+        network_id=network_id,
+        task_id=task.id,
+        backend=backend(view, task, network_id),
+    )
+
+
+def plane_node(node: Node) -> PlaneNode | None:
+    """The node's entry in the data plane; None until its address is known."""
+    address = node.status.addr
+    if not address:
+        return None
+    told = node.description or NodeDescription()
+    return PlaneNode(
+        id=node.id,
+        data_path=told.data_path_address or address,
+        addresses=(address,),
+        tunnel_key=told.tunnel_key,
+        tunnel_port=told.tunnel_port or TUNNEL_PORT,
+        port=told.port,
+        other_addresses=told.other_addresses,
+    )
+
+
+def network_part(network: Network) -> NetworkPart:
+    """A network's header."""
+    return NetworkPart(
+        id=network.id,
+        created_at=network.meta.created_at,
+        network=PlaneNetwork(
+            id=network.id,
+            name=network.spec.name,
+            vni=network.vni,
+            subnets=network.bridge_subnets,
+            segments=network.segments,
+            endpoints=(),
+            is_internal=network.spec.internal,
+            is_ingress=network.is_ingress,
+            is_attachable=network.spec.attachable,
+            mtu=_mtu(network),
+            is_encrypted=network.spec.is_encrypted,
+        ),
+    )
+
+
+def _mtu(network: Network) -> int:
+    # A user's text.  One that cannot be an MTU stands for "none given": raising here would take the
+    # plane of every other network along.
+    text = network.spec.options.get(MTU_OPTION, "")
+    is_mtu = text.isascii() and text.isdecimal() and len(text) <= _MTU_DIGITS
+    return int(text) if is_mtu else 0
+
+
+def node_part(
+    view: View, node_id: NodeID, network_id: NetworkID, address: str | None
+) -> EndpointPart:
+    """A node's own endpoint."""
+    endpoint = None
+    if address is not None:
+        endpoint = Endpoint(addresses=_all(view, network_id, (address,)), node_id=node_id)
+    return EndpointPart(network_id=network_id, node_id=node_id, endpoint=endpoint)
+
+
+def endpoint_part(
+    view: View, task_id: TaskID, network_id: NetworkID, task: Task | None
+) -> EndpointPart:
+    """A task's endpoint in a network, or its removal if `task` is None."""
+    endpoint = None
+    attachment = _attachment(task, network_id) if task else None
+    if task is not None and attachment is not None:
+        endpoint = Endpoint(
+            addresses=_all(view, network_id, attachment.addresses),
+            node_id=task.node_id,
+            task_id=task.id,
+            stack=stack_of(view, task),
+        )
+    return EndpointPart(network_id=network_id, task_id=task_id, endpoint=endpoint)
+
+
+def _all(view: View, network_id: NetworkID, given: tuple[str, ...]) -> tuple[str, ...]:
+    network = view.network(network_id)
+    return given if network is None else network.addresses(given)
+
+
+def stack_of(view: View, task: Task) -> str:
+    """The stack of a task's service.  A task of a removed service stays in its stack while it stops."""
+    service = view.service(task.service_id)
+    return _stack(view, service) if service else view.spec_of(task).labels.get(NAMESPACE_LABEL, "")
+
+
+def _stack(view: View, service: Service) -> str:
+    return view.spec(service).labels.get(NAMESPACE_LABEL, "")
+
+
+def _attachment(task: Task, network_id: NetworkID) -> Attachment | None:
+    return next((a for a in task.attachments if a.network_id == network_id), None)
+
+
+def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
+    """A service in each of its networks."""
+    spec = view.spec(service)
+    aliases = {NetworkID(n.target): n.aliases for n in spec.task_template.networks}
+    wanted = list(aliases)
+    if any(port.is_ingress for port in spec.ports):
+        wanted += [network.id for network in view.networks().values() if network.is_ingress]
+    policy = policy_of(spec)
+    asked = port_addresses(spec, is_ingress=True)
+    ports = tuple(
+        PlanePort(
+            protocol=port.protocol,
+            published_port=port.published_port,
+            target_port=port.target_port,
+            wakes=policy is not None and policy.wakes,
+            addresses=addresses,
+        )
+        for port in service.ports
+        if port.is_ingress
+        and port.published_port
+        # A port that the spec has dropped is listed until the next allocation, without its addresses.
+        and (addresses := addresses_of(asked, port)) is not None
+    )
+    for position, network_id in enumerate(wanted):
+        if view.network(network_id) is None:
+            continue
+        vips = tuple(v.address for v in service.virtual_ips if v.network_id == network_id)
+        part = ServiceNetwork(
+            network_id=network_id,
+            aliases=aliases.get(network_id, ()),
+            virtual_ips=vips if spec.uses_vip else (),
+            is_counted=policy is not None and policy.counts_connections,
+            wakes=policy is not None and policy.wakes,
+            port_map=port_map(spec.labels),
+            has_ipv6_vip=has_ipv6_vip(spec.labels),
+        )
+        yield ServicePart(
+            id=service.id,
+            name=service.name,
+            stack=_stack(view, service),
+            network_id=network_id,
+            part=part,
+            ports=tuple(port for port in ports if not port.addresses),
+            limited_ports=tuple(port for port in ports if port.addresses),
+            position=position,
+        )
+
+
+def backend(view: View, task: Task, network_id: NetworkID) -> Backend:
+    """A task that new connections may go to."""
+    attachment = _attachment(task, network_id)
+    service = view.service(task.service_id)
+    assert attachment is not None
+    assert service is not None
+    return Backend(
+        addresses=_all(view, network_id, attachment.addresses),
+        node_id=task.node_id,
+        task_id=task.id,
+        names=(task_name(task, service.name), *filter(None, _own_names(view, task, network_id))),
+    )
+
+
+def _own_names(view: View, task: Task, network_id: NetworkID) -> Iterator[str]:
+    """What its container calls itself: the hostname that was asked for, and the engine's short id."""
+    spec, node = view.spec_of(task), view.node(task.node_id)
+    container = spec.task_template.container_spec
+    if container is not None and node is not None:
+        yield (hostname := hostname_of(task, spec, node))
+        # `db-0.db`, as with a StatefulSet.
+        for network in spec.task_template.networks if hostname and is_stateful(spec.labels) else ():
+            if network.target == network_id:
+                yield from (f"{hostname}.{alias}" for alias in network.aliases)
+    if task.status.container is not None:
+        yield task.status.container.container_id[:_SHORT_ID]

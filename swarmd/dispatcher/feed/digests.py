@@ -1,0 +1,87 @@
+"""Finds nodes whose data plane is not what the committed state says: a core.
+
+A change may be lost between the state and a node, by a fault in the change log, a session or the
+node.  So every few seconds each session gets the expected digest, computed directly from the state.
+A node whose digest differs requests the whole plane again.
+
+The state changes while the digest is computed.  So each node *marks* its plane at the start.  A
+node with a change still pending is checked the next time.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import assert_never
+
+from swarmd.dispatcher.feed.build import all_parts
+from swarmd.dispatcher.feed.planes import PORTION_PARTS, PlaneFeed, PlaneLog
+from swarmd.model.dataplane_delta import (
+    DIGESTS,
+    BackendPart,
+    EndpointPart,
+    NetworkPart,
+    NodePart,
+    Part,
+    ServicePart,
+    digest_of,
+)
+from swarmd.model.ids import Version
+from swarmd.store.view import View
+
+
+class PlaneDigests:
+    """Computes each session's expected digest during one leadership term."""
+
+    def __init__(self, log: PlaneLog) -> None:
+        self._log = log
+        #: of each network, and, under an empty id, of the nodes
+        self._sums: dict[str, int] = {}
+        #: of the state that they were made of
+        self._index: Version | None = None
+        #: sessions, in the order in which they began; True: was told the digest of that state
+        self._feeds: dict[PlaneFeed, bool] = {}
+
+    @contextmanager
+    def told_to(self, feed: PlaneFeed) -> Iterator[PlaneFeed]:
+        """Register a session's feed for digests for the duration of the context."""
+        self._feeds[feed] = False
+        try:
+            yield feed
+        finally:
+            del self._feeds[feed]
+
+    def tell(self, view: View) -> Iterator[None]:
+        """Give the feeds their digests, yielding every few hundred parts.
+
+        The log must already have recorded `view`.
+        """
+        if view.index != self._index:
+            self._feeds = dict.fromkeys(self._feeds, False)
+        marked = {feed: feed.mark() for feed, is_told in self._feeds.items() if not is_told}
+        if not marked:
+            return
+        if view.index != self._index:
+            self._log.renew()
+            self._index = None
+            self._sums = {}
+            for number, part in enumerate(all_parts(view)):
+                place = _place(part)
+                self._sums[place] = self._sums.get(place, 0) + digest_of(part)
+                if number % PORTION_PARTS == PORTION_PARTS - 1:
+                    yield
+            self._index = view.index
+        for feed, held in marked.items():
+            if held is not None and feed in self._feeds:
+                self._feeds[feed] = True
+                feed.confirm(sum(self._sums.get(place, 0) for place in ("", *held)) % DIGESTS)
+
+
+def _place(part: Part) -> str:
+    match part:
+        case NodePart():
+            return ""
+        case NetworkPart():
+            return part.id
+        case EndpointPart() | ServicePart() | BackendPart():
+            return part.network_id
+        case _:
+            assert_never(part)

@@ -1,0 +1,324 @@
+"""Allocates and frees the addresses of plain containers in cluster networks.
+
+Pure.  A node requests an address before its engine creates an endpoint, and reports all its
+containers whenever one is added or removed.  The records follow the reports, so an address is freed
+no matter who removed the container.  A reported address is accepted unless something else holds it.
+
+Source: swarmkit manager/resourceapi/allocator.go, which makes a task without a service of each.
+"""
+
+import ipaddress
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+import msgspec
+
+from swarmd.dispatcher.control.addresses import free_addresses
+from swarmd.dispatcher.control.allocate import allocate_networks, allocate_node, no_address
+from swarmd.dispatcher.control.draft import Draft
+from swarmd.dispatcher.control.enforce import given_up, is_away
+from swarmd.dispatcher.scheduler.refusals import NO_ENCRYPTION
+from swarmd.errors import (
+    ConflictError,
+    InvalidArgumentError,
+    NotPermittedError,
+    PreconditionError,
+    UnsupportedError,
+)
+from swarmd.model.features import (
+    ENCRYPTION_LEVEL,
+    PLAIN_CONTAINERS_LEVEL,
+    SEGMENTS_LEVEL,
+    SHARED_ADDRESSES_LEVEL,
+)
+from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID, id_from
+from swarmd.model.network import Network
+from swarmd.model.standalone import AttachRequest, Misplaced, PlainContainer, PlainContainers
+from swarmd.model.task import Attachment
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, level_of
+from swarmd.store.find import find_network
+from swarmd.store.view import View
+
+TOO_OLD = (
+    "an older version of swarmd runs on a manager, and does not support standalone containers in "
+    "swarm networks: upgrade all managers first"
+)
+#: For the records of one node's containers, which every manager stores: several thousand fit.
+MOST_BYTES_OF_NODE = 2 << 20
+_ID = re.compile(rf"[0-9a-z-]{{1,{ID_LENGTH}}}")
+
+
+def attached(
+    view: View, node_id: NodeID, request: AttachRequest, now: Timestamp
+) -> Sequence[Change]:
+    """Addresses for a container, and for its node, in one network; nothing if it has them.
+
+    Raises SwarmError, in Docker's words where there are any.
+    """
+    if level_of(view.cluster) < PLAIN_CONTAINERS_LEVEL:
+        raise PreconditionError(TOO_OLD)
+    draft = Draft(view, now)
+    # One that was created a moment ago has no subnet yet.
+    draft.add(allocate_networks(draft.after))
+    network = find_network(draft.after, request.network)
+    check_attachable(network, request)
+    _check_encryption(view, node_id, network)
+    _check_segments(view, node_id, network)
+    container = record_of(view, node_id, request) or PlainContainer(
+        id=request.id, node_id=node_id, container_id=request.container_id
+    )
+    if container.node_id != node_id or not _is_free(view, container.id):
+        raise NotPermittedError(f"{container.id} is not a standalone container of node {node_id}")
+    if container.in_network(network.id) is not None:
+        return ()
+    address = _chosen(draft.after, network, request.address) or next(
+        free_addresses(network, draft.after.holders(network.id)), None
+    )
+    if address is None:
+        raise PreconditionError(no_address(view, network))
+    attachment = Attachment(network_id=network.id, addresses=(address,))
+    attachments = (*container.attachments, attachment)
+    draft.add([PutContainer(record=msgspec.structs.replace(container, attachments=attachments))])
+    _check_size(_of_node(draft.after, node_id).values())
+    if not request.address:
+        draft.add([PutNetwork(record=msgspec.structs.replace(network, last_address=address))])
+    draft.add(allocate_node(draft.after, node_id, [network.id]))
+    node = draft.after.node(node_id)
+    if node is None or node.address_in(network.id) is None:
+        raise PreconditionError(no_address(view, network))
+    return draft.changes()
+
+
+def holder_here(view: View, node_id: NodeID, request: AttachRequest) -> TaskID:
+    """The node's own container that has the address which a new one asks for; empty if none has.
+
+    Compose creates a container's successor before it removes that.  The engine allows it, and
+    refuses to start the second while the first runs.
+    """
+    node, network = view.node(node_id), find_network(view, request.network)
+    is_able = node is not None and node.feature_level >= SHARED_ADDRESSES_LEVEL
+    if request.container_id or not (request.address and is_able):
+        return TaskID("")
+    holder = view.container(
+        view.holders(network.id).get(str(_wished(network, request.address)), "")
+    )
+    return holder.id if holder and holder.node_id == node_id and holder.container_id else TaskID("")
+
+
+def _is_free(view: View, identity: str) -> bool:
+    """Whether a node may choose this id: tasks, services and nodes share the data plane's ids."""
+    is_taken = view.task(identity) or view.service(identity) or view.node(identity)
+    return bool(_ID.fullmatch(identity)) and not is_taken
+
+
+def _check_size(containers: Iterable[PlainContainer]) -> None:
+    if len(msgspec.msgpack.encode(list(containers))) > MOST_BYTES_OF_NODE:
+        raise InvalidArgumentError(
+            "the records of this node's standalone containers exceed "
+            f"{MOST_BYTES_OF_NODE >> 20} MiB: remove some containers or aliases"
+        )
+
+
+def check_attachable(network: Network, request: AttachRequest) -> None:
+    """Raise NotPermittedError unless the network is attachable."""
+    if not network.spec.attachable:
+        raise NotPermittedError(
+            f"Could not attach to network {request.network}: rpc error: code = PermissionDenied "
+            f"desc = network {request.network} not manually attachable"
+        )
+
+
+def _check_encryption(view: View, node_id: NodeID, network: Network) -> None:
+    """Raises PreconditionError where frames would leave in clear text, as an older swarmd sends them."""
+    node = view.node(node_id)
+    if node is None or not network.spec.is_encrypted:
+        return
+    if node.description is None or not node.description.tunnel_key:
+        is_old = node.feature_level < ENCRYPTION_LEVEL
+        reason = "its swarmd is too old: upgrade it" if is_old else NO_ENCRYPTION.text
+        raise PreconditionError(
+            f"this node cannot join the encrypted network {network.spec.name}: {reason}"
+        )
+
+
+def _check_segments(view: View, node_id: NodeID, network: Network) -> None:
+    """An older swarmd would send packets for other segments to its host's default gateway."""
+    node = view.node(node_id)
+    if node and network.more_vnis and node.feature_level < SEGMENTS_LEVEL:
+        raise PreconditionError(
+            f"this node's swarmd is too old for the disjoint subnets of network "
+            f"{network.spec.name}: upgrade it"
+        )
+
+
+def record_of(view: View, node_id: NodeID, request: AttachRequest) -> PlainContainer | None:
+    """The record of the container that a request is about."""
+    if not request.container_id:
+        return view.container(request.id)
+    return next(
+        (c for c in _of_node(view, node_id).values() if c.container_id == request.container_id),
+        view.container(request.id),
+    )
+
+
+def _chosen(view: View, network: Network, address: str) -> str:
+    """The address that a user chose, if he did.  Raises if it cannot be had."""
+    if not address:
+        return ""
+    wished = _wished(network, address)
+    subnets = [ipaddress.ip_network(config.subnet) for config in network.used]
+    if not any(wished in subnet for subnet in subnets):
+        shown = ", ".join(map(str, subnets))
+        raise InvalidArgumentError(
+            f"address {address} is not in network {network.spec.name}: choose one of {shown}"
+        )
+    ends = {end for s in subnets for end in (s.network_address, s.broadcast_address)}
+    others = {a for c in network.subnets for a in (c.gateway, *c.auxiliary.values())}
+    if str(wished) in view.holders(network.id) or str(wished) in others or wished in ends:
+        raise ConflictError(
+            f"Address already in use: {address} in network {network.spec.name}. Choose another, or "
+            "leave --ip out"
+        )
+    return str(wished)
+
+
+def _wished(network: Network, address: str) -> ipaddress.IPv4Address:
+    try:
+        wished = ipaddress.ip_address(address)
+    except ValueError:
+        raise InvalidArgumentError(f"invalid address {address}") from None
+    return _ipv4_of(network, wished) if isinstance(wished, ipaddress.IPv6Address) else wished
+
+
+def _ipv4_of(network: Network, address: ipaddress.IPv6Address) -> ipaddress.IPv4Address:
+    if found := network.ipv4_of(address):
+        return found
+    name = network.spec.name
+    if not network.spec.enable_ipv6:
+        raise UnsupportedError(f"network {name} has no IPv6: create it with --ipv6")
+    subnet = ipaddress.IPv4Network(network.used[0].subnet)
+    first, last = (network.addresses((str(subnet[end]),))[-1] for end in (0, -1))
+    raise InvalidArgumentError(
+        f"address {address} matches no IPv4 address of network {name}: choose one between {first} "
+        f"and {last}"
+    )
+
+
+class _Follower:
+    """What a node told of its containers, held against the records."""
+
+    def __init__(self, view: View, node_id: NodeID, told: PlainContainers) -> None:
+        self._view, self._node_id, self._told = view, node_id, told
+        self._known = _of_node(view, node_id)
+        self._ids = {c.container_id: c.id for c in self._known.values() if c.container_id}
+        self._reserved = {(one.id, one.network_id) for one in told.reserved}
+
+    def changes(self) -> Iterator[Change]:
+        after = {container.id: container for container in self._recorded()}
+        for container in self._known.values():
+            wanted = after.get(container.id, msgspec.structs.replace(container, attachments=()))
+            more = tuple(
+                attachment
+                for attachment in container.attachments
+                if (container.id, attachment.network_id) in self._reserved
+                and wanted.in_network(attachment.network_id) is None
+            )
+            after[container.id] = msgspec.structs.replace(
+                wanted, attachments=(*wanted.attachments, *more)
+            )
+        _check_size(one for one in after.values() if one.attachments)
+        for identity, wanted in after.items():
+            before = self._known.get(identity)
+            if wanted.attachments and wanted != before:
+                yield PutContainer(record=wanted)
+            elif before is not None and not wanted.attachments:
+                yield Delete(kind=Kind.CONTAINER, id=identity)
+
+    def misplaced(self) -> Iterator[tuple[str, NetworkID]]:
+        for identity, seen in self._seen():
+            for attachment in seen.attachments:
+                network = self._view.network(attachment.network_id)
+                other = self._known.get(self._holder(attachment))
+                is_twice = seen.is_running and other and other.is_running and other.id != identity
+                if network is not None and (is_twice or not self._may_have(identity, attachment)):
+                    yield seen.container_id, attachment.network_id
+
+    def _seen(self) -> Iterator[tuple[TaskID, PlainContainer]]:
+        for seen in self._told.containers:
+            yield self._identity(seen), seen
+
+    def _identity(self, seen: PlainContainer) -> TaskID:
+        """Of its record: known by the engine's id, or by an address that was reserved for it."""
+        if seen.container_id in self._ids:
+            return self._ids[seen.container_id]
+        for attachment in seen.attachments:
+            holder = self._known.get(self._holder(attachment))
+            if holder is not None and not holder.container_id:
+                return holder.id
+        return TaskID(id_from("container", self._node_id, seen.container_id))
+
+    def _recorded(self) -> Iterator[PlainContainer]:
+        """An address goes to a claimant that runs, else to its holder, else to the first.
+
+        A container has one address in each network.
+        """
+        granted: set[Attachment] = set()
+        claims = sorted(
+            self._seen(), key=lambda one: (not one[1].is_running, one[0] not in self._known)
+        )
+        for identity, seen in claims:
+            own: dict[NetworkID, Attachment] = {}
+            for attachment in seen.attachments:
+                if attachment not in granted and self._may_have(identity, attachment):
+                    granted.add(own.setdefault(attachment.network_id, attachment))
+            yield msgspec.structs.replace(
+                seen, id=identity, node_id=self._node_id, attachments=tuple(own.values())
+            )
+
+    def _may_have(self, identity: TaskID, attachment: Attachment) -> bool:
+        """Whether the network takes containers, and the address is free or this node's to give."""
+        network = self._view.network(attachment.network_id)
+        if network is None or not network.spec.attachable or not _is_in(network, attachment):
+            return False
+        holder = self._holder(attachment)
+        is_ours = holder in self._known and (holder, attachment.network_id) not in self._reserved
+        return holder in ("", identity) or is_ours
+
+    def _holder(self, attachment: Attachment) -> TaskID:
+        holders = self._view.holders(attachment.network_id)
+        return TaskID(next((holders[a] for a in attachment.addresses if a in holders), ""))
+
+
+def followed(view: View, node_id: NodeID, told: PlainContainers) -> Iterator[Change]:
+    """The changes that make the records of a node's containers match its report."""
+    if level_of(view.cluster) >= PLAIN_CONTAINERS_LEVEL:
+        yield from _Follower(view, node_id, told).changes()
+
+
+def misplaced(view: View, node_id: NodeID, told: PlainContainers) -> Misplaced:
+    """The reported containers that use an address allocated to something else."""
+    return Misplaced(places=tuple(_Follower(view, node_id, told).misplaced()))
+
+
+def forgotten(view: View, now: Timestamp) -> Iterator[Change]:
+    """Deletions of containers whose node was removed, has left or has been down for a day."""
+    for container in view.containers().values():
+        node_id = container.node_id
+        if is_away(view, node_id) and given_up(view.node(node_id), now)[0] <= now:
+            yield Delete(kind=Kind.CONTAINER, id=container.id)
+
+
+def _of_node(view: View, node_id: NodeID) -> Mapping[TaskID, PlainContainer]:
+    return {c.id: c for c in view.containers().values() if c.node_id == node_id}
+
+
+def _is_in(network: Network, attachment: Attachment) -> bool:
+    """Whether it is one address of the network, written as everybody writes it."""
+    try:
+        (address,) = map(ipaddress.IPv4Address, attachment.addresses)
+    except ValueError:
+        return False
+    if any(str(address) in segment.gateways for segment in network.segments):
+        return False  # its holder would get the routed traffic and DNS queries of other nodes
+    return any(address in ipaddress.ip_network(config.subnet) for config in network.used)

@@ -1,0 +1,206 @@
+"""Predicts the effect of changes by running the control passes on a copy of the state.  Pure.
+
+In the copy every agent succeeds at once, and time passes only when nobody has anything left to do.
+So it tells where tasks would be, and not whether their programs would run.
+A task that another service waits to complete does so at once.
+Schedules start no runs: those are not effects of the changes.
+"""
+
+import itertools
+from collections import Counter
+from collections.abc import Generator, Iterator
+
+import msgspec
+
+from swarmd.dispatcher.control.passes import control
+from swarmd.dispatcher.control.slots import roster, running_count
+from swarmd.dispatcher.control.work_queue import Agenda
+from swarmd.dispatcher.images import pre_pull_ended
+from swarmd.model.dependencies import Condition, dependencies
+from swarmd.model.ids import RequestID, ServiceID, TaskID, Version
+from swarmd.model.node import NodeState
+from swarmd.model.service import Service
+from swarmd.model.spec import SECOND
+from swarmd.model.task import Task, TaskState, TaskStatus
+from swarmd.ports import Timestamp
+from swarmd.store.apply import apply
+from swarmd.store.entry import Change, Entry, Kind, PatchTask, PutService
+from swarmd.store.tables import Tables
+from swarmd.store.view import View
+
+#: Long enough for a rolling update with pauses; a restart policy may go on for ever.
+HORIZON = 3600 * SECOND
+#: Reports of agents that are taken in between two turns: a few milliseconds.
+_AT_ONCE = 200
+
+
+def next_state(task: Task) -> TaskState | None:
+    """The state to which an agent would move the task; None if it has nothing to do."""
+    if task.is_terminal or task.state.rank < TaskState.ASSIGNED.rank:
+        return None
+    if task.desired_state.rank >= TaskState.SHUTDOWN.rank:
+        return TaskState.SHUTDOWN
+    wanted = TaskState.READY if task.desired_state is TaskState.READY else TaskState.RUNNING
+    return None if task.state is wanted else wanted
+
+
+class Forecast:
+    """A copy of the cluster's state on which the leader and the agents are simulated."""
+
+    def __init__(self, view: View, now: Timestamp) -> None:
+        self._tables, self._now, self._end = Tables.of(view), now, now + HORIZON
+        self._agenda = Agenda()
+        self._agenda.everything(view)
+        #: tasks that their agents may have something to do with
+        self._touched: dict[TaskID, None] = dict.fromkeys(task.id for task in view.tasks())
+        #: the lowest number of running tasks, for each service whose tasks changed
+        self.least: dict[ServiceID, int] = {}
+        self._uncounted: set[ServiceID] = set()
+        #: services that others wait to complete; None after a spec has changed
+        self._finite: set[str | None] | None = None
+        self._completed: set[tuple[ServiceID, Version, str, int | None]] = set()
+
+    @property
+    def now(self) -> Timestamp:
+        """The time in the copy."""
+        return self._now
+
+    def change(self, *changes: Change) -> None:
+        """Apply changes to the copy, as a log entry would."""
+        self._now += 1  # no two entries have one time
+        entry = Entry(
+            feature_level=0, time=self._now, proposer="", request_id=RequestID(""), changes=changes
+        )
+        touched = apply(self._tables, Version(self._tables.index + 1), entry)
+        self._agenda.touched(self._tables, touched)
+        if any(one.kind is Kind.SPEC for one in touched):
+            self._finite = None
+        self._touched.update(dict.fromkeys(TaskID(one.id) for one in touched))
+        self._uncounted.update(one.service_id for one in touched if one.kind is Kind.TASK)
+
+    def _count(self) -> None:
+        """All that happens at one moment has happened."""
+        for service_id in self._uncounted:
+            service = self._tables.service(service_id)
+            if service is not None:
+                running = running_count(roster(self._tables, service))
+                self.least[service_id] = min(running, self.least.get(service_id, running))
+        self._uncounted.clear()
+
+    def decide(self) -> Iterator[None]:
+        """Run the control rounds that are due before any agent acts; yields after each."""
+        while self._agenda.is_due(self._now):
+            self._round()
+            yield
+
+    def run(self) -> Iterator[None]:
+        """Simulate until nothing changes any more; yields between steps so other work can run."""
+        while True:
+            yield from self.decide()
+            if not (yield from self._agents()):
+                wake = self._agenda.next_wake()
+                if wake is None or wake > self._end:
+                    return
+                self._now = max(self._now, wake)
+            yield
+
+    def _round(self) -> None:
+        taken = self._agenda.take(self._tables, self._now)
+        taken = msgspec.structs.replace(taken, starts_runs=False)
+        plan = control(self._tables.view(), taken, self._now)
+        if plan.changes:
+            self.change(*plan.changes)
+        self._agenda.planned(plan)
+        for put in plan.changes:
+            if isinstance(put, PutService) and (ended := pre_pull_ended(self._tables, put.record)):
+                self.change(*ended)  # simulated nodes pull at once
+        self._count()
+
+    def _agents(self) -> Generator[None, None, bool]:
+        """Each does what it has to; whether any had anything."""
+        reports, has_moved = self._reports(), False
+        while some := tuple(itertools.islice(reports, _AT_ONCE)):
+            self.change(*some)
+            has_moved = True
+            yield
+        self._count()
+        return has_moved
+
+    def _reports(self) -> Iterator[Change]:
+        touched, self._touched = self._touched, {}
+        for task_id in touched:
+            task = self._tables.task(task_id)
+            node = self._tables.node(task.node_id) if task else None
+            if task is None or node is None or node.status.state is NodeState.DOWN:
+                continue
+            state = next_state(task) or self._completion(task)
+            if state is not None:
+                status = TaskStatus(state=state, timestamp=self._now)
+                yield PatchTask(id=task.id, status=status)
+
+    def _completion(self, task: Task) -> TaskState | None:
+        """COMPLETE for a running task that others wait for; once, in case it is restarted."""
+        if self._finite is None:
+            self._finite = {
+                self._tables.id_by_name("service", name)
+                for stored in self._tables.all_specs()
+                for name, condition in dependencies(stored.spec).items()
+                if condition is Condition.COMPLETED
+            }
+        spec = self._tables.spec_of(task)
+        is_one_shot = spec.runs_to_completion and task.job_iteration is None
+        if not (task.service_id in self._finite or is_one_shot) or not task.is_running:
+            return None
+        work = (task.service_id, task.spec_version, task.slot_key, task.job_iteration)
+        is_first = work not in self._completed
+        self._completed.add(work)
+        return TaskState.COMPLETE if is_first else None
+
+    def view(self) -> View:
+        """The current state of the copy."""
+        return self._tables.view()
+
+
+class Move(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """How the placement of one service's tasks would change."""
+
+    service: str
+    #: hostname → running tasks
+    before: dict[str, int]
+    after: dict[str, int]
+    #: tasks for which there is no node, and why
+    waiting: int = 0
+    reason: str = ""
+    #: slots that run before and after, on different nodes
+    moves: int = 0
+
+
+def compared(before: View, after: View) -> list[Move]:
+    """Services whose tasks would be elsewhere, or have no place, by name."""
+    found = []
+    for service in {**before.services(), **after.services()}.values():
+        tasks = [task for task in after.tasks_of(service.id).values() if task.is_wanted]
+        waiting = [task for task in tasks if task.status.state is TaskState.PENDING]
+        was, will_be = _slots(before, service), _slots(after, service)
+        move = Move(
+            service=service.name,
+            before=_places(before, service),
+            after=_places(after, service),
+            waiting=len(waiting),
+            reason=waiting[0].status.err if waiting else "",
+            moves=sum(was.get(slot, node) != node for slot, node in will_be.items()),
+        )
+        if waiting or move.moves or move.before != move.after:
+            found.append(move)
+    return sorted(found, key=lambda move: move.service)
+
+
+def _slots(view: View, service: Service) -> dict[str, str]:
+    tasks = view.tasks_of(service.id).values()
+    return {task.slot_key: task.node_id for task in tasks if task.is_wanted and task.is_running}
+
+
+def _places(view: View, service: Service) -> dict[str, int]:
+    tasks = view.tasks_of(service.id).values()
+    nodes = [view.node(task.node_id) for task in tasks if task.is_wanted and task.is_running]
+    return dict(sorted(Counter(node.hostname for node in nodes if node).items()))

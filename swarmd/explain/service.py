@@ -1,0 +1,334 @@
+"""Explains why a service has not converged: node refusals, failures and a remedy.  Pure.
+
+It asks the scheduler's own filters, so what it says is what keeps the tasks waiting.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from swarmd.autoscale.scaler import current_scaling
+from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, current_tasks, key_of
+from swarmd.dispatcher.control.versions import way_back
+from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
+from swarmd.dispatcher.scheduler.readiness import unmet
+from swarmd.dispatcher.scheduler.refusals import Refusal
+from swarmd.dispatcher.scheduler.stateful import held_back, homes
+from swarmd.lib.golang import duration_text
+from swarmd.model.autoscale import policy_of
+from swarmd.model.container_options import options_of
+from swarmd.model.logins import login_advice
+from swarmd.model.schedule import is_scheduled, schedule_of, skips_runs, unknown_zone_problem
+from swarmd.model.service import Service, UpdateState
+from swarmd.model.settings import TIME_ZONE
+from swarmd.model.spec import SECOND
+from swarmd.model.task import FAILED_STATES, Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
+
+#: So many different failures are told: those of the current spec first, then the most frequent.
+_FAILURES = 5
+#: A task that has been starting for so long is a cause.
+_SLOW_START = 5 * SECOND
+#: So many alternative changes are suggested.
+_CHANGES = 3
+#: What is another for each container in an engine's words: its name as a task (`web.3.<id>`), ids, the
+#: ends of its links, the source port of a query.  Digests say which image.
+_OF_ONE = re.compile(
+    r"(\.\d+)?\.[0-9a-z]{25}\b|\b[0-9a-z]{25}\b|(?<!sha256:)\b[0-9a-f]{12,64}\b|\bveth[0-9a-f]{7}\b"
+    r"|:\d+(?=->)"
+)
+
+
+class NodeSays(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """A node, and all that keeps it from taking one more task."""
+
+    hostname: str
+    refusals: tuple[Refusal, ...]
+
+    @property
+    def cost(self) -> float:
+        """How much has to change before the node takes the task."""
+        return sum(sum(gap.cost for gap in one.gaps) or 1 for one in self.refusals)
+
+
+class Failure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """A recent error of tasks that ended or are waiting, and how many have it."""
+
+    #: the latest error text; texts that differ only in the container count as one
+    text: str
+    count: int
+    #: the node and the time of the latest failure
+    hostname: str
+    time: str
+    #: of a spec that has been replaced since, or of a job's earlier run
+    is_replaced: bool
+
+
+class Autoscaled(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """The autoscaler's decision (see `Scaling`), beside the numbers in the spec."""
+
+    replicas: int
+    why: str
+    problem: str
+    declared: int
+    min: int
+    max: int
+
+
+class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """Why one service is, or is not, in its desired state."""
+
+    service: str
+    wanted: int
+    running: int
+    #: tasks without a node
+    waiting: int
+    #: of the update, if it has stopped
+    update: str = ""
+    #: the service runs its previous spec again, after an update
+    is_rolled_back: bool = False
+    #: why the leader took the last update back
+    rollback_cause: str = ""
+    #: tasks of a job's latest run that have completed; None if it is no job
+    completed: int | None = None
+    #: asked only where tasks wait
+    nodes: tuple[NodeSays, ...] = ()
+    failures: tuple[Failure, ...] = ()
+    #: commands after which a node would take a task, or that undo a paused update; empty if no commands can do it
+    remedy: str = ""
+    #: alternatives after each of which a node would take a task, cheapest first
+    changes: tuple[str, ...] = ()
+    #: what to fix first; empty if the service has converged, or its tasks are just starting
+    cause: str = ""
+    autoscaling: Autoscaled | None = None
+    #: of a scheduled job, in its time zone
+    next_run: str = ""
+    #: the next run cannot start before the current one has ended
+    is_next_run_blocked: bool = False
+    #: it does its work once, but is no job
+    is_one_shot: bool = False
+
+
+def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
+    """Explain the state of a service `now`; by default, at the view's last change."""
+    tasks = view.tasks_of(service.id).values()
+    wanted = [task for task in tasks if task.is_wanted]
+    waiting = [task for task in wanted if task.status.state is TaskState.PENDING]
+    nodes = refusing_nodes(view, service, waiting)
+    status = service.update_status
+    state = status.state if status is not None else None
+    blocked = _blocked(view, service, waiting)
+    troubled = [task for task in tasks if not task.is_running and task.status.err != blocked]
+    return Explanation(
+        service=service.name,
+        wanted=len(wanted),
+        running=sum(task.is_running for task in wanted),
+        waiting=len(waiting),
+        update=status.message if status is not None and status.state.is_paused else "",
+        is_rolled_back=state is UpdateState.ROLLBACK_COMPLETED,
+        completed=_completed(view, service),
+        is_one_shot=service.job is None and view.spec(service).runs_to_completion,
+        nodes=nodes,
+        autoscaling=_autoscaled(view, service),
+        changes=cheapest_changes(nodes),
+        rollback_cause=status.failure.cause
+        if status and status.failure and service.was_rolled_back
+        else "",
+        cause=blocked or _cause(view, service, now or view.time) or _no_run(view, service),
+        failures=_failures(view, service, troubled),
+        remedy=shortest_remedy(nodes)
+        or (_way_back(view, service) if state is UpdateState.PAUSED else ""),
+    )
+
+
+def _way_back(view: View, service: Service) -> str:
+    """The command that takes a paused update back; empty if there is none."""
+    to = way_back(view, service)
+    if to is None or (to.is_untried and view.current(service).proven_at):
+        return ""
+    flag = "" if to.version == service.previous_spec_version else " --last-good"
+    return f"swarmd service rollback{flag} {service.name}"
+
+
+def with_next_run(found: Explanation, labels: Mapping[str, str], now: Timestamp) -> Explanation:
+    """Add when a scheduled job runs next."""
+    plan = schedule_of(labels)
+    if plan is None or (due := plan.next_after(now)) is None:
+        return found
+    is_blocked = found.wanted > 0 and skips_runs(labels)
+    return msgspec.structs.replace(found, next_run=plan.told(due), is_next_run_blocked=is_blocked)
+
+
+def _no_run(view: View, service: Service) -> str:
+    """Why a job that has or had a schedule starts no run."""
+    labels = view.spec(service).labels
+    if service.job and service.job.awaits_run:
+        return f"its schedule was removed before its first run: `swarmd service run {service.name}` starts one"
+    if service.job and is_scheduled(labels) and schedule_of(labels) is None:
+        return unknown_zone_problem(labels[TIME_ZONE], "no run comes due")
+    return ""
+
+
+def _cause(view: View, service: Service, now: Timestamp) -> str:
+    """The error in the slots that lack a running task of the current spec.
+
+    A failure comes before a lack of nodes, because more nodes would only fail the same way.
+    """
+    tasks = current_tasks(view, service)
+    good = {key_of(t) for t in tasks if t.is_wanted and t.is_running} | _done(view, service)
+    latest = {
+        key_of(task): task
+        for task in sorted(tasks, key=lambda one: one.created_at)
+        if key_of(task) not in good
+        and task.status.err
+        and (task.is_wanted or task.state in FAILED_STATES)
+    }
+    slow = [t for t in tasks if key_of(t) not in good and _is_slow(t, latest.get(key_of(t)), now)]
+    for task in slow:
+        latest.pop(key_of(task), None)
+    if failures := _failures(view, service, list(latest.values())):
+        return _failure_text(view, service, failures[0], list(latest.values()))
+    if slow:
+        return _slow_start(view, slow, now)
+    if not latest and service.job is None and _restarts_after_success(tasks):
+        return (
+            "its command exits with status 0 and is restarted. "
+            "Keep it in the foreground, or run it once with --mode replicated-job"
+        )
+    return next((task.status.err for task in latest.values()), "")
+
+
+def _failure_text(view: View, service: Service, failure: Failure, tasks: Sequence[Task]) -> str:
+    text = f"on {failure.hostname}: {failure.text}" if failure.hostname else failure.text
+    # What a process or its check prints may speak of logins too.
+    is_refused = any(t.status.err == failure.text and not t.status.container for t in tasks)
+    image, has_login = view.spec(service).image, bool(service.registry_auth)
+    advice = login_advice(failure.text, image, has_login=has_login) if is_refused else ""
+    return f"{text}. {advice}" if advice else text
+
+
+def _is_slow(task: Task, before: Task | None, now: Timestamp) -> bool:
+    """Whether a task stays in STARTING, and has got further than the one that failed before it."""
+    if not task.is_wanted or task.state is not TaskState.STARTING:
+        return False
+    lasted = before.observed_at - before.created_at if before and before.status.container else 0
+    return now - task.observed_at >= max(_SLOW_START, lasted)
+
+
+def _slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
+    """How long tasks have been starting, and what the health check of the oldest one says."""
+    task = min(tasks, key=lambda one: (not one.has_process, one.observed_at, one.id))
+    node, container = view.node(task.node_id), task.status.container
+    where = f"on {node.hostname if node else task.node_id}"
+    spent = duration_text((now - task.observed_at) // SECOND * SECOND)
+    who = "1 task has" if len(tasks) == 1 else f"{len(tasks)} tasks have"
+    if container is None:
+        why = f"the engine {where} has not started the container yet"
+    elif container.health_output:
+        why = f"the health check {where} printed: {container.health_output}"
+    else:
+        why = f"the health check {where} has not passed yet"
+    return f"{who} been starting for {spent}; {why}"
+
+
+def _restarts_after_success(tasks: Sequence[Task]) -> bool:
+    """Whether a task is about to replace one that exited with status 0."""
+    ended = {key_of(t): t for t in sorted(tasks, key=lambda one: one.created_at) if t.is_terminal}
+    starting = {key_of(t) for t in tasks if t.is_wanted and not (t.is_running or t.is_terminal)}
+    return any(t.state is TaskState.COMPLETE for key, t in ended.items() if key in starting)
+
+
+def _blocked(view: View, service: Service, waiting: Sequence[Task]) -> str:
+    """Which other service holds up the pending tasks or the update; empty if none does."""
+    if not waiting:
+        status = service.update_status
+        is_open = status is not None and (status.state.is_under_way or status.is_held)
+        return unmet(view, service, status.started_at) if status and is_open else ""
+    holders = {i: node.hostname for node in view.nodes().values() for i in node.nominees}
+    if priority_of(view, service.id) and all(task.id in holders for task in waiting):
+        names = ", ".join(sorted({holders[task.id] for task in waiting}))
+        return f"waiting for tasks to stop on {names}, where room is held for this service"
+    sharing = (task for task in waiting if options_of(view.spec_of(task)).shared)
+    since = min(task.created_at for task in waiting)
+    return unmet(view, service, since) or next((task.status.err for task in sharing), "")
+
+
+def _autoscaled(view: View, service: Service) -> Autoscaled | None:
+    spec = view.spec(service)
+    if (policy := policy_of(spec)) is None:
+        return None
+    decision = msgspec.structs.asdict(current_scaling(view, service))
+    return Autoscaled(**decision, declared=spec.replicas, min=policy.minimum, max=policy.maximum)
+
+
+def _completed(view: View, service: Service) -> int | None:
+    return len(_done(view, service)) if view.spec(service).runs_to_completion else None
+
+
+def _done(view: View, service: Service) -> set[SlotKey]:
+    """The slots whose work is done; none of a server."""
+    tasks = current_tasks(view, service) if view.spec(service).runs_to_completion else ()
+    return {key_of(task) for task in tasks if task.state is TaskState.COMPLETE}
+
+
+def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tuple[NodeSays, ...]:
+    """Each node's reasons to refuse the first waiting task; for a global task, its own node's."""
+    if not waiting or _blocked(view, service, waiting):
+        return ()
+    task = min(waiting, key=lambda one: (one.slot, one.id))
+    if held_back(view, service, [task]) and all(node.is_ready for node in homes(view, task)):
+        return ()  # it waits for another task, not for a node
+    spec = view.spec_of(task)
+    filters, needs, own = pipeline(view, task), Needs.of(spec), own_counts(view, service.id)
+    found = []
+    for node in view.nodes().values():
+        if task.node_id in ("", node.id):
+            mine = task if task.node_id else None
+            count = own.get(node.id, 0) - (mine is not None)
+            one = candidate(view, node, needs, own=count, excluding=mine)
+            refusals = tuple(each.tell(one) for each in filters if not each.passes(one))
+            found.append(NodeSays(hostname=node.hostname or node.id, refusals=refusals))
+    return tuple(sorted(found, key=lambda says: (says.cost, says.hostname)))
+
+
+def _failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Failure, ...]:
+    clean = Cleanliness(view, service)
+    found: dict[tuple[str, bool], Failure] = {}
+    for task in sorted(tasks, key=lambda one: one.observed_at):
+        is_stuck = task.is_wanted and task.node_id and task.state is not TaskState.PENDING
+        text = task.status.err
+        if text and (task.status.state in FAILED_STATES or is_stuck):
+            node, is_replaced = view.node(task.node_id), not clean.is_clean(task)
+            kind = _OF_ONE.sub("…", text), is_replaced
+            found[kind] = Failure(
+                text=task.status.full_error,
+                count=found[kind].count + 1 if kind in found else 1,
+                hostname=node.hostname if node else "",
+                time=rfc3339(task.observed_at),
+                is_replaced=is_replaced,
+            )
+    return tuple(sorted(found.values(), key=lambda one: (one.is_replaced, -one.count))[:_FAILURES])
+
+
+def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
+    """For nodes sorted by cost, the changes that would place a task: one for each kind of obstacle."""
+    found: dict[frozenset[str], str] = {}
+    for says in nodes:
+        if not says.refusals:
+            return ()
+        gaps = [gap for refusal in says.refusals for gap in refusal.gaps]
+        filters = frozenset(gap.filter for gap in gaps)
+        if all(one.gaps for one in says.refusals) and not any(seen <= filters for seen in found):
+            found[filters] = f"{says.hostname}: {' and '.join(gap.change for gap in gaps)}"
+    return tuple(found.values())[:_CHANGES]
+
+
+def shortest_remedy(nodes: Sequence[NodeSays]) -> str:
+    """The commands that make a node eligible, for the node that needs fewest; empty if none."""
+    for says in nodes:
+        if says.refusals and all(refusal.remedy for refusal in says.refusals):
+            return " && ".join(refusal.remedy for refusal in says.refusals)
+    return ""

@@ -1,0 +1,168 @@
+"""Why a task is on its node, and what happened in its slot.  Pure.
+
+The placement is explained by what the scheduler recorded when it chose (`Choice`), not by today's load.
+Events come from the cluster's history.  Where that has none, they are derived from the stored tasks.
+"""
+
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.explain.event_text import event_text, reason_text
+from swarmd.explain.service import NodeSays, cheapest_changes, refusing_nodes, shortest_remedy
+from swarmd.model.constraints import topology_terms
+from swarmd.model.history import Event
+from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.node import NodeState
+from swarmd.model.settings import LEAST_LOAD, PREFER, REBALANCE, STRATEGY
+from swarmd.model.spec import Placement
+from swarmd.model.task import Choice, Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
+
+_BY_SETTING = {
+    PREFER: "The service's preferences gave it more weight",
+    STRATEGY: "The service uses bin-packing, and it was fuller",
+    LEAST_LOAD: "The service is placed by load, and it counted as less busy",
+}
+
+
+class SlotEvent(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """Something that happened to a task."""
+
+    time: str
+    task: TaskID
+    text: str
+
+
+class TaskExplanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """Why one task is on its node, and the history of its slot."""
+
+    id: TaskID = msgspec.field(name="ID")
+    name: str
+    state: TaskState
+    #: empty while it has no node
+    hostname: str
+    #: why it has this node, in sentences
+    placement: tuple[str, ...]
+    #: of a pending task, as in the explanation of a service
+    nodes: tuple[NodeSays, ...]
+    remedy: str
+    changes: tuple[str, ...]
+    #: oldest first
+    events: tuple[SlotEvent, ...]
+
+
+def explain_task(view: View, task: Task, history: Sequence[Event] = ()) -> TaskExplanation:
+    """Explain a task's placement and history, even if its service or node was removed.
+
+    `history` has the recorded events of its slot, oldest first.
+    """
+    service = view.service(task.service_id)
+    is_waiting = task.is_wanted and task.state is TaskState.PENDING
+    nodes = refusing_nodes(view, service, [task]) if service and is_waiting else ()
+    slot = [t for t in view.tasks_of(task.service_id).values() if t.slot_key == task.slot_key]
+    slot.sort(key=lambda one: one.created_at)
+    recorded = {event.subject.id for event in history}
+    events = [
+        (at, SlotEvent(time=rfc3339(at), task=one.id, text=text))
+        for before, one in zip([None, *slot], slot, strict=False)
+        for at, text in _events(view, one, before)
+        if one.id not in recorded or at < history[0].time
+    ]
+    events += [(event.time, _recorded(event)) for event in history]
+    return TaskExplanation(
+        id=task.id,
+        name=task.short_name(view.spec_of(task).name),
+        state=task.state,
+        hostname=_hostname(view, task.node_id),
+        placement=tuple(_placement(view, task)) if task.node_id else (),
+        nodes=nodes,
+        changes=cheapest_changes(nodes),
+        remedy=shortest_remedy(nodes),
+        events=tuple(event for _, event in sorted(events, key=lambda pair: pair[0])),
+    )
+
+
+def _recorded(event: Event) -> SlotEvent:
+    why = f", because {reason_text(event.reason)}" if event.reason else ""
+    text = event_text(event) + why
+    return SlotEvent(time=rfc3339(event.time), task=TaskID(event.subject.id), text=text)
+
+
+def _hostname(view: View, node_id: NodeID) -> str:
+    node = view.node(node_id)
+    return node.hostname if node and node.hostname else node_id
+
+
+def _placement(view: View, task: Task) -> Iterator[str]:
+    placement = view.spec_of(task).task_template.placement or Placement()
+    if task.preempted_by:
+        yield f"It replaces a task that {task.preempted_by} preempted."
+    if placement.constraints:
+        yield f"It met the constraints {', '.join(placement.constraints)}."
+    if task.partners:
+        for partner in task.partners:
+            yield f"It shares the network or volumes of {partner.container}, which is on this node."
+        return
+    if not task.slot:
+        yield "A global service has a task on each eligible node."
+        return
+    if any(node.id == task.node_id for node in homes(view, task)):
+        yield "The service is sticky, and this node has the slot's data."
+    yield from _ranking(view, task, placement)
+
+
+def _ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
+    if task.choice is None:
+        yield "The reason was not recorded: a manager ran an older version of swarmd then."
+        return
+    if task.choice.setting == REBALANCE:
+        yield "Rebalancing moved it here, because this node had less than its share."
+        return
+    labels = [one.spread.spread_descriptor for one in placement.preferences if one.spread]
+    if labels:
+        yield f"Tasks are spread over {', '.join(labels)}, and this node's group needed one more."
+    among = " of that group" if labels else ""
+    if topology_terms(view.spec_of(task)):
+        # The recorded runner-up may have been excluded by a task that was placed just before.
+        yield f"It ranked best of the nodes{among} that these constraints allowed."
+    elif task.choice.runner_up:
+        yield f"{task.choice.candidates} nodes{among} could run the task."
+        yield _comparison(task.choice, _hostname(view, task.choice.runner_up))
+    else:
+        yield f"No other node{among} could run the task."
+
+
+def _comparison(choice: Choice, other: str) -> str:
+    (faults, own, active), (their_faults, their_own, their_active) = (
+        choice.rank,
+        choice.runner_up_rank,
+    )
+    if faults != their_faults:
+        return f"The service had just failed {their_faults} times on {other}, the next best node."
+    if choice.setting in _BY_SETTING:
+        return f"{_BY_SETTING[choice.setting]} than {other}, the next best."
+    if own != their_own:
+        return f"It had fewer tasks of this service than {other}, the next best: {own} against {their_own}."
+    if active != their_active:
+        return f"It had fewer tasks in all than {other}, the next best: {active} against {their_active}."
+    return f"It was as good as {other}, and joined the swarm earlier."
+
+
+def _events(view: View, task: Task, before: Task | None) -> Iterator[tuple[Timestamp, str]]:
+    is_updated = before is not None and (
+        view.spec_of(before).task_template != view.spec_of(task).task_template
+    )
+    yield task.created_at, "created with a changed spec" if is_updated else "created"
+    where = f" on {_hostname(view, task.node_id)}" if task.node_id else ""
+    if task.running_at:
+        yield task.running_at, f"started{where}"
+    if task.state not in (TaskState.NEW, TaskState.RUNNING):
+        error = f": {task.status.full_error}" if task.status.err else ""
+        yield max(task.observed_at, task.created_at), f"{task.state.value}{where}{error}"
+    node = view.node(task.node_id)
+    if node is not None and node.status.state is NodeState.DOWN and not task.is_terminal:
+        yield node.status.since, f"its node {_hostname(view, node.id)} went down"

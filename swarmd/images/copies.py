@@ -1,0 +1,197 @@
+"""Copies pinned images between any two nodes.  The receiver does not trust the sender.
+
+A node sends an image only to a node for which a manager has asked it.  A copy has no name in the
+engine, so each node keeps a list of its copies by digest.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+
+import msgspec
+
+from swarmd.engine.archive import ArchiveVerifier, is_foreign, pinned_digest
+from swarmd.errors import EngineError, NotPermittedError, SwarmError, UnavailableError, WireError
+from swarmd.ports import Peer, Seconds
+from swarmd.ports.bundle import Ports
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+#: A receiver must connect within this time after a manager has asked for it.
+OFFER_S: Seconds = 60.0
+#: Offers of one image that a receiver can collect.
+_MOST_UNUSED = 16
+#: A sender gets this long to export the image, and one more second for each `_LEAST_RATE` bytes.
+EXPORT_S: Seconds = 300.0
+_LEAST_RATE = 256 << 10
+#: Among the agent's files, which are deleted when the node leaves.
+_FILE = "agent/image-copies"
+
+
+class Offer(msgspec.Struct, frozen=True, kw_only=True):
+    """A manager's request to let one node copy one image, once."""
+
+    image: str
+    node_id: str
+
+
+class _Held(msgspec.Struct, frozen=True, kw_only=True):
+    """An image in this node's engine."""
+
+    image_id: str
+    #: the documents that lead from the pinned digest to the image's config
+    manifests: tuple[bytes, ...]
+
+
+class _Unused(msgspec.Struct, frozen=True):
+    """An offer whose copy has not started."""
+
+    offer: Offer
+    held: _Held
+    expires_at: Seconds
+
+
+class Copies:
+    """Sends, receives and lists one node's copies."""
+
+    def __init__(self, ports: Ports) -> None:
+        self._ports, self._engine, self._disk = ports, ports.engine, ports.disk
+        #: oldest first.  Two services with one image may each have an offer for the same node.
+        self._offers: list[_Unused] = []
+        self._writing = asyncio.Lock()
+
+    async def offer(self, offer: Offer) -> bool:
+        """Let the node copy the image.  False if it is not here, or could not be verified."""
+        digest = pinned_digest(offer.image)
+        held = await self._copy_of(digest)
+        if image := await self._engine.inspect_image(offer.image):
+            manifests = await self._engine.image_manifests(digest)
+            held = _Held(image_id=image.id, manifests=tuple(manifests))
+        if held is None or not (held.manifests or held.image_id == digest):
+            return False
+        self._expire()
+        self._offers.append(_Unused(offer, held, self._ports.clock.monotonic() + OFFER_S))
+        same = [one for one in self._offers if one.offer == offer]
+        if len(same) > _MOST_UNUSED:
+            self._offers.remove(same[0])
+        return True
+
+    def _expire(self) -> None:
+        now = self._ports.clock.monotonic()
+        self._offers = [one for one in self._offers if one.expires_at > now]
+
+    def _use(self, offer: Offer) -> _Held:
+        self._expire()
+        for index, one in enumerate(self._offers):
+            if one.offer == offer:
+                return self._offers.pop(index).held
+        raise NotPermittedError("no manager has allowed this copy")
+
+    async def answer_offer(self, _peer: Peer, payload: bytes) -> bytes:
+        """An `Offer` → the result of `offer`."""
+        return pack(await self.offer(unpack(payload, Offer)))
+
+    async def send(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+        """An image reference → its manifests, then the archive in chunks."""
+        held = self._use(Offer(image=unpack(payload, str), node_id=peer.node_id))
+        yield pack(held.manifests)
+        async with contextlib.aclosing(self._engine.save_image(held.image_id)) as chunks:
+            async for chunk in chunks:
+                yield chunk
+
+    async def receive(self, image: str, items: AsyncIterator[bytes]) -> str:
+        """Verify and load what `send` yields; returns the image id.  Raises SwarmError."""
+        info = await self._engine.info()
+        space = await self._ports.meters.disk(info.image_dir)
+        # The engine stores the archive before it unpacks the layers.
+        room = (space.total_bytes - space.used_bytes) // 2
+        async with contextlib.aclosing(_in_time(items)) as timed:
+            manifests = unpack(await anext(timed, b""), list[bytes])
+            verifier = ArchiveVerifier(pinned_digest(image), manifests, info.architecture, room)
+            image_id = await self._load(verifier, timed)
+        await self.record(image, image_id, verifier.manifests())
+        return image_id
+
+    async def _load(self, verifier: ArchiveVerifier, chunks: AsyncIterator[bytes]) -> str:
+        failures: list[SwarmError] = []
+
+        async def rewritten() -> AsyncIterator[bytes]:
+            try:
+                async for chunk in chunks:
+                    yield verifier.feed(chunk)
+                yield verifier.finish()
+            except SwarmError as error:  # the HTTP client would report it as the engine's
+                failures.append(error)
+
+        try:
+            image_id = await self._engine.load_image(rewritten())
+        except EngineError as error:
+            failures.append(error)
+        if failures:
+            raise failures[0]
+        return image_id
+
+    async def find(self, image: str) -> str:
+        """The id of this node's copy of a pinned image; empty if it has none."""
+        held = await self._copy_of(pinned_digest(image))
+        if held is None:
+            return ""
+        # Earlier versions recorded whatever a manager sent.
+        is_wrong = not held.manifests and await self.platform_problem(image, held.image_id)
+        return "" if is_wrong else held.image_id
+
+    async def platform_problem(self, image: str, image_id: str) -> str:
+        """Why a manager's copy cannot stand for a pinned image; empty if it can.
+
+        An index has the same digest on all architectures.  An image id chooses one.
+        """
+        found = await self._engine.inspect_image(image_id) if "@" in image else None
+        if found is None or not found.architecture:
+            return ""
+        machine = (await self._engine.info()).architecture
+        is_wrong = is_foreign(found.architecture, machine)
+        return f"its image is for {found.architecture}, not {machine}" if is_wrong else ""
+
+    async def record(self, image: str, image_id: str, manifests: Sequence[bytes] = ()) -> None:
+        """Add a copy of a pinned image to the list, and drop those that were removed."""
+        async with self._writing:
+            present = await self._engine.list_images()
+            kept = {
+                key: one for key, one in (await self._read()).items() if one.image_id in present
+            }
+            kept[pinned_digest(image)] = _Held(image_id=image_id, manifests=tuple(manifests))
+            try:
+                await self._disk.run(lambda: self._disk.write(_FILE, pack(kept)))
+            except OSError as error:
+                log.warning(
+                    "could not write the list of image copies", extra={"reason": str(error)}
+                )
+
+    async def _copy_of(self, digest: str) -> _Held | None:
+        held = (await self._read()).get(digest)
+        return held if held and await self._engine.inspect_image(held.image_id) else None
+
+    async def _read(self) -> dict[str, _Held]:
+        try:
+            data = await self._disk.run(lambda: self._disk.read(_FILE))
+            return unpack(data, dict[str, _Held]) if data else {}
+        except (WireError, OSError) as error:
+            log.warning("could not read the list of image copies", extra={"reason": str(error)})
+            return {}
+
+
+async def _in_time(items: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+    """The items.  Raises UnavailableError if the sender is too slow."""
+    deadline = asyncio.get_running_loop().time() + EXPORT_S
+    while True:
+        try:
+            async with asyncio.timeout_at(deadline), asyncio.timeout(EXPORT_S):
+                item = await anext(items, None)
+        except TimeoutError:
+            raise UnavailableError("the node sends the image too slowly") from None
+        if item is None:
+            return
+        deadline += len(item) / _LEAST_RATE
+        yield item

@@ -1,0 +1,216 @@
+"""Gets images for this node: from the registry, or from other nodes if they are shared."""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable
+
+from swarmd.agent.actions import Pull, Pulled
+from swarmd.engine.archive import pinned_digest
+from swarmd.errors import (
+    EngineError,
+    NotFoundError,
+    NotPermittedError,
+    PreconditionError,
+    SwarmError,
+)
+from swarmd.images.copies import Copies, Offer
+from swarmd.images.prune import Pruner
+from swarmd.images.sources import Search, Source
+from swarmd.model.names import is_mutable
+from swarmd.model.node import Node
+from swarmd.net.caller import RpcConnection
+from swarmd.peers import methods
+from swarmd.peers.identity import Identity
+from swarmd.peers.pool import Links, address_of
+from swarmd.ports import Engine, Peer, Seconds
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+#: Time for a follower to learn of a task that the leader has just assigned.
+_LAG_S: Seconds = 1.0
+#: Time limits: for a node to say whether it has an image, and for a manager to ask all nodes.
+_OFFER_S: Seconds = 5.0
+_SEARCH_S: Seconds = 60.0
+_PROBLEM_CHARS = 200
+_UNPINNED = (
+    "no manager sent the image, and a worker's copy of a tag cannot be verified: "
+    "name the image by digest or id, or load it on a manager"
+)
+_NO_SOURCE = "no node sent a verifiable copy: pull the image on one, or load it on a manager"
+
+
+class Images:
+    """One node's pulls and copies.  `managers` connects only to managers, `peers` to any node."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        identity: Callable[[], Identity],
+        managers: Links,
+        peers: Links,
+        pruner: Pruner,
+        copies: Copies,
+    ) -> None:
+        self._engine, self._identity, self._pruner = engine, identity, pruner
+        self._managers, self._peers, self.copies = managers, peers, copies
+
+    async def fetch(self, pull: Pull, answered: Callable[[], None]) -> Pulled:
+        """Pull or copy an image.  Raises EngineError with the registry's message."""
+        # A digest that a worker reported could name the copy of another service's image.
+        if pull.is_shared and pull.is_pinned and (image_id := await self.copies.find(pull.image)):
+            return Pulled(image_id=image_id)
+        if is_mutable(pull.image):  # the task runs it if the pull fails
+            await self._pruner.keep(pull.image)
+        before = await self._engine.list_images() if pull.prune_at else ()
+        pulled = await self._pull_or_copy(pull, answered)
+        if pull.prune_at:
+            image = await self._engine.inspect_image(pulled.image_id or pull.image)
+            if image and image.id not in before:
+                await self._pruner.record(image, pull)
+        return pulled
+
+    async def _pull_or_copy(self, pull: Pull, answered: Callable[[], None]) -> Pulled:
+        if pull.is_shared and pull.image == pinned_digest(pull.image):
+            refusal = EngineError(404, "an image id cannot be pulled")
+            return Pulled(image_id=await self._copy(pull, refusal))
+        try:
+            digest = await self._engine.pull_image(pull.image, pull.registry_auth, answered)
+        except EngineError as error:
+            if not pull.is_shared or await self._engine.inspect_image(pull.image):
+                raise
+            return Pulled(image_id=await self._copy(pull, error))
+        if digest and is_mutable(pull.image):
+            await self._name_by_digest(pull, digest)
+        return Pulled(digest=digest)
+
+    async def _name_by_digest(self, pull: Pull, digest: str) -> None:
+        """The containerd image store records only the name that was pulled, and a tag may move.
+
+        In that store, an image's id is its digest.
+        """
+        image = f"{pull.image}@{digest}"
+        try:
+            found = await self._engine.inspect_image(image)
+            if found is not None and found.id == digest:
+                await self._engine.pull_image(image, pull.registry_auth, lambda: None)
+        except EngineError as error:
+            extra = {"image": image, "reason": error.message}
+            log.warning("a rollback to this image will need its registry", extra=extra)
+
+    async def _copy(self, pull: Pull, refusal: EngineError) -> str:
+        problems: list[str] = []
+        image_id = await self._from_managers(pull, problems)
+        if pull.is_pinned and image_id:
+            await self.copies.record(pull.image, image_id)
+        elif pull.is_pinned:
+            image_id = await self._from_any_node(pull, problems)
+        if image_id:
+            return image_id
+        advice = _NO_SOURCE if pull.is_pinned else _UNPINNED
+        raise EngineError(refusal.status, "; ".join([refusal.message, advice, *problems]))
+
+    async def _from_managers(self, pull: Pull, problems: list[str]) -> str:
+        for manager in self._identity().managers:
+            try:
+                with contextlib.suppress(NotPermittedError):
+                    return await self._copy_from(manager.address, pull)
+                await asyncio.sleep(_LAG_S)
+                return await self._copy_from(manager.address, pull)
+            except NotFoundError:
+                continue
+            except SwarmError as error:
+                problems.append(f"not copied from {manager.address}: {error}")
+        return ""
+
+    async def _from_any_node(self, pull: Pull, problems: list[str]) -> str:
+        tried: frozenset[str] = frozenset()
+        while source := await self._search(Search(version=pull.version, tried=tried), problems):
+            tried |= {source.node_id}
+            extra = {"image": pull.image, "from": source.hostname}
+            try:
+                image_id = await self._receive(source, pull.image)
+            except SwarmError as error:
+                reason = str(error)[:_PROBLEM_CHARS]
+                log.warning("could not copy an image", extra=extra | {"reason": reason})
+                problems.append(f"not copied from {source.hostname}: {reason}")
+            else:
+                log.info("copied and verified an image", extra=extra)
+                return image_id
+        return ""
+
+    async def _search(self, search: Search, problems: list[str]) -> Source | None:
+        for manager in self._identity().managers:
+            try:
+                answer = await self._managers.call(
+                    manager.address, methods.FIND_IMAGE, pack(search), timeout_s=_SEARCH_S
+                )
+            except SwarmError as error:
+                problems.append(f"{manager.address} did not search other nodes: {error}")
+            else:
+                return unpack(answer, Source) if answer else None
+        return None
+
+    async def _receive(self, source: Source, image: str) -> str:
+        connection = await self._peers.dial(source.address, methods.RPC, node_id=source.node_id)
+        async with (
+            RpcConnection(connection) as link,
+            contextlib.aclosing(link.stream(methods.SEND_IMAGE, pack(image))) as items,
+        ):
+            return await self.copies.receive(image, items)
+
+    async def _copy_from(self, address: str, pull: Pull) -> str:
+        request = Pull(image=pull.image, version=pull.version)
+        # A connection of its own, so that heartbeats do not wait behind the archive.
+        async with (
+            RpcConnection(await self._managers.dial(address, methods.RPC)) as link,
+            contextlib.aclosing(link.stream(methods.COPY_IMAGE, pack(request))) as items,
+        ):
+            image_id = (await anext(items)).decode()
+            if not await self._engine.inspect_image(image_id):
+                # Another kind of image store gives the image another id.
+                image_id = await self._engine.load_image(items)
+                extra = {"image": pull.image, "from": address}
+                log.info("copied an image from a manager", extra=extra)
+        if pull.is_pinned and (problem := await self.copies.platform_problem(pull.image, image_id)):
+            raise PreconditionError(problem)
+        return image_id
+
+    async def offer_on(self, node: Node, offer: Offer) -> Source | None:
+        """See `sources.OfferOn`."""
+        own = self._identity()
+        try:
+            if node.id == own.node_id:
+                has_it = await self.copies.offer(offer)
+            else:
+                link = await self._peers.to_node(node, own.advertise_address)
+                answer = await link.call(methods.OFFER_IMAGE, pack(offer), timeout_s=_OFFER_S)
+                has_it = unpack(answer, bool)
+        except SwarmError as error:
+            extra = {"node": node.id, "reason": str(error)[:_PROBLEM_CHARS]}
+            log.info("skipping a node as a source of an image", extra=extra)
+            return None
+        address = address_of(node, own.advertise_address)
+        return Source(node_id=node.id, hostname=node.hostname, address=address) if has_it else None
+
+    async def pull_on(self, node: Node, pull: Pull) -> str:
+        """See `pre_pull.PullOn`."""
+        own = self._identity()
+        if node.id == own.node_id:
+            return await self._pre_pull(pull)
+        link = await self._peers.to_node(node, own.advertise_address)
+        return unpack(await link.call(methods.PRE_PULL, pack(pull), timeout_s=None), str)
+
+    async def answer(self, _peer: Peer, payload: bytes) -> bytes:
+        """Answer a manager's `pull_on`."""
+        return pack(await self._pre_pull(unpack(payload, Pull)))
+
+    async def _pre_pull(self, pull: Pull) -> str:
+        is_here = await self._engine.inspect_image(pull.image) is not None
+        try:
+            if is_mutable(pull.image) or not is_here:
+                await self.fetch(pull, lambda: None)
+        except EngineError as error:
+            return "" if is_here else error.message  # a task would use the local image too
+        return ""

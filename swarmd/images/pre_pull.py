@@ -1,0 +1,121 @@
+"""The leader's loop that has nodes pull an update's image before the first old task stops.
+
+The update pass starts the wait and enforces its timeout.  A new leader repeats the pulls.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+
+from swarmd.agent.actions import Pull
+from swarmd.agent.assigned import SpecKey
+from swarmd.dispatcher.images import credentials, is_pre_pulling, nodes_of, pre_pull_ended
+from swarmd.engine.archive import pinned_digest
+from swarmd.errors import SwarmError
+from swarmd.explain.forecast import Forecast
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import NodeID, RequestID
+from swarmd.model.node import Node
+from swarmd.model.service import Service
+from swarmd.model.settings import prune_threshold, shares_image
+from swarmd.ports import Timestamp
+from swarmd.store.apply import Touched
+from swarmd.store.entry import Change, Kind
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.view import View
+
+log = logging.getLogger(__name__)
+
+#: Nodes that pull one service's image at the same time.
+_AT_ONCE = 16
+_ERROR_CHARS = 400
+
+#: Returns why the node lacks the image, or "".  Raises SwarmError if the node does not answer.
+PullOn = Callable[[Node, Pull], Awaitable[str]]
+
+
+async def planned_nodes(view: View, service: Service, now: Timestamp) -> set[NodeID]:
+    """The nodes on which the update is expected to start tasks."""
+    forecast = Forecast(view, now)
+    forecast.change(*pre_pull_ended(view, service))
+    for _ in forecast.run():
+        await asyncio.sleep(0)
+    return nodes_of(forecast.view(), view.specs_of(service.id)[service.spec_version])
+
+
+class PrePulls:
+    """Runs the pre-pulls of one leadership term."""
+
+    def __init__(self, store: Store, pull_on: PullOn) -> None:
+        self._store, self._pull_on = store, pull_on
+        self._running: dict[SpecKey, asyncio.Task[None]] = {}
+        self._planned: dict[SpecKey, set[NodeID]] = {}
+        self._bell = Bell()
+
+    def planned(self, key: SpecKey) -> list[NodeID]:
+        """The nodes in the running pre-pull of a spec."""
+        return sorted(self._planned.get(key, ()))
+
+    async def run(self) -> None:
+        """Run until cancelled.  Raises SwarmError if a result cannot be written."""
+        unwatch = self._store.watch(self._on_change)
+        try:
+            async with asyncio.TaskGroup() as group:
+                while True:
+                    self._reconcile(group)
+                    await self._bell.wait()
+        finally:
+            unwatch()
+
+    def _on_change(self, touched: Sequence[Touched] | None) -> None:
+        view = self._store.glance()
+        changed = (view.service(t.service_id) for t in touched or () if t.kind is Kind.SERVICE)
+        if touched is None or any(self._running or (s and is_pre_pulling(s)) for s in changed):
+            self._bell.ring()
+
+    def _reconcile(self, group: asyncio.TaskGroup) -> None:
+        view = self._store.view()
+        current = {(one.id, one.spec_version): one for one in view.services().values()}
+        # A pull outlives the update's timeout, because the new tasks still need its layers.
+        for key, task in list(self._running.items()):
+            if task.done() or key not in current:
+                self._running.pop(key).cancel()
+                self._planned.pop(key, None)
+        for key, service in current.items():
+            if is_pre_pulling(service) and key not in self._running:
+                self._running[key] = group.create_task(self._pre_pull(view, service))
+
+    async def _pre_pull(self, view: View, service: Service) -> None:
+        spec = view.spec(service)
+        pull = Pull(
+            image=spec.image,
+            version=(service.id, service.spec_version),
+            registry_auth=credentials(view, service),
+            is_shared=shares_image(spec.labels),
+            is_pinned=bool(pinned_digest(spec.image)),
+            prune_at=prune_threshold(spec.labels),
+        )
+        planned = await planned_nodes(view, service, self._store.now())
+        self._planned[pull.version] = planned
+        nodes = (node for node in view.nodes().values() if node.id in planned)
+        errors: list[str] = []
+
+        async def work() -> None:
+            for node in nodes:
+                try:
+                    if error := await self._pull_on(node, pull):
+                        errors.append(f"{node.hostname}: {error}"[:_ERROR_CHARS])
+                except SwarmError as failure:
+                    extra = {"service": service.name, "node": node.id, "reason": str(failure)}
+                    log.warning("skipping a node in a pre-pull", extra=extra)
+
+        def decide(newest: View, _now: Timestamp) -> Sequence[Change]:
+            return pre_pull_ended(newest, service, min(errors, default=""))
+
+        async with asyncio.TaskGroup() as group:
+            for _ in range(_AT_ONCE):
+                group.create_task(work())
+        await self._store.write(
+            Write(request_id=RequestID(""), principal="pre-pull", decide=decide)
+        )

@@ -1,0 +1,111 @@
+"""A manager's answers about images: its own copies, other sources, and which are still needed.
+
+A manager's archive is saved by image id, so it contains no tags.  Nodes trust it.  Other nodes are
+sources only for an image that the spec pins: `StoredSpec.digest` may come from a worker.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Coroutine
+
+import msgspec
+
+from swarmd.agent.actions import Pull
+from swarmd.agent.assigned import SpecKey
+from swarmd.dispatcher.images import is_pre_pulling, needed, nodes_of, references
+from swarmd.engine.archive import is_foreign, pinned_digest
+from swarmd.errors import NotFoundError, NotPermittedError, PreconditionError
+from swarmd.images.copies import Offer
+from swarmd.model.node import Node, NodeState
+from swarmd.model.service import StoredSpec
+from swarmd.model.settings import shares_image
+from swarmd.ports import Engine, Peer, Random
+from swarmd.ports.engine import EngineImage
+from swarmd.store.view import View
+from swarmd.wire.packed import pack, unpack
+
+#: Nodes that are asked for an image at the same time.
+_AT_ONCE = 16
+
+
+class Search(msgspec.Struct, frozen=True, kw_only=True):
+    """A node's request for a source of a spec's image."""
+
+    version: SpecKey
+    #: ids of the nodes whose copies failed
+    tried: frozenset[str] = frozenset()
+
+
+class Source(msgspec.Struct, frozen=True, kw_only=True):
+    """A node that offers an image."""
+
+    node_id: str
+    hostname: str
+    address: str
+
+
+#: Asks a node to offer an image.  None if it does not, or does not answer.
+OfferOn = Callable[[Node, Offer], Coroutine[None, None, Source | None]]
+#: The ids of the nodes in the pre-pull of a spec.  Raises SwarmError.
+Planned = Callable[[SpecKey], Awaitable[Collection[str]]]
+
+
+def answer_needed(view: View, payload: bytes) -> bytes:
+    """Short names of images → the references that specs use."""
+    return pack(needed(view, unpack(payload, frozenset[str])))
+
+
+async def send_image(
+    engine: Engine, view: View, planned: Planned, peer: Peer, payload: bytes
+) -> AsyncGenerator[bytes, None]:
+    """A `Pull` → the id of its spec's image, then the archive in chunks."""
+    stored = await permitted_spec(view, planned, peer.node_id, unpack(payload, Pull).version)
+    for reference in references(stored):
+        if image := await engine.inspect_image(reference):
+            await _check_architecture(engine, image, view.node(peer.node_id))
+            yield image.id.encode()
+            async with contextlib.aclosing(engine.save_image(image.id)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+            return
+    raise NotFoundError("image", stored.spec.image)
+
+
+async def _check_architecture(engine: Engine, image: EngineImage, node: Node | None) -> None:
+    """Raises PreconditionError.  A node that is like this manager may emulate as this one does."""
+    machine = node.description.platform.architecture if node and node.description else ""
+    if is_foreign(image.architecture, machine) and (await engine.info()).architecture != machine:
+        raise PreconditionError(f"its image is for {image.architecture}, not {machine}")
+
+
+async def find_source(
+    view: View, planned: Planned, offer_on: OfferOn, random: Random, node_id: str, search: Search
+) -> Source | None:
+    """A random node that offers the image.  Nodes with tasks of the service are asked first."""
+    stored = await permitted_spec(view, planned, node_id, search.version)
+    if not pinned_digest(stored.spec.image):
+        return None
+    offer, skipped = Offer(image=stored.spec.image, node_id=node_id), {node_id, *search.tried}
+    likely = {task.node_id for task in view.tasks_of(stored.service_id).values()}
+    up = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
+    nodes = random.shuffled([node for node in up if node.id not in skipped])
+    nodes.sort(key=lambda node: node.id not in likely)
+    for start in range(0, len(nodes), _AT_ONCE):
+        async with asyncio.TaskGroup() as group:
+            batch = nodes[start : start + _AT_ONCE]
+            asked = [group.create_task(offer_on(node, offer)) for node in batch]
+        if source := next(filter(None, (task.result() for task in asked)), None):
+            return source
+    return None
+
+
+async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKey) -> StoredSpec:
+    """The spec whose image a node asks for.  Raises NotPermittedError unless it is to run it."""
+    service, stored = view.service(key[0]), view.stored_spec(*key)
+    if service and stored and shares_image(view.spec(service).labels):
+        if node_id in nodes_of(view, stored):
+            return stored
+        is_next = is_pre_pulling(service) and stored.version == service.spec_version
+        if is_next and node_id in await planned(key):
+            return stored
+    raise NotPermittedError("the node has no task that shares this image")

@@ -1,0 +1,43 @@
+"""The rules by which connections to published ports enter, for IPv4 and for IPv6."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from swarmd.ingress.balance import IPV6, Family
+from swarmd.ingress.published import Port
+from swarmd.linux.ruleset import Chain, hook
+from swarmd.model.port_addresses import Addresses, of_family
+
+
+def entry_chains(
+    statements: Sequence[str], loopback: str, inside: Collection[Port]
+) -> Iterator[Chain]:
+    """The base chains that apply `statements` to new connections to the host's addresses.
+
+    On `loopback`, the ports of `inside` are left to local programs.
+    """
+    rules = tuple(f"fib daddr type local {statement}" for statement in statements)
+    programs = ", ".join(f"{protocol} . {number}" for protocol, number in sorted(inside))
+    spared = [f"{loopback} meta l4proto . th dport {{ {programs} }} accept"] if inside else []
+    # Before the engine's own rules at -100.
+    yield Chain("arriving", rules, hook("nat", "prerouting", -110))
+    yield Chain("leaving", (*spared, *rules), hook("nat", "output", -110))
+
+
+def unserved(ports: Mapping[int, Addresses], family: Family) -> Iterator[Chain]:
+    """Chains that turn off connection tracking for UDP ports without a backend.
+
+    The host refuses datagrams to these ports.  If it tracked them, a client that keeps its socket
+    would still be refused when there is a backend again.
+    """
+    numbers: dict[str, list[int]] = {}
+    for number, addresses in sorted(ports.items()):
+        own = ", ".join(of_family(addresses, is_ipv6=family is IPV6))
+        if own or not addresses:
+            numbers.setdefault(own and f"{family.keyword} daddr {{ {own} }} ", []).append(number)
+    rules = tuple(
+        f"fib daddr type local {match}udp dport {{ {', '.join(map(str, some))} }} notrack"
+        for match, some in numbers.items()
+    )
+    if rules:
+        for chain, place in (("unserved", "prerouting"), ("unserved_here", "output")):
+            yield Chain(chain, rules, hook("filter", place, -300))

@@ -1,0 +1,140 @@
+"""Maintains the relay for IPv6 clients of published ports, with its route and rules.
+
+These do not change as long as a port keeps a backend.  The loop is separate so that the IPv4 mesh
+never waits for a process to start: other nodes wait for that mesh when a task stops.
+"""
+
+import logging
+
+from swarmd.ingress.ipv6_relay import rules
+from swarmd.ingress.marks import RELAY_PORT
+from swarmd.ingress.port_reservations import Reservations
+from swarmd.ingress.published import Published, Taken
+from swarmd.lib.bell import Bell
+from swarmd.linux.background import own_command, start_apart
+from swarmd.linux.table_writer import TableWriter
+from swarmd.ports import Kernel
+
+log = logging.getLogger(__name__)
+
+
+class RelayLoop:
+    """Keeps published ports reachable on the IPv6 addresses of one node."""
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel = kernel
+        self._reservations = Reservations(kernel, is_ipv6=True)
+        self._bell = Bell()
+        #: the newest wanted state, and ports that programs have on IPv4 addresses
+        self._wanted: tuple[Published, Taken] | None = None
+        self._is_look_due = True
+        #: this swarmd has started a relay, which is of its version
+        self._has_started = False
+        self._rules = rules.SixRules()
+        self._writer = TableWriter(kernel)
+        #: whether rules, route and relay are there; None = not known
+        self._is_up: bool | None = None
+        self._problem = ""
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """Warnings about published ports that this node does not serve over IPv6."""
+        problem = (
+            f"WARNING: published ports are not answered on IPv6 addresses of this node: "
+            f"{self._problem}"
+        )
+        return (*([problem] if self._problem else []), *self._reservations.warnings)
+
+    def follow(self, ports: Published, taken: Taken, *, is_look: bool) -> None:
+        """Set the state that the mesh has just written for IPv4; `is_look` requests a full check."""
+        before, self._wanted = self._wanted, (ports, taken)
+        is_same = before and _concern(*before) == _concern(ports, taken)
+        if is_same and not is_look and not (self._problem or self._reservations.lacks_ports):
+            return
+        self._is_look_due = self._is_look_due or is_look
+        self._bell.ring()
+
+    async def run(self) -> None:
+        """Keep the relay and its rules up to date until cancelled; both stay afterwards."""
+        try:
+            while True:
+                await self._bell.wait()
+                if self._wanted is not None:
+                    await self._round(*self._wanted)
+        finally:
+            self._reservations.release()
+
+    async def _round(self, ports: Published, taken: Taken) -> None:
+        """What fails is tried again with the next look."""
+        is_look, self._is_look_due = self._is_look_due, False
+        try:
+            await self._write(ports, taken, is_look=is_look)
+        except OSError as error:
+            if str(error) != self._problem:
+                log.warning(
+                    "published ports are not answered on IPv6 addresses",
+                    extra={"reason": str(error)},
+                )
+            self._problem = str(error)
+        else:
+            self._problem = ""
+
+    async def _write(self, ports: Published, taken: Taken, *, is_look: bool) -> None:
+        if not ports.ways:
+            await self._reservations.take(ports)
+            if self._is_up is not False:
+                await self.remove()
+            return
+        if not self._kernel.has_ipv6():
+            self._is_up = None
+            return
+        if is_look or not self._is_up:
+            self._writer.forget()
+            self._is_up = None
+            await self._start()
+            await self._kernel.ip([rules.WAY])
+            await self._open_firewall(is_wanted=True)
+        others = await self._reservations.take(ports, excluding=taken.everywhere)
+        everywhere = taken.everywhere | others.everywhere
+        taken = Taken(everywhere=everywhere, inside=others.inside)
+        await self._writer.write([self._rules.of(ports, taken)])
+        self._is_up = True
+
+    async def remove(self) -> None:
+        """Remove the rules and the route, and stop the relay after its last client.
+
+        Raises OSError.
+        """
+        if self._kernel.has_ipv6():
+            await self._writer.write([rules.NO_TABLE])
+            await self._open_firewall(is_wanted=False)
+            if await self._is_listening():
+                await self._kernel.output(*own_command("relay", "--end"))
+            await self._kernel.run(*rules.NO_WAY)
+        self._is_up, self._has_started, self._rules = False, False, rules.SixRules()
+
+    async def _start(self) -> None:
+        """The first of this swarmd takes the place of one that may be of another version."""
+        if self._has_started and await self._is_listening():
+            return
+        description = "Published ports of the swarm for IPv6 clients"
+        await start_apart(self._kernel, "relay", description=description, restart="on-failure")
+        self._has_started = True
+
+    async def _is_listening(self) -> bool:
+        users = await self._kernel.port_users("tcp", RELAY_PORT)
+        return any(user.address == "*" or ":" in user.address for user in users)
+
+    async def _open_firewall(self, *, is_wanted: bool) -> None:
+        try:
+            listed = await self._kernel.output(*rules.LIST)
+        except OSError as error:
+            # Without the program nobody has such rules.
+            log.debug("could not read the ip6tables rules", extra={"reason": str(error)})
+            return
+        for command in rules.firewall_changes(listed, is_wanted=is_wanted):
+            await self._kernel.output(*command)
+
+
+def _concern(ports: Published, taken: Taken) -> tuple[object, ...]:
+    return taken, ports.is_served, ports.addresses

@@ -1,0 +1,103 @@
+"""Published ports over IPv6: `table ip6 swarmd` and the ip6tables rules.
+
+Clients are redirected to this node's relay (`main`).  A port that has no backends, or that another
+program uses, is left to the host, as in `rules`.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
+
+from swarmd.ingress.balance import IPV6
+from swarmd.ingress.entry_rules import entry_chains, unserved
+from swarmd.ingress.marks import RELAY_NET, RELAY_PORT, TABLE, relay_address
+from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Published, Taken, Way
+from swarmd.lib.layered import Members
+from swarmd.linux.ruleset import Chain, Set, Table, hook
+from swarmd.model.port_addresses import of_family
+
+IP6TABLES = ("ip6tables", "-w", "5")
+#: The command whose output is read here.
+LIST = (*IP6TABLES, "-S")
+#: Asks the administrator's rules for forwarded ports, as the engine has them, then accepts.
+CHAIN = "SWARMD-RELAY"
+_USER = "DOCKER-USER"
+#: The host's own programs are asked for nothing, as with IPv4.
+_JUMP = f"-d {RELAY_NET} ! -i lo -j {CHAIN}"
+
+#: A line for `ip`: the relay's addresses are local to the host.
+WAY = f"route replace local {RELAY_NET} dev lo"
+NO_WAY = ("ip", "route", "del", "local", RELAY_NET, "dev", "lo")
+NO_TABLE = Table(f"ip6 {TABLE}")
+_RELAYED = ("tcp", "udp")
+
+
+class SixRules:
+    """Builds the IPv6 table for each change of the published ports.
+
+    A port is one element of a map, so it changes no rule.  Only a port with addresses has a rule.
+    """
+
+    def __init__(self) -> None:
+        self._ports, self._taken = NO_PORTS, NONE_TAKEN
+        self._elements = dict.fromkeys(_RELAYED, Members[str]())
+
+    def of(self, ports: Published, taken: Taken) -> Table:
+        """The wanted table; empty if no port is published."""
+        old, new = ports.changes(self._ports, taken, self._taken)
+        self._ports, self._taken = ports, taken
+        self._elements = {
+            protocol: known.edited(_to_relay(old, protocol), _to_relay(new, protocol))
+            for protocol, known in self._elements.items()
+        }
+        if not ports.ways:
+            return NO_TABLE
+        kind = "type inet_service : ipv6_addr"
+        maps = (Set(f"relay_{p}", kind, elements) for p, elements in self._elements.items())
+        statements = [f"dnat to {p} dport map @relay_{p}:{RELAY_PORT}" for p in _RELAYED]
+        statements += _limited(ports, taken)
+        leading = entry_chains(statements, "ip6 daddr ::1", taken.inside)
+        # Only who was led there arrives at the relay.
+        outside = f'iifname != "lo" ip6 daddr {RELAY_NET} drop'
+        guard = Chain("guard_relay", (outside,), hook("filter", "prerouting", -300))
+        return NO_TABLE.having([guard, *unserved(ports.refused, IPV6), *maps, *leading])
+
+
+def _to_relay(ways: Iterable[Way], protocol: str) -> Iterator[str]:
+    ports = (way.port for way in ways if way.port.protocol == protocol and not way.port.addresses)
+    return (f"{port.published_port} : {relay_address(port.published_port)}" for port in ports)
+
+
+def _limited(ports: Published, taken: Taken) -> Iterator[str]:
+    """A statement for each served port that is limited to some IPv6 addresses."""
+    for (protocol, number), addresses in sorted(ports.addresses.items()):
+        is_served = ports.is_served[protocol, number] and (protocol, number) not in taken.everywhere
+        if is_served and protocol in _RELAYED and (own := of_family(addresses, is_ipv6=True)):
+            asked = f"{protocol} dport {number} ip6 daddr {{ {', '.join(own)} }}"
+            yield f"{asked} dnat to [{relay_address(number)}]:{RELAY_PORT}"
+
+
+def firewall_changes(listed: str, *, is_wanted: bool) -> list[tuple[str, ...]]:
+    """The commands that turn the `ip6tables -S` listing into the wanted rules.
+
+    Other programs' rules stay.
+    """
+    return [(*IP6TABLES, *line.split()) for line in _changes(listed.splitlines(), is_wanted)]
+
+
+def _changes(listed: Collection[str], is_wanted: bool) -> Iterator[str]:
+    accept, ask_user = f"{CHAIN} -j ACCEPT", f"{CHAIN} -j {_USER}"
+    is_there, is_asked = f"-N {CHAIN}" in listed, f"-A INPUT {_JUMP}" in listed
+    if not is_wanted:
+        if is_asked:
+            yield f"-D INPUT {_JUMP}"
+        if is_there:
+            yield f"-F {CHAIN}"
+            yield f"-X {CHAIN}"
+        return
+    if not is_there:
+        yield f"-N {CHAIN}"
+    if f"-A {accept}" not in listed:
+        yield f"-A {accept}"
+    if f"-N {_USER}" in listed and f"-A {ask_user}" not in listed:
+        yield f"-I {ask_user}"
+    if not is_asked:
+        yield f"-I INPUT {_JUMP}"

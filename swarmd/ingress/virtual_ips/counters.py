@@ -1,0 +1,96 @@
+"""Counts the traffic of autoscaled services in the containers' network namespaces.
+
+A virtual address is translated in the client's namespace, so the host's counters miss it.  Packets
+are counted too, because a proxy may send all its requests through one connection.
+"""
+
+import collections
+from collections.abc import Callable, Collection, Iterator, Mapping
+
+from swarmd.ingress.balance import family_of, ipv4
+from swarmd.ingress.marks import COUNTER_PREFIX, PACKETS_PREFIX, TABLE
+from swarmd.linux.ruleset import Chain, Counter, Part, hook
+from swarmd.model.dataplane import DataPlane, LocalTask, ServiceNetwork
+from swarmd.model.ids import ServiceID
+from swarmd.ports import Clock, Kernel, Seconds
+
+#: Readings are reused for this long per container, which bounds their share of the CPU.
+_REUSE_S: Seconds = 0.01
+
+
+#: The match of a rule, and the name of its counter.
+Count = tuple[str, str]
+
+
+def sent_to(vip: str, service_id: ServiceID, part: ServiceNetwork) -> Iterator[Count]:
+    """What a container counts of its traffic to a virtual address."""
+    if part.is_counted:
+        sent = f"{family_of(vip).keyword} daddr {vip}"
+        yield f"{sent} ct status & confirmed == 0", COUNTER_PREFIX + service_id
+        if part.wakes:
+            yield sent, PACKETS_PREFIX + service_id
+
+
+def counting_sent(counts: Collection[Count]) -> list[Part]:
+    """The chain and the counters for results of `sent_to`."""
+    # After connection tracking, and before the address is translated.
+    return _counting("count_sent", hook("filter", "output", -150), sorted(counts))
+
+
+def counting_received(plane: DataPlane, task: LocalTask) -> list[Part]:
+    """The chain and the counter for what a task receives through its published ports."""
+    ingress = plane.ingress
+    own = ipv4(task.addresses.get(ingress.id, ())) if ingress else []
+    ports = (port for one in plane.services if one.id == task.service_id for port in one.ports)
+    if not (own and any(port.wakes for port in ports)):
+        return []
+    match = f'iifname != "lo" ip daddr {own[0]} ct direction original'
+    counts = [(match, PACKETS_PREFIX + task.service_id)]
+    return _counting("count_received", hook("filter", "input", 1), counts)
+
+
+def _counting(chain: str, where: str, counts: Collection[Count]) -> list[Part]:
+    rules = tuple(f'{match} counter name "{name}"' for match, name in counts)
+    return [Chain(chain, rules, where), *(Counter(name) for _, name in counts)] if counts else []
+
+
+class ContainerCounts:
+    """Totals over this node's containers, which do not fall when a container ends."""
+
+    def __init__(self, kernel: Kernel, clock: Clock, pids: Callable[[], Collection[int]]) -> None:
+        self._kernel, self._clock, self._pids = kernel, clock, pids
+        self._last: Mapping[int, Mapping[str, int]] = {}
+        self._totals: collections.Counter[str] = collections.Counter()
+        self._fresh_until: Seconds = float("-inf")
+
+    async def connections(self) -> dict[ServiceID, int]:
+        """The connections to each service's virtual addresses.  Raises OSError."""
+        return await self._read(COUNTER_PREFIX)
+
+    async def packets(self) -> dict[ServiceID, int]:
+        """The packets that clients sent to each service that may stop.  Raises OSError."""
+        return await self._read(PACKETS_PREFIX)
+
+    async def _read(self, prefix: str) -> dict[ServiceID, int]:
+        now = self._clock.monotonic
+        if now() >= self._fresh_until:
+            pids = self._pids()
+            self._add(await self._kernel.container_counters(TABLE, pids) if pids else {})
+            self._fresh_until = now() + _REUSE_S * len(pids)
+        return {
+            ServiceID(name.removeprefix(prefix)): total
+            for name, total in self._totals.items()
+            if name.startswith(prefix)
+        }
+
+    def _add(self, readings: Mapping[int, Mapping[str, int]]) -> None:
+        added: collections.Counter[str] = collections.Counter()
+        for pid, counters in readings.items():
+            for name, count in counters.items():
+                # The first reading adds nothing: after a restart of swarmd it may cover days.
+                before = self._last.get(pid, {}).get(name, count)
+                added[name] += count - before if count >= before else count
+        self._totals = collections.Counter(
+            {name: self._totals[name] + more for name, more in added.items()}
+        )
+        self._last = readings

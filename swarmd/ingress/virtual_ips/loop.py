@@ -1,0 +1,425 @@
+"""Puts the VIP table into the network namespace of every container on this node.
+
+A table is written when its rules or its container changed, or another program wrote rules there.
+The resolver delays its first answer to a task until the table is written (`written`), so a name
+that resolves has a working VIP.
+
+Each new task changes the tables of all others, so additional backends are written in batches.  A
+new container, a VIP's first backend and a removed backend are written at once.  Containers in the
+same networks need the same transaction, so it is computed once.
+
+Moving UDP flows off a backend (`ingress.udp_flows`) needs a second table and a process for each stopped
+task.  Only containers that have sent UDP to a VIP get that.
+"""
+
+import asyncio
+import logging
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
+
+import msgspec
+
+from swarmd.ingress.balance import IPV4, IPV6, Family
+from swarmd.ingress.listing import listed_tables
+from swarmd.ingress.marks import TABLE, UDP_COUNTER
+from swarmd.ingress.udp_flows import (
+    lead_silent,
+    leading_rules,
+    listed_backends,
+    move_remapped,
+    next_zone,
+    no_leading,
+)
+from swarmd.ingress.virtual_ips.installed import Written
+from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
+from swarmd.ingress.virtual_ips.rules import ContainerRules, ContainerTable
+from swarmd.ingress.virtual_ips.shared_rules import no_table
+from swarmd.lib.bell import Bell, Broadcast
+from swarmd.lib.repairs import Pace, Upkeep
+from swarmd.lib.settled import Settled
+from swarmd.linux.ruleset import removal
+from swarmd.linux.table_writer import TableWriter, list_table
+from swarmd.model.dataplane import DataPlane, LocalTask
+from swarmd.model.ids import NetworkID, TaskID
+from swarmd.ports import Kernel, Seconds
+
+log = logging.getLogger(__name__)
+
+#: Pause after a table that could not be written; a container that ends at that moment is gone then.
+AGAIN_S = 1.0
+#: Longest pause after a round.
+REST_S = 0.25
+#: Interval of checks for changes by other programs; longer if they are slow.
+PERIOD_S = 5.0
+_WHO = "virtual addresses"
+#: Additional backends are batched for this long.
+GATHER_S = 1.0
+
+
+#: The wanted tables of one container, or of several with the same kind of change.
+_Alike = dict[TaskID, Written]
+
+
+class VipLoop:
+    """The VIP tables of the containers on one node."""
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        *,
+        period_s: Seconds = PERIOD_S,
+        upkeep: Upkeep | None = None,
+        ipv6_nat: IPv6Nat | None = None,
+    ) -> None:
+        self._kernel, self._pace = kernel, Pace(period_s)
+        self._upkeep = upkeep or Upkeep()
+        self._ipv6_nat = ipv6_nat or IPv6Nat(kernel)
+        #: on the loop's clock: when tables are looked at again
+        self._look_at: Seconds = 0.0
+        self._plane: DataPlane | None = None
+        self._tasks: dict[TaskID, LocalTask] = {}
+        self._written: dict[TaskID, Written] = {}
+        #: of the last plane
+        self._rules: ContainerRules | None = None
+        #: the last that was given
+        self._zone = 0
+        #: plain containers that left all networks: they may run on
+        self._left: list[LocalTask] = []
+        self._bell = Bell()
+        self._settled = Settled()
+        #: on the loop's clock: when tables that can wait have waited; None = none waits
+        self._gathered_at: Seconds | None = None
+        #: notified whenever tables were written
+        self._news = Broadcast()
+
+    def follow(self, plane: DataPlane) -> None:
+        """Set the newest data plane, which must exclude backends known to be dead."""
+        if plane != self._plane:
+            self._plane = plane
+            self._settled.tell()
+            self._bell.ring()
+
+    def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
+        """Set all running tasks of this node that have addresses in cluster networks."""
+        before, self._tasks = self._tasks, {task.task_id: task for task in tasks}
+        self._left += [
+            task for i, task in before.items() if not task.service_id and i not in self._tasks
+        ]
+        self._bell.ring()
+
+    def counting_pids(self) -> list[int]:
+        """A process of each container whose table counts a service's traffic."""
+        written = self._written.values()
+        return [one.pid for one in written if one.table.own.counters or one.table.shared.counts]
+
+    async def settled(self) -> None:
+        """Wait, without a timeout, until no container's rules point to a removed backend."""
+        await self._settled.wait()
+
+    async def written(self, task_id: TaskID) -> None:
+        """Wait, without a timeout, until the task's container runs and has its table."""
+        while not self._is_written(task_id):
+            await self._news.wait()
+
+    async def lead_silent(self, backends: Collection[str], networks: Collection[NetworkID]) -> None:
+        """Move the containers' idle UDP flows off these removed backends.  Call after `settled`."""
+        async with asyncio.TaskGroup() as group:
+            for task_id, task in self._tasks.items():
+                written = self._written.get(task_id)
+                if (
+                    written is not None
+                    and written.zone
+                    and not task.addresses.keys().isdisjoint(networks)
+                ):
+                    group.create_task(self._lead_silent(task_id, written, backends))
+
+    async def _lead_silent(
+        self, task_id: TaskID, written: Written, backends: Collection[str]
+    ) -> None:
+        own = [address for family in written.table.families for address in family.among(backends)]
+        try:
+            await lead_silent(self._kernel, own, written.zone, pid=written.pid)
+        except OSError as error:
+            # It has ended, as a rule.
+            log.debug(
+                "could not move UDP flows off stopped tasks",
+                extra={"task": task_id, "reason": str(error)},
+            )
+
+    async def run(self) -> None:
+        """Keep the tables up to date until cancelled; each lasts as long as its container."""
+        loop = asyncio.get_running_loop()
+        pause_s = None if self._plane is None else 0.0
+        while True:
+            await self._bell.wait(pause_s)
+            if self._plane is not None:
+                began = loop.time()
+                is_whole = await self._round(self._plane, began)
+                self._upkeep.ended(
+                    _WHO,
+                    self._ipv6_nat.problem if is_whole else f"not all containers have their {_WHO}",
+                )
+                if loop.time() >= self._look_at:
+                    await self._look()
+                    now = loop.time()
+                    self._look_at = now + self._pace.pause_after(now - began)
+                pause_s = self._pause_s(loop.time()) if is_whole else AGAIN_S
+                await asyncio.sleep(min(loop.time() - began, REST_S))
+
+    def _pause_s(self, now: Seconds) -> Seconds:
+        due_at = self._look_at if self._gathered_at is None else self._gathered_at
+        return max(0.0, min(due_at, self._look_at) - now)
+
+    async def _look(self) -> None:
+        """Tables in namespaces where somebody else has written are written again."""
+        if self._ipv6_nat.problem and await self._ipv6_nat.check():
+            self._bell.ring()
+        known = {written.pid: task_id for task_id, written in self._written.items()}
+        for pid in await self._kernel.touched(tuple(known)) if known else ():
+            task_id = known[pid]
+            written = self._written[task_id]
+            if written.is_stale:
+                continue  # The next round repairs it.
+            self._mark_stale(task_id)
+            families = [family.keyword for family in written.table.families]
+            listed = partial(
+                listed_tables, self._kernel, families, pid=pid, with_flows=bool(written.zone)
+            )
+            before = await listed()
+            if not await self._write(task_id, written):
+                self._bell.ring()
+            elif before != await listed():
+                container = written.container_id[:12]
+                what = f"the virtual addresses in container {container}"
+                self._upkeep.repaired([what], asyncio.get_running_loop().time())
+
+    def _mark_stale(self, task_id: TaskID) -> None:
+        if written := self._written.get(task_id):
+            self._written[task_id] = msgspec.structs.replace(written, is_stale=True)
+
+    def _is_written(self, task_id: TaskID) -> bool:
+        task, written = self._tasks.get(task_id), self._written.get(task_id)
+        return (
+            task is not None
+            and written is not None
+            and (written.container_id, written.pid) == (task.container_id, task.pid)
+        )
+
+    async def _round(self, plane: DataPlane, now: Seconds) -> bool:
+        """Whether all tables are as they are to be, but for those that can wait."""
+        number = self._settled.begin()
+        tasks = self._tasks
+        left, self._left = self._left, []
+        await self.clear(left)
+        if not {w.pid for w in self._written.values()} <= {task.pid for task in tasks.values()}:
+            self._kernel.release_namespaces()
+        self._written = {i: written for i, written in self._written.items() if i in tasks}
+        self._zone = next_zone(self._zone, now)
+        self._rules = ContainerRules(plane, self._rules)
+        missing = self._due(self._rules, now)
+        async with asyncio.TaskGroup() as group:
+            writes = [group.create_task(self._write_alike(alike)) for alike in missing]
+        if writes:
+            self._news.notify()
+        results = [result for write in writes for result in write.result()]
+        has_ipv6 = (wanted.table.ipv6 for alike in missing for wanted in alike.values())
+        if False not in results:
+            self._settled.end(number)
+        elif any(has_ipv6) and await self._ipv6_nat.check():
+            self._bell.ring()
+        return all(results)
+
+    async def clear(self, containers: Sequence[LocalTask]) -> None:
+        """Remove the tables from containers that keep running outside the cluster's networks."""
+        for container in containers:
+            written = self._written.get(container.task_id)
+            families = written.table.families if written else (IPV4,)
+            try:
+                await self._kernel.nft("".join(map(_removal, families)), pid=container.pid)
+            except OSError as error:
+                # As a rule it has ended.
+                extra = {"container": container.container_id, "reason": str(error)}
+                log.debug("could not remove a container's nftables table", extra=extra)
+
+    def _due(self, rules: ContainerRules, now: Seconds) -> list[_Alike]:
+        """Tables that are to be written now."""
+        kinds: dict[tuple[int, ...] | TaskID, _Alike] = {}
+        for task in self._tasks.values():
+            before = self._written.get(task.task_id)
+            wanted = self._wanted(task, rules.of(task), before)
+            kind = before and before.kind_of_change(wanted)
+            kinds.setdefault(kind or task.task_id, {})[task.task_id] = wanted
+        urgent: list[_Alike] = []
+        patient: list[_Alike] = []
+        for alike in kinds.values():
+            first, wanted = next(iter(alike.items()))
+            before = self._written.get(first)
+            if before == wanted:
+                self._written.update(alike)  # so that the next change finds the same objects
+            else:
+                (patient if before and before.can_wait_for(wanted) else urgent).append(alike)
+        if self._gathered_at is not None and now >= self._gathered_at:
+            self._gathered_at = None
+            return urgent + patient
+        if patient and self._gathered_at is None:
+            self._gathered_at = now + GATHER_S
+        return urgent
+
+    def _wanted(self, task: LocalTask, table: ContainerTable, before: Written | None) -> Written:
+        if self._ipv6_nat.problem:
+            table = msgspec.structs.replace(table, ipv6=None)
+        wanted = Written(task.container_id, task.pid, table)
+        if before is None or not (before.zone and before.is_where(wanted)):
+            return wanted
+        zone = self._zone if wanted.strands_flows_of(before) else before.zone
+        return msgspec.structs.replace(wanted, zone=zone)
+
+    async def _write_alike(self, alike: _Alike) -> list[bool | None]:
+        """Write these containers' tables, together if possible.  Returns results as `_write` does."""
+        first, wanted = next(iter(alike.items()))
+        before = {i: self._written[i] for i in alike if i in self._written}
+        known = before.get(first)
+        is_stranding = bool(known and not wanted.zone and wanted.strands_flows_of(known))
+        counters: Mapping[int, Mapping[str, int]] = {}
+        if known and known.kind_of_change(wanted) and (text := known.shared_change(wanted)):
+            counters = await self._write_shared(alike, text, TABLE if is_stranding else "")
+        rest = [(i, one) for i, one in alike.items() if one.pid not in counters]
+        async with asyncio.TaskGroup() as group:
+            writes = {i: group.create_task(self._write(i, one)) for i, one in rest}
+        results = {i: writes[i].result() if i in writes else True for i in alike}
+        stranded = {i: before[i] for i, is_done in results.items() if is_done and is_stranding}
+        return [*results.values(), *await self._lead_first_flows(stranded, counters)]
+
+    async def _write_shared(
+        self, alike: _Alike, text: str, table: str
+    ) -> Mapping[int, Mapping[str, int]]:
+        """Run one transaction in all.  Returns the counters of `table` by pid, where it succeeded."""
+        try:
+            done = await self._kernel.nft_each(text, [one.pid for one in alike.values()], table)
+        except OSError as error:
+            log.warning("could not write the containers' rules", extra={"reason": str(error)})
+            for task_id in alike:
+                self._mark_stale(task_id)
+            return {}
+        self._written.update((i, one) for i, one in alike.items() if one.pid in done)
+        return done
+
+    async def _lead_first_flows(
+        self, before: _Alike, counters: Mapping[int, Mapping[str, int]]
+    ) -> list[bool | None]:
+        """Add the table of `ingress.udp_flows` where a change has stranded a container's first UDP flows.
+
+        The counters are read after the change, so a flow that they miss has a current backend.
+        """
+        changed = {i: self._written[i] for i in before if not self._written[i].zone}
+        if pids := [written.pid for written in changed.values() if written.pid not in counters]:
+            try:
+                counters = {**counters, **await self._kernel.container_counters(TABLE, pids)}
+            except OSError as error:
+                log.warning("could not read the containers' counters", extra={"reason": str(error)})
+                counters = {**counters, **{pid: {} for pid in pids}}
+        return [
+            await self._write(i, msgspec.structs.replace(written, zone=self._zone), before[i])
+            for i, written in changed.items()
+            if written.pid in counters and _may_have_sent(counters[written.pid])
+        ]
+
+    async def _write(
+        self, task_id: TaskID, wanted: Written, led_by: Written | None = None
+    ) -> bool | None:
+        """None if the container is gone: nobody asks from there, so nothing waits for its table.
+
+        `led_by` is the table that the container's flows began with, unless that is the current one.
+        """
+        try:
+            wanted = await self._transact(wanted, self._written.get(task_id))
+            if wanted.table.is_led:
+                await self._kernel.run(*_let_out(wanted.pid))
+        except ProcessLookupError:
+            return None  # The engine has not told of it yet, or cannot.
+        except OSError as error:
+            log.warning(
+                "could not write a container's rules for virtual addresses",
+                extra={"task": task_id, "reason": str(error)},
+            )
+            self._mark_stale(task_id)
+            return False
+        before, self._written[task_id] = self._written.get(task_id), wanted
+        await self._move_remapped(task_id, wanted, led_by or before)
+        return True
+
+    async def _move_remapped(self, task_id: TaskID, now: Written, before: Written | None) -> None:
+        known = before.table.families if before else {}
+        try:
+            for family, table in now.table.families.items():
+                old = known[family].port_map if family in known else {}
+                if now.zone and table.ways and old != table.port_map:
+                    await move_remapped(self._kernel, old, table.port_map, now.zone, pid=now.pid)
+        except OSError as error:
+            log.warning(
+                "could not move a container's UDP flows to a service's new port",
+                extra={"task": task_id, "reason": str(error)},
+            )
+
+    async def _transact(self, wanted: Written, before: Written | None) -> Written:
+        """Returns what was written: a table in an unknown state may need a zone as well."""
+        known = before if before and before.is_where(wanted) else None
+        written = [table.rules for table in known.table.families.values()] if known else []
+        writer = TableWriter(self._kernel, pid=wanted.pid, written=written)
+        if known and known.is_stale:
+            writer.forget()
+        tables = wanted.table.families
+        removed = _removal(IPV6) if known and known.table.ipv6 and IPV6 not in tables else ""
+
+        async def repair_flows() -> str:
+            nonlocal wanted
+            if not wanted.zone and await self._may_have_flows(wanted):
+                wanted = msgspec.structs.replace(wanted, zone=self._zone)
+            text = removed or await self._leftover_removal(wanted)
+            for family, table in tables.items():
+                if wanted.zone and table.ways:
+                    listed = await listed_backends(self._kernel, family, pid=wanted.pid)
+                    text += leading_rules(listed, table.ways, wanted.zone, family, are_ports=False)
+            return text
+
+        flows = "".join(wanted.leading(known, family) for family in tables)
+        await writer.write([one.rules for one in tables.values()], removed + flows, repair_flows)
+        return wanted
+
+    async def _may_have_flows(self, wanted: Written) -> bool:
+        """Whether a container whose table is in an unknown state may have UDP flows to VIPs."""
+        counters = await self._kernel.container_counters(TABLE, [wanted.pid])
+        if _may_have_sent(counters.get(wanted.pid, {})):
+            return True
+        # Its flows may be older than the counter.
+        for family in wanted.table.families:
+            if await listed_backends(self._kernel, family, pid=wanted.pid) is not None:
+                return True
+        return False
+
+    async def _leftover_removal(self, wanted: Written) -> str:
+        """The lines that delete IPv6 tables whose last VIP was removed while swarmd was down."""
+        if wanted.table.ipv6 or not wanted.table.is_dual_stack:
+            return ""
+        # A kernel without IPv6 tables would refuse the deletion.
+        listed = await list_table(self._kernel, no_table(IPV6).name, pid=wanted.pid)
+        return _removal(IPV6) if listed else ""
+
+
+def _may_have_sent(counters: Mapping[str, int]) -> bool:
+    """The counter is missing if an older swarmd wrote the table, or another program deleted it."""
+    return counters.get(UDP_COUNTER) != 0
+
+
+def _removal(family: Family) -> str:
+    return removal(no_table(family).name) + no_leading(family)
+
+
+def _let_out(pid: int) -> tuple[str, ...]:
+    """The command that lets what asked on the loopback be led to another address.
+
+    Never on the host itself, whose process may have the number by now.
+    """
+    is_host = 'test "$(readlink /proc/self/ns/net)" = "$(readlink /proc/1/ns/net)"'
+    setting = "/proc/sys/net/ipv4/conf/all/route_localnet"
+    return ("nsenter", "-t", str(pid), "-n", "--", "sh", "-c", f"{is_host} || echo 1 >{setting}")

@@ -1,0 +1,274 @@
+"""Translates virtual addresses of services in the *client container's* network namespace.
+
+Replies always pass through that namespace.  So no source NAT is needed, a task that calls its own
+VIP needs no hairpin, and a VIP exists only as a key of this map.  The engine's own rules there, for
+127.0.0.11, stay.
+
+A container has a second table, for IPv6, only while it needs IPv6 rules.
+
+The same table closes a published task's ingress interface to everything but its published ports.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from itertools import islice
+
+import msgspec
+
+from swarmd.ingress.balance import IPV4, IPV6, Family
+from swarmd.ingress.marks import UDP_COUNTER
+from swarmd.ingress.udp_flows import PortMap, Ways, has_lost, has_same_goals
+from swarmd.ingress.virtual_ips.counters import counting_received
+from swarmd.ingress.virtual_ips.shared_rules import (
+    NO_VIPS,
+    Shared,
+    Sharing,
+    Vips,
+    following,
+    no_sharing,
+    no_table,
+)
+from swarmd.linux.ruleset import Chain, Set, Table, hook
+from swarmd.model.dataplane import DataPlane, LocalTask
+from swarmd.model.dataplane_diff import changed_services, has_same_networks
+from swarmd.model.ids import NetworkID, ServiceID, TaskID
+from swarmd.model.network import with_ipv6
+
+#: The engine's resolver, as containers know it.
+_ENGINE_S = "127.0.0.11"
+#: Where a question's name begins: behind the heads of UDP and DNS, 8 and 12 bytes.
+_QUESTION_BIT = 8 * (8 + 12)
+#: What nftables compares at once.
+_COMPARED_BYTES = 16
+#: Each is a rule.
+_MOST_NAMES = 1000
+#: In bytes.  Older kernels refuse the whole table if a comparison starts beyond a header's byte 255.
+_LONGEST_NAME = 238
+#: `ct` keeps connection tracking on while no service has a backend; without it the kernel skips NAT.
+#: For IPv4, the engine's own rules do that.
+_TO_VIPS6 = "ct state new ip6 daddr vmap @vips"
+
+
+def _counting_udp(family: Family) -> str:
+    """The rule that shows whether a container needs `ingress.udp_flows`; it precedes the choice of a backend."""
+    return f'meta l4proto udp {family.keyword} daddr @virtual counter name "{UDP_COUNTER}"'
+
+
+class ContainerTable(msgspec.Struct, frozen=True):
+    """The wanted rules of one container."""
+
+    shared: Shared
+    #: what is not about VIPs
+    own: Table
+    #: DNS queries are redirected to swarmd, so the kernel must route the container's loopback
+    is_led: bool = False
+    #: None = the container needs no IPv6 rules
+    ipv6: "ContainerTable | None" = None
+    #: it may have had IPv6 rules before, even if it needs none now
+    is_dual_stack: bool = False
+
+    @property
+    def rules(self) -> Table:
+        """The whole table."""
+        return self.shared.rules.having(self.own.parts)
+
+    @property
+    def ways(self) -> Ways:
+        """As `Shared.ways`."""
+        return self.shared.ways
+
+    @property
+    def port_map(self) -> PortMap:
+        """As `Shared.port_map`."""
+        return self.shared.port_map
+
+    @property
+    def families(self) -> Mapping[Family, "ContainerTable"]:
+        """The rules of each family that the container has."""
+        return {IPV4: self, IPV6: self.ipv6} if self.ipv6 else {IPV4: self}
+
+    def only_adds_to(self, before: "ContainerTable") -> bool:
+        """Whether the only changes from `before` are additional backends."""
+        if self.families.keys() != before.families.keys():
+            return False
+        if self.ipv6 and before.ipv6 and not self.ipv6.only_adds_to(before.ipv6):
+            return False
+        if before.own != self.own or not has_same_goals(before.ways, self.ways):
+            return False
+        return before.port_map == self.port_map and not has_lost(before.ways, self.ways)
+
+
+class _Own(msgspec.Struct, frozen=True):
+    """A container's rules that are not about VIPs."""
+
+    task: LocalTask
+    ipv4: Table
+    ipv6: Table
+    #: it has an IPv6 address in the ingress network, so it needs these rules even without a VIP
+    is_guarded: bool
+
+
+class _Changed(msgspec.Struct, frozen=True):
+    """Where the services of two planes differ."""
+
+    networks: set[NetworkID]
+    #: services with other published ports
+    republished: set[ServiceID]
+
+
+class ContainerRules:
+    """Builds the containers' tables for one data plane, once per set of networks.
+
+    What has not changed is reused from `before`.
+    """
+
+    def __init__(self, plane: DataPlane, before: "ContainerRules | None" = None) -> None:
+        self.plane = plane
+        self.vips: dict[tuple[NetworkID, Family], Vips] = {}
+        self.sharing: dict[tuple[frozenset[NetworkID], Family], Sharing] = {}
+        self.own: dict[TaskID, _Own] = {}
+        self._earlier_vips = before.vips if before else {}
+        self._earlier = before.sharing if before else {}
+        self._earlier_own = before.own if before else {}
+        self._changed = _changed(before.plane, plane) if before else None
+        self._dual_stack = frozenset(network.id for network in plane.networks if network.has_ipv6)
+
+    def of(self, task: LocalTask) -> ContainerTable:
+        """The wanted table of this task's container."""
+        own = self.own[task.task_id] = self._own(task)
+        ipv6 = None
+        if dual_stack := self._dual_stack.intersection(task.addresses):
+            shared = self._shared_by(dual_stack, IPV6)
+            ipv6 = ContainerTable(shared, own.ipv6) if shared.vips or own.is_guarded else None
+        return ContainerTable(
+            self._shared_by(frozenset(task.addresses), IPV4),
+            own.ipv4,
+            is_led=bool(task.resolver),
+            ipv6=ipv6,
+            is_dual_stack=bool(dual_stack),
+        )
+
+    def _own(self, task: LocalTask) -> _Own:
+        known, changed = self._earlier_own.get(task.task_id), self._changed
+        # The rules of a container with `resolver` have the names of backends.
+        is_stale = changed is None or task.service_id in changed.republished or task.resolver
+        if known and known.task == task and not is_stale:
+            return known
+        anew = _own_rules(self.plane, task)
+        return known if known and known == anew else anew
+
+    def _shared_by(self, ids: frozenset[NetworkID], family: Family) -> Shared:
+        key = ids, family
+        if (sharing := self.sharing.get(key)) is None:
+            earlier = self._earlier.get(key) or no_sharing(family)
+            networks = {i: self._vips_in(i, family).values for i in sorted(ids)}
+            sharing = self.sharing[key] = earlier.following(networks, family)
+        return sharing.shared
+
+    def _vips_in(self, network_id: NetworkID, family: Family) -> Vips:
+        key = network_id, family
+        if key not in self.vips:
+            known = self._earlier_vips.get(key)
+            if known and self._changed and network_id not in self._changed.networks:
+                self.vips[key] = msgspec.structs.replace(known, plane=self.plane)
+            else:
+                self.vips[key] = following(known or NO_VIPS, self.plane, *key)
+        return self.vips[key]
+
+
+def _changed(old: DataPlane, new: DataPlane) -> _Changed | None:
+    """None if the networks themselves differ."""
+    if not has_same_networks(old, new):
+        return None
+    gone, come = (one.services for one in changed_services(old, new))
+    ports = {(one.id, one.ports) for one in gone} ^ {(one.id, one.ports) for one in come}
+    networks = {part.network_id for one in (*gone, *come) for part in one.networks}
+    return _Changed(networks, {service_id for service_id, _ in ports})
+
+
+def _own_rules(plane: DataPlane, task: LocalTask) -> _Own:
+    ipv4 = (
+        *_closed_ingress(plane, task, IPV4),
+        *_asking(plane, task),
+        *counting_received(plane, task),
+    )
+    guard = tuple(_closed_ingress(plane, task, IPV6))
+    ipv6 = *guard, _translating(_counting_udp(IPV6), _TO_VIPS6)
+    return _Own(task, no_table(IPV4).having(ipv4), no_table(IPV6).having(ipv6), bool(guard))
+
+
+def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterator[Chain | Set]:
+    ingress = plane.ingress
+    if ingress is None:
+        return
+    own = family.among(with_ipv6(task.addresses.get(ingress.id, ()), ingress.subnets, ()))
+    if not own:
+        return
+    ports = [
+        f"{port.protocol} . {port.target_port}"
+        for service in plane.services
+        if service.id == task.service_id
+        for port in service.ports
+    ]
+    # The engine leads its own to the network of the default route, and that is this one.
+    ports += [f"{protocol} . {number}" for protocol, number in task.host_ports]
+    to_us = f'{family.keyword} daddr {{ {", ".join(own)} }} ct state new iifname != "lo"'
+    yield Set("published", "type inet_proto . inet_service", frozenset(ports))
+    rules = f"{to_us} meta l4proto . th dport @published accept", f"{to_us} drop"
+    yield Chain("guard_ingress", rules, hook("filter", "input", 0))
+
+
+def _translating(*rules: str) -> Chain:
+    # Before the engine's rules at -100.
+    return Chain("asking", rules, hook("nat", "output", -110))
+
+
+def _asking(plane: DataPlane, task: LocalTask) -> Iterator[Chain]:
+    """What the container's own connections meet."""
+    yield _translating(_counting_udp(IPV4), "ip daddr vmap @vips", *_led_questions(plane, task))
+    if task.resolver:
+        outside = 'iifname != "lo" ip daddr 127.0.0.0/8 drop'
+        yield Chain("guard_loopback", (outside,), hook("filter", "prerouting", -300))
+        # The resolver knows who asks by the address in its own network.
+        hidden = f"ip daddr {task.resolver} udp dport 53 masquerade"
+        yield Chain("asked", (hidden,), hook("nat", "postrouting", 90))
+
+
+def _led_questions(plane: DataPlane, task: LocalTask) -> Iterator[str]:
+    """Questions for names of the swarm, of a container whose engine does not ask our resolver.
+
+    Only those: the engine knows names of its own networks, and others must be answered while swarmd
+    is away.
+    """
+    if not task.resolver:
+        return
+    names = (n for n in _names(plane, task.addresses) if len(n.lower().encode()) <= _LONGEST_NAME)
+    for name in islice(dict.fromkeys(names), _MOST_NAMES):
+        question = f"ip daddr {_ENGINE_S} udp dport 53 {' '.join(_asks_for(name))}"
+        yield f"{question} dnat to {task.resolver}"
+
+
+def _asks_for(name: str) -> Iterator[str]:
+    """What the name looks like in a question (RFC 1035, §3.1), compared piece by piece."""
+    labels = name.lower().encode().split(b".")
+    question = b"".join(bytes([min(len(label), 255)]) + label for label in labels) + b"\0"
+    for start in range(0, len(question), _COMPARED_BYTES):
+        piece = question[start : start + _COMPARED_BYTES]
+        yield f"@th,{_QUESTION_BIT + 8 * start},{8 * len(piece)} 0x{piece.hex()}"
+
+
+def _names(plane: DataPlane, networks: Collection[NetworkID]) -> Iterator[str]:
+    """Of services first, then of single containers."""
+    titles = {n.id: n.name for n in plane.networks if n.id in networks and not n.is_ingress}
+    parts = [
+        (service, part, titles[part.network_id])
+        for service in plane.services
+        for part in service.networks
+        if part.network_id in titles
+    ]
+    for service, part, title in parts:
+        for name in (service.name, *part.aliases):
+            yield from (name, f"{name}.{title}", f"tasks.{name}", f"tasks.{name}.{title}")
+    for _, part, title in parts:
+        for backend in part.backends:
+            for name in backend.names:
+                yield from (name, f"{name}.{title}")

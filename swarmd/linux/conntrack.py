@@ -1,0 +1,81 @@
+"""Deletes the conntrack entries of closed TCP connections to backends that were removed.
+
+A client that reuses its source port, as load balancers do, could otherwise lose the new connection:
+
+- When a container exits, the engine lists the entries with its address, then deletes each by the
+  *client's* address and port.  By then that may be a new connection to another backend.
+- If a packet arrived after the client's reset, conntrack does not replace the entry.  It sends the
+  new connection to the old backend.
+
+Here an entry is named by its reply, which has the backend's address.  That cannot hit a new connection.
+From Linux 5.8 to 5.15, kernels built before December 2021 have a broken filter, and list nothing.
+"""
+
+import errno
+import os
+import socket
+import struct
+from collections.abc import Collection, Iterator
+
+from swarmd.linux.netlink import NESTED, attribute, dump, message, nft_socket, packed, refusals
+
+#: linux/netfilter/nfnetlink_conntrack.h: messages, an entry's attributes, and those inside them.
+_NEW, _GET, _DELETE = 0x100, 0x101, 0x102
+_REPLY, _STATUS, _PROTOCOL_INFO, _FILTER = NESTED | 2, 3, NESTED | 4, NESTED | 25
+_ADDRESSES, _SOURCE = NESTED | 1, 1
+_TCP, _STATE = NESTED | 1, 1
+_REPLY_FIELDS, _BY_SOURCE = 2, struct.pack("=I", 1)
+#: nf_conntrack_common.h: IPS_DST_NAT.
+_TRANSLATED = 1 << 5
+#: nf_conntrack_tcp.h: TIME_WAIT and CLOSE.
+_CLOSED = (b"\7", b"\10")
+#: nfgenmsg
+_HEAD = bytes((socket.AF_INET, 0, 0, 0))
+#: Requests at once; the socket's buffer holds an error for each.
+_PORTION = 100
+#: The kernel walks its table once for each address; for more, parsing all entries is quicker.
+_MOST_FILTERED = 16
+
+
+def forget_closed(backends: Collection[str]) -> None:
+    """Delete the closed connections to these IPv4 addresses.  Blocks.  Raises OSError."""
+    with nft_socket() as kernel:
+        requests = [
+            message(_DELETE, 0, _HEAD + packed(_REPLY, reply))
+            for reply in _closed_replies(kernel, {socket.inet_aton(one) for one in backends})
+        ]
+        errors: set[int] = set()
+        for start in range(0, len(requests), _PORTION):
+            kernel.send(b"".join(requests[start : start + _PORTION]))
+            errors.update(refusals(kernel))
+    errors.discard(errno.ENOENT)  # those have expired, or were replaced
+    if number := min(errors, default=0):
+        raise OSError(number, f"conntrack: {os.strerror(number)}")
+
+
+def _closed_replies(kernel: socket.socket, backends: Collection[bytes]) -> Iterator[bytes]:
+    for wanted in backends if len(backends) <= _MOST_FILTERED else (b"",):
+        is_filtered = True
+        for body in dump(kernel, _GET, _query(wanted), _NEW, "the tracked connections"):
+            entry = body[len(_HEAD) :]
+            reply = attribute(entry, _REPLY)
+            source = attribute(attribute(reply, _ADDRESSES), _SOURCE)
+            is_filtered = is_filtered and source == wanted
+            if source in backends and _is_closed(entry):
+                yield reply
+        if not is_filtered:  # Linux before 5.8 has listed everything
+            return
+
+
+def _query(source: bytes) -> bytes:
+    """The request for entries whose replies come from `source`, or for all if it is empty."""
+    if not source:
+        return _HEAD
+    reply = packed(_REPLY, packed(_ADDRESSES, packed(_SOURCE, source)))
+    return _HEAD + reply + packed(_FILTER, packed(_REPLY_FIELDS, _BY_SOURCE))
+
+
+def _is_closed(entry: bytes) -> bool:
+    """Whether it is a translated TCP connection that has ended."""
+    state = attribute(attribute(attribute(entry, _PROTOCOL_INFO), _TCP), _STATE)
+    return state in _CLOSED and bool(int.from_bytes(attribute(entry, _STATUS)) & _TRANSLATED)

@@ -1,0 +1,178 @@
+"""The MemoryFiles port of production: folders in a file system that never leaves memory.
+
+The daemon mounts it when the first folder is written, and the engine's containers get parts of it as
+bind mounts.  It stays when the daemon ends.  Every call opens its root and makes sure that it is such
+a file system; all that follows goes through that descriptor, so nothing can be written beside it.
+A folder is made under a name that begins with a dot, and renamed when it is whole.
+"""
+
+import asyncio
+import contextlib
+import hashlib
+import os
+import shutil
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+from swarmd.linux.mounts import is_memory, mount_memory, unmount
+from swarmd.ports import MemoryFile
+
+T = TypeVar("T")
+
+_FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+
+
+def root_for(state_dir: str) -> Path:
+    """Where the daemon with this state directory keeps its files in memory.
+
+    Two daemons of a machine have two state directories, and so do not meet.
+    """
+    digest = hashlib.sha256(os.fsencode(Path(state_dir).resolve())).hexdigest()
+    return Path(f"/run/swarmd-{digest[:12]}")
+
+
+class MountedFiles:
+    """In-memory folders under `root`, which holds nothing else."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        #: one call at a time: none finds what another has half done
+        self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="memory files")
+
+    def path(self, folder: str) -> str:
+        """See `MemoryFiles`."""
+        return str(self._root / _checked(folder))
+
+    async def has(self, folder: str) -> bool:
+        """See `MemoryFiles`."""
+        return folder in await self.run(self._names)
+
+    async def write(
+        self, folder: str, files: Sequence[MemoryFile], *, uid: int = 0, gid: int = 0
+    ) -> None:
+        """See `MemoryFiles`."""
+        await self.run(partial(self._write, _checked(folder), files, (uid, gid)))
+
+    async def list(self) -> Sequence[str]:
+        """See `MemoryFiles`."""
+        return sorted({name.lstrip(".") for name in await self.run(self._names)})
+
+    async def remove(self, folder: str) -> None:
+        """See `MemoryFiles`."""
+        await self.run(partial(self._remove, _checked(folder)))
+
+    async def clear(self) -> None:
+        """See `MemoryFiles`."""
+        await self.run(self._clear)
+
+    def close(self) -> None:
+        """Finish pending calls; the files stay.  Blocks."""
+        self._thread.shutdown()
+
+    async def run(self, call: Callable[[], T]) -> T:
+        """See `MemoryFiles`."""
+        return await asyncio.get_running_loop().run_in_executor(self._thread, call)
+
+    # ---- in the thread
+
+    def _opened(self) -> int | None:
+        """A descriptor of the root; None if nothing is mounted there."""
+        try:
+            root = os.open(self._root, _FOLDER)
+        except FileNotFoundError:
+            return None
+        if is_memory(root):
+            return root
+        os.close(root)
+        return None
+
+    def _mounted(self) -> int:
+        """The same, mounted if need be."""
+        root = self._opened()
+        if root is None:
+            self._root.mkdir(mode=0o711, parents=True, exist_ok=True)
+            mount_memory(self._root)
+            root = self._opened()
+        if root is None:
+            raise OSError(
+                f"{self._root} is not in memory, although a memory file system was mounted there"
+            )
+        return root
+
+    def _names(self) -> Sequence[str]:
+        root = self._opened()
+        if root is None:
+            return ()
+        with _closing(root):
+            return _names_in(root)
+
+    def _write(self, folder: str, files: Sequence[MemoryFile], owner: tuple[int, int]) -> None:
+        unfinished = f".{folder}"
+        with _closing(self._mounted()) as root:
+            _remove_tree(unfinished, root)
+            try:
+                os.mkdir(unfinished, 0o700, dir_fd=root)
+                with _closing(os.open(unfinished, _FOLDER, dir_fd=root)) as inside:
+                    for file in files:
+                        _put(file, inside)
+                    os.fchown(inside, *owner)
+                    os.fchmod(inside, 0o700)  # whatever the daemon's umask is
+                _remove_tree(folder, root)
+                os.rename(unfinished, folder, src_dir_fd=root, dst_dir_fd=root)
+            except OSError:
+                _remove_tree(unfinished, root)  # half of it would keep the room that others need
+                raise
+
+    def _remove(self, folder: str) -> None:
+        root = self._opened()
+        if root is not None:
+            with _closing(root):
+                _remove_tree(folder, root)
+                _remove_tree(f".{folder}", root)
+
+    def _clear(self) -> None:
+        while (root := self._opened()) is not None:
+            with _closing(root):
+                # Whoever still has a part of it mounted keeps an empty one.
+                for name in _names_in(root):
+                    _remove_tree(name, root)
+            unmount(self._root)
+        with contextlib.suppress(FileNotFoundError):
+            self._root.rmdir()
+
+
+@contextlib.contextmanager
+def _closing(descriptor: int) -> Iterator[int]:
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def _names_in(root: int) -> list[str]:
+    with os.scandir(root) as entries:
+        return [entry.name for entry in entries]
+
+
+def _put(file: MemoryFile, folder: int) -> None:
+    assert "/" not in file.name, f"bad name {file.name!r}"
+    with os.fdopen(os.open(file.name, _NEW_FILE, 0o600, dir_fd=folder), "wb") as written:
+        written.write(file.data)
+        written.flush()
+        os.fchown(written.fileno(), file.uid, file.gid)
+        os.fchmod(written.fileno(), file.mode)
+
+
+def _remove_tree(name: str, root: int) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        shutil.rmtree(name, dir_fd=root)
+
+
+def _checked(folder: str) -> str:
+    assert folder.partition("/")[0].strip(".") == folder, f"bad folder {folder!r}"
+    assert folder, "a folder needs a name"
+    return folder

@@ -1,0 +1,128 @@
+"""Runs the `ip` and `bridge` lines of a task's start or end by rtnetlink(7), without a process.
+
+These write neighbour entries, forwarding entries, routes to tasks and hairpin mode.  A batch with
+any other line is left to the programs.
+"""
+
+import re
+import socket
+import struct
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from swarmd.linux.netlink import CREATE, HAIRPIN, PORT_INFO, message, packed, send_change
+
+#: linux/rtnetlink.h: messages; a route's attributes, table, type, and the scope that matches any.
+_SETLINK, _NEWROUTE, _DELROUTE, _NEWNEIGH, _DELNEIGH = 19, 24, 25, 28, 29
+_DESTINATION, _DEVICE, _GATEWAY = 1, 4, 5
+_MAIN, _UNICAST, _ANY_SCOPE = 254, 1, 255
+_REPLACE = CREATE | 0x100
+#: linux/neighbour.h: an attribute, two states and two flags.
+_MAC, _NOARP, _PERMANENT, _SELF, _MASTER = 2, 0x40, 0x80, 2, 4
+#: ndmsg: family, device, state, flags
+_NEIGHBOUR = struct.Struct("=BxxxiHBx")
+#: rtmsg: family, prefix length, table, protocol, scope, type
+_ROUTE = struct.Struct("=BBxxBBBB4x")
+#: ifinfomsg: family, device
+_LINK = struct.Struct("=Bxxxi8x")
+
+#: A line, and the function that encodes it.
+Request = tuple[str, Callable[[], bytes]]
+
+
+def parse_lines(tool: str, lines: Sequence[str]) -> list[Request] | None:
+    """The requests of a batch; None if it has a line that is not supported here."""
+    requests: list[Request] = []
+    for line in (f"{tool} {line}" for line in lines):
+        for pattern, encode in _FORMS:
+            if found := pattern.fullmatch(line):
+                requests.append((line, partial(encode, *found.groups())))
+                break
+        else:
+            return None
+    return requests
+
+
+def send_requests(requests: Sequence[Request]) -> None:
+    """Try all requests in order.  Blocks.  The OSError names the first line that failed."""
+    failure = ""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
+        for line, encode in requests:
+            try:
+                send_change(kernel, encode())
+            except (OSError, ValueError, struct.error) as error:
+                # A bridge forgets learned addresses by itself.
+                if not (isinstance(error, FileNotFoundError) and _FORGET.fullmatch(line)):
+                    failure = failure or f"{line}: {error}"
+    if failure:
+        raise OSError(failure)
+
+
+def _set_neighbour(address: str, mac: str, device: str) -> bytes:
+    return message(_NEWNEIGH, _REPLACE, _neighbour(address, device) + _mac(mac))
+
+
+def _delete_neighbour(address: str, device: str) -> bytes:
+    return message(_DELNEIGH, 0, _neighbour(address, device))
+
+
+def _neighbour(address: str, device: str) -> bytes:
+    head = _NEIGHBOUR.pack(_family(address), socket.if_nametoindex(device), _PERMANENT, 0)
+    return head + _address(_DESTINATION, address)
+
+
+def _forwarding(kind: int, flags: int, mac: str, device: str, node: str) -> bytes:
+    index = socket.if_nametoindex(device)
+    head = _NEIGHBOUR.pack(socket.AF_BRIDGE, index, _NOARP | _PERMANENT, _SELF)
+    return message(kind, flags, head + _mac(mac) + _address(_DESTINATION, node))
+
+
+def _forget(mac: str, device: str) -> bytes:
+    head = _NEIGHBOUR.pack(socket.AF_BRIDGE, socket.if_nametoindex(device), _NOARP, _MASTER)
+    return message(_DELNEIGH, 0, head + _mac(mac))
+
+
+def _set_route(address: str, gateway: str, device: str, protocol: str) -> bytes:
+    head = _ROUTE.pack(socket.AF_INET, 32, _MAIN, int(protocol), 0, _UNICAST)
+    index = struct.pack("=i", socket.if_nametoindex(device))
+    next_hop = _address(_GATEWAY, gateway) + packed(_DEVICE, index)
+    return message(_NEWROUTE, _REPLACE, head + _address(_DESTINATION, address) + next_hop)
+
+
+def _delete_route(address: str, protocol: str) -> bytes:
+    head = _ROUTE.pack(socket.AF_INET, 32, _MAIN, int(protocol), _ANY_SCOPE, 0)
+    return message(_DELROUTE, 0, head + _address(_DESTINATION, address))
+
+
+def _set_hairpin(device: str) -> bytes:
+    head = _LINK.pack(socket.AF_BRIDGE, socket.if_nametoindex(device))
+    return message(_SETLINK, 0, head + packed(PORT_INFO, packed(HAIRPIN, b"\1")))
+
+
+def _family(address: str) -> int:
+    return socket.AF_INET6 if ":" in address else socket.AF_INET
+
+
+def _address(kind: int, address: str) -> bytes:
+    return packed(kind, socket.inet_pton(_family(address), address))
+
+
+def _mac(mac: str) -> bytes:
+    return packed(_MAC, bytes.fromhex(mac.replace(":", "")))
+
+
+_ENTRY = r"(\S+) dev (\S+) dst (\S+) self"
+_FORGET = re.compile(r"bridge fdb del (\S+) dev (\S+) master")
+_FORMS: tuple[tuple[re.Pattern[str], Callable[..., bytes]], ...] = (
+    (re.compile(r"ip neigh replace (\S+) lladdr (\S+) dev (\S+) nud permanent"), _set_neighbour),
+    (re.compile(r"ip neigh del (\S+) dev (\S+)"), _delete_neighbour),
+    (
+        re.compile(f"bridge fdb replace {_ENTRY} permanent"),
+        partial(_forwarding, _NEWNEIGH, _REPLACE),
+    ),
+    (re.compile(f"bridge fdb del {_ENTRY}"), partial(_forwarding, _DELNEIGH, 0)),
+    (_FORGET, _forget),
+    (re.compile(r"ip route replace ([\d.]+) via ([\d.]+) dev (\S+) proto (\d+)"), _set_route),
+    (re.compile(r"ip route del ([\d.]+) proto (\d+)"), _delete_route),
+    (re.compile(r"bridge link set dev (\S+) hairpin on"), _set_hairpin),
+)

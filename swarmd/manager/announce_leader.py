@@ -1,0 +1,73 @@
+"""Sends the leader's address to nodes that have not found it after a recovery or restore.
+
+A worker knows only the old managers, which may be gone.  A former manager knows its former peers,
+and may be their leader.  So the leader calls each node until it connects.  Managers that joined
+after a backup have no record; the nodes that followed them report them.  If a leader of an earlier
+life summons this one, it is summoned in return.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Collection
+
+from swarmd.dispatcher.session_facts import managers_of
+from swarmd.errors import SwarmError
+from swarmd.manager.recovery import Summoned, Summons
+from swarmd.model.ids import NodeID
+from swarmd.net.addresses import ip_in
+from swarmd.ports import Seconds
+from swarmd.store.store import Store
+
+log = logging.getLogger(__name__)
+
+AGAIN_S: Seconds = 2.0
+
+#: Maximum number of managers without a record that are summoned too.
+MOST_UNKNOWN = 16
+
+#: Tells the node at a host.  Raises SwarmError or ConnectionError.
+Summon = Callable[[str, Summons], Awaitable[Summoned]]
+
+
+class Summoning:
+    """Contacts nodes that have no session, during one leadership term."""
+
+    def __init__(self, store: Store, has_session: Callable[[NodeID], bool], summon: Summon) -> None:
+        self._store, self._has_session, self._summon = store, has_session, summon
+        #: hosts of managers that have no record, and have yet to be told
+        self._unknown: set[str] = set()
+
+    async def run(self) -> None:
+        """Run until cancelled.  Does nothing in a swarm that was never recovered or restored."""
+        while True:
+            await asyncio.sleep(AGAIN_S)
+            view = self._store.glance()
+            if view.cluster is None or not view.cluster.begun_at:
+                continue
+            summons = Summons(begun_at=view.cluster.begun_at, managers=managers_of(view))
+            nodes = view.nodes().values()
+            absent = {node.status.addr for node in nodes if not self._has_session(node.id)}
+            known = {node.status.addr for node in nodes}
+            async with asyncio.TaskGroup() as group:
+                for host in sorted((absent | self._unknown) - {""}):
+                    group.create_task(self._tell(host, summons, known))
+
+    async def _tell(self, host: str, summons: Summons, known: Collection[str]) -> None:
+        try:
+            summoned = await self._summon(host, summons)
+        except (SwarmError, ConnectionError) as error:
+            log.debug(
+                "could not send the managers' addresses to a node",
+                extra={"host": host, "reason": str(error)},
+            )
+            return
+        self._unknown.discard(host)
+        for manager in summoned.managers:
+            other = ip_in(manager.address)
+            if other and other not in known:
+                self.hear_of(other)
+
+    def hear_of(self, host: str) -> None:
+        """Also summon `host`, which is or was a leader in another life of the swarm."""
+        if len(self._unknown) < MOST_UNKNOWN:
+            self._unknown.add(host)

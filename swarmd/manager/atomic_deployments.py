@@ -1,0 +1,74 @@
+"""The leader's loop around `api.writes.atomic`: it watches atomic deployments until they end."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from swarmd.api.writes.atomic import conclude
+from swarmd.errors import SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import NodeID, RequestID
+from swarmd.model.stack import stack_in
+from swarmd.ports import Seconds, Timestamp
+from swarmd.stacks.content import open_deployment
+from swarmd.store.apply import Touched
+from swarmd.store.entry import Change, Kind
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.tables import Tables
+from swarmd.store.view import Contact, View
+
+log = logging.getLogger(__name__)
+
+PERIOD_S: Seconds = 0.25
+
+
+class AtomicDeployments:
+    """Runs during one leadership term.  It has no timer while no deployment is open."""
+
+    def __init__(self, store: Store, is_silent: Callable[[NodeID], bool]) -> None:
+        self._store, self._contact = store, Contact(store.now(), is_silent)
+        #: stacks that may have an open deployment
+        self._stacks: dict[str, None] = {}
+        self._bell = Bell()
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        unwatch = self._store.watch(self._on_change)
+        try:
+            self._on_change(None)
+            while True:
+                while not self._stacks:
+                    await self._bell.wait()
+                await asyncio.sleep(PERIOD_S)
+                for stack in list(self._stacks):
+                    await self._look(stack)
+        finally:
+            unwatch()
+
+    def _on_change(self, touched: Sequence[Touched] | None) -> None:
+        view = self._store.glance()
+        changed = (stack_in(one.id) for one in touched or () if one.kind is Kind.STACK)
+        for stack in view.stacks() if touched is None else changed:
+            if open_deployment(view, stack):
+                self._stacks[stack] = None
+                self._bell.ring()
+
+    async def _look(self, stack: str) -> None:
+        view, decide = self._store.view(), partial(self._decide, stack)
+        if open_deployment(view, stack) is None:
+            del self._stacks[stack]
+        elif decide(view, self._store.now()):
+            try:
+                await self._store.write(
+                    Write(request_id=RequestID(""), principal="atomic deployment", decide=decide)
+                )
+            except SwarmError as error:
+                extra = {"stack": stack, "reason": str(error)}
+                log.warning("could not end an atomic deployment, trying again", extra=extra)
+
+    def _decide(self, stack: str, view: View, now: Timestamp) -> Sequence[Change]:
+        fork = Tables.of(view)
+        fork.contact = self._contact
+        return conclude(fork, stack, now)

@@ -1,0 +1,207 @@
+"""The CA's calls: handing out the root, admitting nodes, renewing certificates.
+
+Any manager returns the root.  The leader handles the other calls, because they write.  A join is
+identified by its certificate request, so repeating it yields the same node.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+
+import msgspec
+
+from swarmd.ca.former import is_former_manager, last_end
+from swarmd.ca.issue import facts_of_node, role_of_token
+from swarmd.dispatcher.session_facts import managers_of
+from swarmd.errors import (
+    WAS_REMOVED,
+    NoLeaderError,
+    NotFoundError,
+    NotPermittedError,
+    UnavailableError,
+)
+from swarmd.lib.redact import discreet
+from swarmd.manager.signer import Issuing
+from swarmd.model.assignment import ManagerAddress
+from swarmd.model.cluster import Cluster, Lock
+from swarmd.model.ids import ClusterID, NodeID, RequestID, id_from
+from swarmd.model.node import Availability, Node, NodeSpec, NodeStatus, Role
+from swarmd.model.spec import SECOND
+from swarmd.peers import methods
+from swarmd.ports import Crypto, Peer, Seconds, Timestamp
+from swarmd.store.entry import Change, PutNode
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.view import View
+from swarmd.wire.packed import pack, unpack
+
+#: Pause between checks whether a certificate can be dated.
+DATE_AGAIN_S: Seconds = 0.25
+
+
+class JoinCall(msgspec.Struct, frozen=True, kw_only=True):
+    """A node asks to be admitted."""
+
+    token: str
+    request: str
+    availability: Availability = Availability.ACTIVE
+
+    def __repr__(self) -> str:
+        return discreet(self, "token")
+
+
+class RenewCall(msgspec.Struct, frozen=True, kw_only=True):
+    """A node asks for a new certificate, in the role that was granted to it."""
+
+    request: str
+
+
+class Issued(msgspec.Struct, frozen=True, kw_only=True):
+    """A node's new certificate, and what the node needs to know about the cluster."""
+
+    node_id: NodeID
+    cluster_id: ClusterID
+    role: Role
+    certificate: str
+    trusted: str
+    managers: tuple[ManagerAddress, ...]
+    gossip_keys: tuple[bytes, ...] = ()
+    #: `Cluster.begun_at`
+    begun_at: Timestamp = 0
+    #: the lock that encrypts a manager's keys; a worker's keys are not encrypted
+    lock: Lock = Lock()
+
+    def __repr__(self) -> str:
+        return discreet(self, "gossip_keys")
+
+
+class Authority:
+    """Answers the CA's calls on one manager."""
+
+    def __init__(
+        self,
+        store: Store,
+        crypto: Crypto,
+        issuing: Issuing,
+        to_leader: Callable[[str, bytes], Awaitable[bytes]],
+        is_leader: Callable[[], bool],
+    ) -> None:
+        self._store, self._crypto, self._issuing = store, crypto, issuing
+        #: makes the same call at the leader: (method, payload)
+        self._to_leader = to_leader
+        self._is_leader = is_leader
+
+    async def root(self, _peer: Peer, _payload: bytes) -> bytes:
+        """Return the root certificate as PEM.  The caller checks it against its join token."""
+        return self._cluster().root_certificate.encode()
+
+    async def join(self, _peer: Peer, payload: bytes) -> bytes:
+        """Admit a node to the swarm: `JoinCall` → `Issued`."""
+        if not self._is_leader():
+            return await self._to_leader(methods.JOIN, payload)
+        call = unpack(payload, JoinCall)
+        role = role_of_token(call.token, self._cluster())
+        node_id = NodeID(id_from("node", call.request))
+        # A node that was demoted since it first asked is a worker.  One that was promoted has to renew:
+        # that proves its key, which a repeated request does not.
+        if (before := self._store.view().node(node_id)) is not None and before.role is Role.WORKER:
+            role = Role.WORKER
+        now = self._store.now()
+        certificate, serial, end = await self._issue(call.request, node_id, role, now)
+
+        def decide(view: View, decided_at: Timestamp) -> Sequence[Change]:
+            known = view.node(node_id)
+            node = known or Node(
+                id=node_id,
+                spec=NodeSpec(labels={}, role=role, availability=call.availability),
+                status=NodeStatus(since=now),
+                role=role,
+                certificate_expires_at=end,
+            )
+            return [PutNode(record=_certified(node, serial, end, decided_at))]
+
+        await self._store.write(
+            Write(request_id=RequestID(""), principal=f"join:{node_id}", decide=decide)
+        )
+        return pack(self._issued(node_id, role, certificate))
+
+    async def renew(self, peer: Peer, payload: bytes) -> bytes:
+        """Renew the caller's certificate: `RenewCall` → `Issued`."""
+        if not self._is_leader():
+            raise UnavailableError("only the leader renews certificates")
+        call = unpack(payload, RenewCall)
+        node = self._store.view().node(peer.node_id)
+        if node is None:
+            raise NotFoundError("node", peer.node_id)
+        now = await self._now_to_date(node)
+        certificate, serial, end = await self._issue(call.request, node.id, node.role, now)
+
+        def decide(view: View, decided_at: Timestamp) -> Sequence[Change]:
+            known = view.node(peer.node_id)
+            if known is None:
+                raise NotPermittedError(f"node {peer.node_id} {WAS_REMOVED}")
+            if known.role is not node.role:
+                # The certificate that was made would outlive the role by months.
+                raise UnavailableError("the node's role has changed meanwhile: ask again")
+            return [PutNode(record=_certified(known, serial, end, decided_at))]
+
+        await self._store.write(
+            Write(request_id=RequestID(""), principal=peer.node_id, decide=decide)
+        )
+        return pack(self._issued(node.id, node.role, certificate))
+
+    async def _now_to_date(self, node: Node) -> Timestamp:
+        """Cluster time, in a later second than the node's last demotion.
+
+        Certificates are dated to the second: one of the same second would count as a worker's.
+        """
+        while node.role is Role.MANAGER:
+            now = self._store.now()
+            if not is_former_manager(node.id, now // SECOND * SECOND, self._cluster().demoted):
+                break
+            await asyncio.sleep(DATE_AGAIN_S)
+        return self._store.now()
+
+    async def _issue(
+        self, request: str, node_id: NodeID, role: Role, now: Timestamp
+    ) -> tuple[str, str, Timestamp]:
+        cluster = self._cluster()
+        facts = facts_of_node(node_id, role, cluster, now, self._issuing.wall())
+        certificate = await self._issuing.issue(request, facts, cluster)
+        issued = self._crypto.facts(certificate)
+        return certificate, issued.serial, issued.not_after
+
+    def _issued(self, node_id: NodeID, role: Role, certificate: str) -> Issued:
+        cluster = self._cluster()
+        return Issued(
+            node_id=node_id,
+            cluster_id=cluster.id,
+            role=role,
+            certificate=certificate,
+            trusted=cluster.trusted,
+            managers=managers_of(self._store.view()),
+            gossip_keys=cluster.gossip_keys,
+            begun_at=cluster.begun_at,
+            lock=cluster.lock if role is Role.MANAGER else Lock(),
+        )
+
+    async def lock(self, _peer: Peer, _payload: bytes) -> bytes:
+        """Return the cluster's `Lock`.  Raises NoLeaderError unless this manager is the leader."""
+        if not self._is_leader():
+            raise NoLeaderError
+        return pack(self.present_lock())
+
+    def present_lock(self) -> Lock:
+        """The cluster's autolock state; up to date only while this manager is the leader."""
+        return self._cluster().lock
+
+    def _cluster(self) -> Cluster:
+        cluster = self._store.view().cluster
+        if cluster is None:
+            raise UnavailableError("this manager has not caught up yet")
+        return cluster
+
+
+def _certified(node: Node, serial: str, end: Timestamp, now: Timestamp) -> Node:
+    """With a new certificate.  An earlier one may live longer: the operator shortened their life."""
+    last = max(last_end(node, now), end)
+    return msgspec.structs.replace(node, certificate_serial=serial, certificate_expires_at=last)

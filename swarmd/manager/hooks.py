@@ -1,0 +1,64 @@
+"""Callbacks from each part of a node to its owner.  No defaults, so none can be forgotten."""
+
+from collections.abc import Awaitable, Callable, Sequence
+
+import msgspec
+
+from swarmd.autoscale.loop import CollectUsage
+from swarmd.dispatcher.down_checks import Witness
+from swarmd.images.pre_pull import PullOn
+from swarmd.images.sources import OfferOn
+from swarmd.manager.announce_leader import Summon
+from swarmd.model.assignment import ManagerAddress
+from swarmd.net.serve import Handler
+from swarmd.ports import Credentials
+from swarmd.raft.links import Believes
+from swarmd.store.store import Store
+
+
+class ApiHooks(msgspec.Struct, frozen=True, kw_only=True):
+    """What a node calls in the API."""
+
+    #: called with the new store whenever the node becomes a manager
+    on_store: Callable[[Store], None]
+    #: answers a request that another manager forwards
+    forward: Handler
+
+
+class NodeHooks(msgspec.Struct, frozen=True, kw_only=True):
+    """What `Node` calls in the daemon."""
+
+    api: ApiHooks
+    #: called with each message of the leader's session
+    on_session: Callable[[], None]
+    #: called when the node's role, the leader or the applied index has changed
+    on_change: Callable[[], None]
+
+
+class ManagingHooks(msgspec.Struct, frozen=True, kw_only=True):
+    """What `Managing` calls in its node."""
+
+    witness: Witness
+    #: whether a node may speak for a Raft member
+    believes: Believes
+    #: tells a node where the managers are
+    summon: Summon
+    usage: CollectUsage
+    pull_on: PullOn
+    offer_on: OfferOn
+    #: replaces a key that was on the disk unsealed
+    renew_certificate: Callable[[], None]
+    on_store: Callable[[Store], None]
+    on_change: Callable[[], None]
+
+
+class ManagerHooks(msgspec.Struct, frozen=True, kw_only=True):
+    """What `Manager` calls in `Managing` and in its node."""
+
+    node: ManagingHooks
+    #: the node's current certificate and key
+    credentials: Callable[[], Credentials]
+    #: managers that the store may not show yet
+    known_managers: Callable[[], Sequence[ManagerAddress]]
+    #: called when the records show that the swarm was recovered or restored
+    on_begun: Callable[[], Awaitable[None]]

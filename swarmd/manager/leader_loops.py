@@ -1,0 +1,59 @@
+"""The loops that only the leader runs."""
+
+import asyncio
+
+from swarmd.autoscale.loop import Autoscaling
+from swarmd.dispatcher.control.loop import ControlLoop
+from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
+from swarmd.images.pre_pull import PrePulls
+from swarmd.manager.announce_leader import Summoning
+from swarmd.manager.atomic_deployments import AtomicDeployments
+from swarmd.manager.gossip_keys import GossipKeys
+from swarmd.manager.hooks import ManagingHooks
+from swarmd.manager.raft_membership import Membership
+from swarmd.manager.root_rotation import Rotating
+from swarmd.manager.stack_cleanup import clean_up
+from swarmd.ports.bundle import Ports
+from swarmd.raft.member import RaftDriver
+from swarmd.store.store import Store
+
+
+class Leading:
+    """The loops that run during one term in which this manager is the leader."""
+
+    def __init__(
+        self, store: Store, raft: RaftDriver, ports: Ports, term: int, node: ManagingHooks
+    ) -> None:
+        self.term = term
+        effects = DispatcherPorts(clock=ports.clock, random=ports.random, crypto=ports.crypto)
+        self.dispatcher = Dispatcher(store, effects, term, node.witness)
+        self._control = ControlLoop(store, self.dispatcher.is_silent)
+        self.dispatcher.on_heard = self._control.heard
+        self._deployments = AtomicDeployments(store, self.dispatcher.is_silent)
+        self._usage = node.usage
+        self._store = store
+        self._membership = Membership(store, raft)
+        self._gossip_keys = GossipKeys(store, ports.random)
+        self._rotating = Rotating(store, ports.random, ports.crypto)
+        self.summoning = Summoning(store, self.dispatcher.has_session, node.summon)
+        self.autoscaling = Autoscaling(store, node.usage, ports.prometheus)
+        self.pre_pulls = PrePulls(store, node.pull_on)
+        self._supervise = ports.supervise
+
+    async def run(self) -> None:
+        """Run the leader's loops until cancelled, restarting any that fails."""
+        async with asyncio.TaskGroup() as group:
+            for name, run in (
+                ("control", self._control.run),
+                ("usage for placement", lambda: self._control.measure(self._usage)),
+                ("dispatcher", self.dispatcher.run),
+                ("membership", self._membership.run),
+                ("gossip keys", self._gossip_keys.run),
+                ("root rotation", self._rotating.run),
+                ("stack cleanup", lambda: clean_up(self._store)),
+                ("atomic deployments", self._deployments.run),
+                ("summons", self.summoning.run),
+                ("autoscaling", self.autoscaling.run),
+                ("pre-pulls", self.pre_pulls.run),
+            ):
+                group.create_task(self._supervise(name, run))

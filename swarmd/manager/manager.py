@@ -1,0 +1,427 @@
+"""What a manager adds to a node: the replicated store and, on the leader, the control loops.
+
+Each term of leadership gets a new `Leading`, which ends with the term.
+"""
+
+import asyncio
+import logging
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+
+import msgspec
+
+from swarmd.agent.assigned import SpecKey
+from swarmd.dataplane.withdrawal_delivery import Mailboxes
+from swarmd.dispatcher.nodes import left
+from swarmd.dispatcher.server import Dispatcher
+from swarmd.dispatcher.session_facts import managers_of
+from swarmd.errors import NoLeaderError, NotFoundError, NotPermittedError, SwarmError
+from swarmd.images.pre_pull import planned_nodes
+from swarmd.images.sources import Search, answer_needed, find_source, send_image
+from swarmd.manager.ca_server import Authority
+from swarmd.manager.hooks import ManagerHooks
+from swarmd.manager.leader_loops import Leading
+from swarmd.manager.raft_join import EnlistCall, demand_level, enlisted_member
+from swarmd.manager.raft_membership import remembering
+from swarmd.manager.recovery import first_changes
+from swarmd.manager.secret_keys import SecretKeys
+from swarmd.manager.signer import Issuing
+from swarmd.model.assignment import ManagerAddress
+from swarmd.model.ids import NodeID, RequestID
+from swarmd.model.node import Role
+from swarmd.net.serve import Handler
+from swarmd.peers import methods
+from swarmd.peers.identity import Identity
+from swarmd.peers.manager_picker import Directory
+from swarmd.peers.pool import Links
+from swarmd.ports import Connection, Peer, Timestamp
+from swarmd.ports.bundle import Ports
+from swarmd.raft.interface import NotLeaderError, RaftConfig, RaftID, RefusedError
+from swarmd.raft.member import RaftDriver, RaftPorts
+from swarmd.raft.seal import KeySealer
+from swarmd.store.apply import Touched, touches
+from swarmd.store.entry import Change, Kind, PutNode
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.view import View
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+FORWARD_S = 20.0
+
+
+class RaftLog:
+    """Adapts Raft to `store.Log`, and translates Raft's errors for API clients."""
+
+    def __init__(self, raft: RaftDriver) -> None:
+        self._raft = raft
+
+    async def propose(self, command: bytes) -> bytes:
+        """As `store.Log.propose`."""
+        try:
+            return await self._raft.propose(command)
+        except RefusedError as error:
+            raise _in_docker_s_words(error) from error
+
+    async def barrier(self) -> int:
+        """As `store.Log.barrier`."""
+        try:
+            return await self._raft.barrier()
+        except RefusedError as error:
+            raise _in_docker_s_words(error) from error
+
+    def leading_term(self) -> int | None:
+        """As `store.Log.leading_term`."""
+        return self._raft.leading_term()
+
+
+def _in_docker_s_words(error: RefusedError) -> SwarmError:
+    return NoLeaderError() if isinstance(error, NotLeaderError) else error
+
+
+class Manager:
+    """The manager half of a node; runs until the node is no manager any more."""
+
+    def __init__(
+        self,
+        identity: Identity,
+        ports: Ports,
+        links: Links,
+        hooks: ManagerHooks,
+        config: RaftConfig,
+    ) -> None:
+        self._identity, self._ports, self._links, self._hooks = identity, ports, links, hooks
+        self.store = Store(ports.clock, identity.node_id)
+        self.raft = RaftDriver(
+            RaftID(identity.raft_id),
+            RaftPorts(
+                clock=ports.clock,
+                random=ports.random,
+                disk=ports.disk,
+                sealer=KeySealer(ports.crypto, identity.raft_key, identity.former_raft_key),
+                dial=self._dial,
+                believes=hooks.node.believes,
+            ),
+            self.store,
+            config,
+        )
+        self.issuing = Issuing(ports, hooks.credentials)
+        self.authority = Authority(
+            self.store, ports.crypto, self.issuing, self.call_leader, self.is_leader
+        )
+        self.store.watch(self._follow_settings)
+        self.leading: Leading | None = None
+        self._changed = asyncio.Event()
+        #: who led when that was last heard
+        self._known_leader: RaftID | None = None
+        #: no former manager may speak for a member before the records say that it is one no more
+        self._is_closed = identity.is_beginning_anew
+        #: the calls that only managers answer
+        self.handlers = self._handlers()
+
+    # ---- life
+
+    async def run(self) -> None:
+        """Run the manager until cancelled.  Fatal errors of the Raft member propagate."""
+        self.raft.subscribe(self._on_raft)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self.raft.run())
+            group.create_task(
+                self._ports.supervise("store", lambda: self.store.run(RaftLog(self.raft)))
+            )
+            keys = SecretKeys(self.store, self.raft)
+            group.create_task(self._ports.supervise("secret keys", keys.run))
+            group.create_task(self._ports.supervise("leading", self._lead))
+
+    async def _lead(self) -> None:
+        while True:
+            term = await self._until_leading()
+            node = self._hooks.node
+            leading = Leading(self.store, self.raft, self._ports, term, node)
+            log.info("this manager is now the leader", extra={"term": term})
+            async with asyncio.TaskGroup() as group:
+                # Everything that earlier leaders acknowledged is here before anything is decided.
+                if not await self._has_caught_up(term):
+                    continue
+                await self._begin_anew()
+                self.leading = leading
+                self._hooks.node.on_change()
+                task = group.create_task(leading.run())
+                try:
+                    await self._until_deposed(term)
+                finally:
+                    self.leading = None
+                    leading.dispatcher.end()
+                    task.cancel()
+            log.info("this manager is no longer the leader", extra={"term": term})
+
+    async def _has_caught_up(self, term: int) -> bool:
+        """False if the term ended before; while no majority answers it is asked again."""
+        while self.raft.leading_term() == term:
+            try:
+                await self.raft.barrier()
+            except SwarmError as error:
+                log.info(
+                    "the new leader could not confirm its log with a majority, trying again",
+                    extra={"term": term, "reason": str(error)},
+                )
+            else:
+                return True
+        return False
+
+    async def _begin_anew(self) -> None:
+        """If that is what this manager does: before anything else is decided."""
+        if not self._is_closed:
+            return
+        write = Write(
+            request_id=RequestID(""),
+            principal="init",
+            decide=lambda view, now: first_changes(view, self._identity, now),
+        )
+        await self.store.write(write)
+        await self._hooks.on_begun()
+        self._is_closed = False
+        log.warning("this manager recovered the swarm: all other managers are workers now")
+
+    async def _until_leading(self) -> int:
+        while (term := self.raft.leading_term()) is None:
+            self._changed.clear()
+            await self._changed.wait()
+        return term
+
+    async def _until_deposed(self, term: int) -> None:
+        while self.raft.leading_term() == term:
+            self._changed.clear()
+            await self._changed.wait()
+
+    def _on_raft(self) -> None:
+        """Calls at a deposed leader are given up for the new one: its host may have no power."""
+        self._changed.set()
+        leader = self.raft.leader
+        if leader is not None and leader != self._known_leader:
+            old = self._place_of(self._known_leader) if self._known_leader else None
+            if old is not None:
+                self._links.drop(old.address)
+            self._known_leader = leader
+        self._hooks.node.on_change()
+
+    def _follow_settings(self, touched: Sequence[Touched] | None) -> None:
+        """The operator's settings of Raft; the times of elections hold from start to end."""
+        cluster = self.store.glance().cluster
+        if cluster is None or not touches(touched, Kind.CLUSTER):
+            return
+        settings = cluster.spec.raft
+        self.raft.configure(
+            snapshot_interval=settings.snapshot_interval,
+            keep_entries=settings.log_entries_for_slow_followers,
+            old_snapshots=settings.keep_old_snapshots,
+        )
+
+    # ---- who leads
+
+    def is_leader(self) -> bool:
+        """Whether this manager is the leader and has caught up with the log."""
+        return self.leading is not None
+
+    def hears_leader(self) -> bool:
+        """Whether this manager knows of a leader that was active a moment ago."""
+        return self.raft.hears_leader
+
+    def leader_address(self) -> str:
+        """Where the leader listens.  Raises NoLeaderError."""
+        leader = self.raft.leader
+        place = self._place_of(leader) if leader else None
+        if place is None:
+            raise NoLeaderError
+        return place.address
+
+    async def call_leader(self, method: str, payload: bytes) -> bytes:
+        """Forward a call to the leader.  Raises NoLeaderError, or the leader's error."""
+        if self.raft.leading_term() is not None:
+            raise NoLeaderError  # not caught up yet
+        return await self._links.call(
+            self.leader_address(), method, payload, timeout_s=FORWARD_S, is_write=True
+        )
+
+    # ---- raft's connections
+
+    def _place_of(self, raft_id: str) -> ManagerAddress | None:
+        """Whose disk it is, and where; None if neither the records nor the last session tell."""
+        places = (*managers_of(self.store.glance()), *self._hooks.known_managers())
+        return next((place for place in places if place.raft_id == raft_id), None)
+
+    async def _dial(self, raft_id: RaftID) -> Connection:
+        place = self._place_of(raft_id)
+        if place is None:
+            raise NotFoundError("raft member", raft_id)
+        connection = await self._links.dial(place.address, methods.RAFT, node_id=place.node_id)
+        connection.send(self._identity.raft_id.encode())
+        return connection
+
+    async def attach(self, connection: Connection, claimed: str) -> None:
+        """Serve a peer's Raft connection.  Raises NotPermittedError if `claimed` is another's.
+
+        An unknown member id is accepted.  A lagging follower does not know the new id of a node
+        that was promoted again, and may have to learn it from that node.
+        """
+        if self._is_closed:
+            raise NotPermittedError("this manager is recovering the swarm as its only manager")
+        place, node_id = self._place_of(claimed), connection.peer.node_id
+        if place is not None and place.node_id != node_id:
+            raise NotPermittedError(
+                f"node {node_id} claims to be raft member {claimed}, which is {place.node_id}"
+            )
+        await self.raft.attach(RaftID(claimed), connection)
+
+    # ---- calls
+
+    def _handlers(self) -> Mapping[str, Handler]:
+        mailboxes = Mailboxes()
+        return {
+            methods.ROOT: self.authority.root,
+            methods.JOIN: self.authority.join,
+            methods.RENEW: self.authority.renew,
+            methods.LOCK: self.authority.lock,
+            methods.MANAGERS: self._managers,
+            methods.ENLIST: self._enlist,
+            methods.RETIRE: self._retire,
+            methods.POST_MAILBOX: mailboxes.post,
+            methods.POLL_MAILBOX: mailboxes.poll,
+            methods.WAKE: self._wake,
+            methods.NEEDED_IMAGES: self._needed_images,
+            methods.COPY_IMAGE: lambda p, b: send_image(
+                self._ports.engine, self.store.view(), self._planned, p, b
+            ),
+            methods.FIND_IMAGE: self._find_image,
+            methods.PRE_PULL_NODES: self._pre_pull_nodes,
+            methods.HEARTBEAT: lambda p, b: self._dispatcher().heartbeat(p, b),
+            methods.GOODBYE: lambda p, b: self._dispatcher().goodbye(p, b),
+            methods.DESCRIBE: lambda p, b: self._dispatcher().describe(p, b),
+            methods.PAYLOAD: lambda p, b: self._dispatcher().payload(p, b),
+            methods.REPORT: lambda p, b: self._dispatcher().report(p, b),
+            methods.ATTACH: lambda p, b: self._dispatcher().attach(p, b),
+            methods.CONTAINERS: lambda p, b: self._dispatcher().containers(p, b),
+            methods.PUBLISH_LOGS: lambda p, b: self._dispatcher().publish_logs(p, b),
+            methods.SESSION: self._stream(lambda d, p, b: d.session(self._as_others_see(p), b)),
+            methods.ASSIGNMENTS: self._stream(lambda d, p, b: d.assignments(p, b)),
+            methods.DATA_PLANE: self._stream(lambda d, p, b: d.data_plane(p, b)),
+            methods.LOG_SUBSCRIPTIONS: self._stream(lambda d, p, b: d.log_subscriptions(p, b)),
+        }
+
+    def _as_others_see(self, peer: Peer) -> Peer:
+        """This manager's own agent comes by a way of its own where others need a public address."""
+        own = self._identity
+        if peer.node_id != own.node_id or own.is_address_own:
+            return peer
+        return msgspec.structs.replace(peer, host=own.host)
+
+    def _dispatcher(self) -> Dispatcher:
+        if self.leading is None:
+            raise NoLeaderError
+        return self.leading.dispatcher
+
+    def _stream(
+        self, start: Callable[[Dispatcher, Peer, bytes], AsyncGenerator[bytes, None]]
+    ) -> Handler:
+        """A stream of the present leader's; it ends with the term."""
+
+        async def handler(peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+            leading = self.leading
+            if leading is None:
+                raise NoLeaderError
+            items = start(leading.dispatcher, peer, payload)
+            try:
+                async for item in items:
+                    yield item
+            finally:
+                await items.aclose()
+
+        return handler
+
+    async def _managers(self, _peer: Peer, _payload: bytes) -> bytes:
+        try:
+            leader = self.leader_address()
+        except NoLeaderError:
+            leader = ""
+        return pack(Directory(leader=leader, managers=managers_of(self.store.view())))
+
+    async def _wake(self, _peer: Peer, payload: bytes) -> bytes:
+        if self.leading is None:
+            raise NoLeaderError
+        await self.leading.autoscaling.wake(payload.decode("ascii", "replace"))
+        return b""
+
+    async def _needed_images(self, _peer: Peer, payload: bytes) -> bytes:
+        if self.leading is None:
+            raise NoLeaderError
+        return answer_needed(self.store.view(), payload)
+
+    async def _find_image(self, peer: Peer, payload: bytes) -> bytes:
+        view, search = self.store.view(), unpack(payload, Search)
+        offer_on, random = self._hooks.node.offer_on, self._ports.random
+        source = await find_source(view, self._planned, offer_on, random, peer.node_id, search)
+        return pack(source) if source else b""
+
+    async def _pre_pull_nodes(self, _peer: Peer, payload: bytes) -> bytes:
+        if self.leading is None:
+            raise NoLeaderError
+        return pack(self.leading.pre_pulls.planned(unpack(payload, Search).version))
+
+    async def _planned(self, key: SpecKey) -> Sequence[str]:
+        if self.leading is not None:
+            return self.leading.pre_pulls.planned(key)
+        view = self.store.view()
+        request = pack(Search(version=key))
+        try:
+            return unpack(await self.call_leader(methods.PRE_PULL_NODES, request), list[str])
+        except NotPermittedError:  # an older leader does not have this call
+            return list(await planned_nodes(view, view.services()[key[0]], self.store.now()))
+
+    async def _enlist(self, peer: Peer, payload: bytes) -> bytes:
+        if self.leading is None:
+            raise NoLeaderError  # the leader wants to see the node's own certificate
+        await self.enlist(peer.node_id, unpack(payload, EnlistCall))
+        return b""
+
+    async def enlist(self, node_id: str, call: EnlistCall) -> None:
+        """As leader, record a node's Raft id, address and feature level.
+
+        Raises NotFoundError, NoLeaderError, or NotPermittedError if it may not be a member.
+        """
+
+        def decide(view: View, _: Timestamp) -> Sequence[Change]:
+            node = view.node(node_id)
+            if node is None:
+                raise NotFoundError("node", node_id)
+            if node.role is not Role.MANAGER:  # demoted, and has not heard of it
+                raise NotPermittedError(f"node {node_id} is no longer a manager")
+            demand_level(view, node_id, call.feature_level)
+            member = enlisted_member(node.member, call)
+            if member == node.member:
+                return ()
+            return [PutNode(record=msgspec.structs.replace(node, member=member))]
+
+        await self.store.write(Write(request_id=RequestID(""), principal=node_id, decide=decide))
+
+    def is_enlisted(self, call: EnlistCall) -> bool:
+        """Whether the local copy of this node's record already matches `call`."""
+        node = self.store.glance().node(self._identity.node_id)
+        member = None if node is None else node.member
+        return member is not None and enlisted_member(member, call) == member
+
+    async def _retire(self, peer: Peer, _payload: bytes) -> bytes:
+        """The node has left: its member goes at once, and its tasks move."""
+        if self.leading is None:
+            raise NoLeaderError
+        node_id = NodeID(peer.node_id)
+        node = self.store.view().node(node_id)
+        if node is not None and node.member is not None:
+            await self.raft.remove(RaftID(node.member.raft_id))
+        await self.store.write(
+            Write(
+                request_id=RequestID(""),
+                principal=peer.node_id,
+                decide=lambda view, now: remembering(view, left(view, node_id, now), now),
+            )
+        )
+        return b""

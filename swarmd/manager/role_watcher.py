@@ -1,0 +1,236 @@
+"""Starts and stops the node's manager, following the role in the node's certificate."""
+
+import asyncio
+import errno
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+
+import msgspec
+
+from swarmd.errors import SwarmError
+from swarmd.manager.autolock import Locking
+from swarmd.manager.hooks import ManagerHooks, ManagingHooks
+from swarmd.manager.manager import Manager
+from swarmd.manager.raft_join import EnlistCall
+from swarmd.manager.recovery import first_term
+from swarmd.model.assignment import ManagerAddress
+from swarmd.model.node import Role
+from swarmd.peers import methods
+from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
+from swarmd.peers.pool import Links
+from swarmd.ports.bundle import Ports
+from swarmd.raft import identity as raft_identity
+from swarmd.raft.interface import CorruptError, RaftConfig, RaftID
+from swarmd.raft.journalfile import NoSpaceError
+from swarmd.raft.recovery import go_alone
+from swarmd.raft.seal import KeySealer
+from swarmd.raft.storage import Storage
+from swarmd.store.entry import FEATURE_LEVEL
+from swarmd.wire.packed import pack
+
+log = logging.getLogger(__name__)
+
+ENLIST_AGAIN_S = 0.5
+ENLIST_CALL_S = 10.0
+#: Retry interval while the disk is full.
+KEEP_AGAIN_S = 1.0
+
+
+class Managing:
+    """Runs a `Manager` while the node has the manager role."""
+
+    def __init__(
+        self,
+        identity: Callable[[], Identity],
+        keep: Callable[[Identity], Awaitable[None]],
+        ports: Ports,
+        links: Links,
+        hooks: ManagingHooks,
+        config: RaftConfig,
+    ) -> None:
+        self._identity, self._keep = identity, keep
+        self._ports, self._links, self._hooks, self._config = ports, links, hooks, config
+        self.manager: Manager | None = None
+        #: set when the identity changed
+        self.changed = asyncio.Event()
+
+    async def run(self) -> None:
+        """Follow the node's role until cancelled.  Raises fatal Raft errors and disk OSErrors."""
+        if self._identity().role is Role.WORKER:
+            await self._retire()  # demoted, and then the process ended
+        while True:
+            await self._until(lambda own: own.role is Role.MANAGER)
+            identity = await self._prepare(self._identity())
+            hooks = ManagerHooks(
+                node=self._hooks,
+                credentials=lambda: self._identity().credentials,
+                known_managers=self._known,
+                on_begun=self._begun,
+            )
+            manager = Manager(identity, self._ports, self._links, hooks, self._config)
+            self.manager = manager
+            self._hooks.on_store(manager.store)
+            self._hooks.on_change()
+            try:
+                async with asyncio.TaskGroup() as group:
+                    tasks = [
+                        group.create_task(manager.run()),
+                        group.create_task(self._enlist(manager, identity)),
+                        group.create_task(self._locking(manager).run()),
+                    ]
+                    await self._until(partial(_is_over, identity.raft_id))
+                    for task in tasks:
+                        task.cancel()
+            finally:
+                self.manager = None
+                self._hooks.on_change()
+            await self._retire()
+
+    async def _retire(self) -> None:
+        """End the disk's life as a raft member: another promotion begins another one.
+
+        The id goes first: what is left of the files then speaks for nobody.  Their key goes with it:
+        nothing that the node still has opens what a disk keeps of deleted files, or a copy of them.
+        """
+        disk = self._ports.disk
+        has_files = await disk.run(lambda: bool(disk.list(raft_identity.FOLDER)))
+        own = self._identity()
+        if not own.raft_id and not has_files:
+            return
+        if own.raft_id:
+            key = self._ports.random.token(RAFT_KEY_BYTES)
+            own = msgspec.structs.replace(own, raft_id="", raft_key=key, former_raft_key=b"")
+        try:
+            # Also if the id is gone from memory: the disk may still name it.
+            await self._keep(own)
+        except OSError as error:
+            log.warning(
+                "removing this node's manager files to free disk space for its identity",
+                extra={"reason": str(error)},
+            )
+            await disk.run(lambda: raft_identity.retire(disk))
+            await self._until_kept()
+        await disk.run(lambda: raft_identity.wipe(disk))
+
+    async def _until_kept(self) -> None:
+        """Returns when the disk had room for the identity."""
+        while True:
+            try:
+                await self._keep(self._identity())
+            except OSError:
+                await asyncio.sleep(KEEP_AGAIN_S)
+            else:
+                return
+
+    def _locking(self, manager: Manager) -> Locking:
+        return Locking(
+            manager, self._identity, self._keep, self._ports, self._hooks.renew_certificate
+        )
+
+    async def _until(self, holds: Callable[[Identity], bool]) -> None:
+        while not holds(self._identity()):
+            self.changed.clear()
+            await self.changed.wait()
+
+    async def _prepare(self, identity: Identity) -> Identity:
+        """The identity with its raft id: a disk that joins has one that was never used before.
+
+        Raises CorruptError if the disk that the id belongs to has lost its files.
+        """
+        ports = self._ports
+        retired = await ports.disk.run(lambda: raft_identity.retired_id(ports.disk))
+        if identity.raft_id and identity.raft_id != retired:
+            found = await ports.disk.run(lambda: raft_identity.read_id(ports.disk))
+            if found != identity.raft_id:
+                raise CorruptError(f"the files of raft member {identity.raft_id} are not here")
+            if identity.is_beginning_anew:
+                await go_on_alone(identity, ports, self._config)
+            return identity
+        # Of a life that is over, or of one that was about to begin.
+        await self._retire()
+        identity = self._identity()
+        sealer = KeySealer(ports.crypto, identity.raft_key)
+        raft_id = await ports.disk.run(
+            lambda: raft_identity.join(ports.disk, sealer, ports.random, self._config)
+        )
+        # It may have changed meanwhile: another certificate has come.
+        identity = msgspec.structs.replace(
+            self._identity(), raft_id=raft_id, raft_key=identity.raft_key
+        )
+        await self._keep(identity)
+        return identity
+
+    async def _begun(self) -> None:
+        """The records say that the swarm was begun anew."""
+        await self._keep(msgspec.structs.replace(self._identity(), is_beginning_anew=False))
+
+    def _known(self) -> Sequence[ManagerAddress]:
+        return self._identity().managers
+
+    async def _enlist(self, manager: Manager, identity: Identity) -> None:
+        """Ask until a leader has this disk among its members, and again when it has it no more.
+
+        A node may be demoted and promoted before it hears of either: it never ceased to be a
+        manager for itself, but its member is gone; or another swarmd than before may run on it; or
+        its machine has another address.  To ask in vain changes nothing.
+        """
+        while True:
+            call = EnlistCall(
+                raft_id=identity.raft_id,
+                address=self._identity().advertise_address,
+                feature_level=FEATURE_LEVEL,
+            )
+            is_member = manager.raft.status().is_voter and self._is_listed(identity.raft_id)
+            if not (is_member and manager.is_enlisted(call)):
+                await self._ask_to_enlist(manager, call)
+            await asyncio.sleep(ENLIST_AGAIN_S)
+
+    async def _ask_to_enlist(self, manager: Manager, call: EnlistCall) -> None:
+        if manager.is_leader():
+            await self._try_to_enlist("", manager.enlist(self._identity().node_id, call))
+            return
+        for address in self._others():
+            asking = self._links.call(
+                address, methods.ENLIST, pack(call), timeout_s=ENLIST_CALL_S, is_write=True
+            )
+            if await self._try_to_enlist(address, asking):
+                return
+
+    @staticmethod
+    async def _try_to_enlist(address: str, asking: Awaitable[object]) -> bool:
+        try:
+            await asking
+        except SwarmError as error:
+            log.debug(
+                "could not join the managers through this address",
+                extra={"at": address, "reason": str(error)},
+            )
+            return False
+        return True
+
+    def _is_listed(self, raft_id: str) -> bool:
+        """Whether the leader heard last counts this member among the managers."""
+        return any(manager.raft_id == raft_id for manager in self._identity().managers)
+
+    def _others(self) -> Sequence[str]:
+        own = self._identity()
+        return [m.address for m in own.managers if m.node_id != own.node_id]
+
+
+def _is_over(raft_id: str, own: Identity) -> bool:
+    """Whether the disk's life as this raft member has ended."""
+    return own.role is Role.WORKER or own.raft_id != raft_id
+
+
+async def go_on_alone(identity: Identity, ports: Ports, config: RaftConfig) -> None:
+    """Rewrite a stopped manager's Raft state so that it is the only member.
+
+    Raises StateError, OSError.
+    """
+    sealer = KeySealer(ports.crypto, identity.raft_key, identity.former_raft_key)
+    storage = Storage(ports.disk, sealer, ports.random, config)
+    try:
+        await go_alone(RaftID(identity.raft_id), storage, first_term(identity))
+    except NoSpaceError as error:
+        raise OSError(errno.ENOSPC, "no space left for the raft journal") from error

@@ -1,0 +1,36 @@
+"""The leader's loop around `api.writes.cleanup`: expired plans, removed stacks, retired networks."""
+
+import asyncio
+import logging
+
+from swarmd.api.writes.cleanup import cleanup
+from swarmd.errors import UnavailableError
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import RequestID
+from swarmd.ports import Seconds
+from swarmd.store.entry import Kind
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+
+log = logging.getLogger(__name__)
+
+PERIOD_S: Seconds = 5.0
+
+_WRITE = Write(request_id=RequestID(""), principal="stack cleanup", decide=cleanup)
+
+
+async def clean_up(store: Store) -> None:
+    """Run until cancelled.  Sleeps while the cluster has neither stacks nor plans."""
+    bell = Bell()
+    while True:
+        if not (store.glance().stacks() or store.glance().plans()):
+            with store.ringing(Kind.STACK, bell.ring), store.ringing(Kind.PLAN, bell.ring):
+                await bell.wait()
+        await asyncio.sleep(PERIOD_S)
+        try:
+            while cleanup(store.glance(), store.now()):
+                await store.write(_WRITE)
+        except UnavailableError as error:
+            log.info(
+                "could not clean up stacks and plans, trying again", extra={"reason": str(error)}
+            )

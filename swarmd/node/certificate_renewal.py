@@ -1,0 +1,168 @@
+"""Renews a node's certificate before it expires, and at once if its content must change."""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable
+from typing import Protocol
+
+import msgspec
+
+from swarmd.ca.renew import has_expired, renew_at
+from swarmd.errors import SwarmError, UnavailableError
+from swarmd.manager.ca_server import Authority, Issued, RenewCall
+from swarmd.manager.recovery import SETTLED, is_of_former_life
+from swarmd.model.cluster import Lock
+from swarmd.model.node import Role
+from swarmd.peers import methods
+from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
+from swarmd.peers.pool import Links
+from swarmd.ports import CertificateFacts, Peer, Seconds, Timestamp
+from swarmd.ports.bundle import Ports
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+RENEW_CALL_S = 15.0
+RENEW_AGAIN_S = 5.0
+#: Interval of checks of the wall clock, which may jump: late at boot, or after a suspend.
+LOOK_S = 60.0
+#: Minimum pause between scheduled renewals: with a clock far ahead, each is due at once.
+LEAST_S = 600.0
+#: Renewals that all nodes start for the same reason are spread over this time.
+SPREAD_S = 1.0
+
+
+class Leader(Protocol):
+    """What renewal needs from the local manager.  `Manager` implements it."""
+
+    authority: Authority
+
+    def is_leader(self) -> bool:
+        """Whether this manager is the leader."""
+        ...
+
+
+class Renewing:
+    """Renews one node's certificate."""
+
+    def __init__(
+        self,
+        identity: Callable[[], Identity],
+        keep: Callable[[Identity], None],
+        ports: Ports,
+        links: Links,
+        leader: Callable[[], str],
+        manager: Callable[[], Leader | None],
+    ) -> None:
+        self._identity, self._keep = identity, keep
+        self._ports, self._links = ports, links
+        #: the leader's address as the agent knows it, empty if it knows none; and the own manager half
+        self._leader, self._manager = leader, manager
+        #: the certificate expired before it was renewed, so the node must join again
+        self.has_expired = False
+        #: the life of the swarm in which this process has renewed it
+        self._renewed_in: Timestamp = 0
+        #: when it did so last, by the wall clock; until when no date is a reason to do it again
+        self._renewed_at: Timestamp = 0
+        self._quiet_until: Seconds = 0.0
+        self._is_due = asyncio.Event()
+        #: sets that within a moment
+        self._soon: asyncio.TimerHandle | None = None
+
+    def renew_now(self) -> None:
+        """Renew at once, because the certificate's content or key must change."""
+        self._is_due.set()
+
+    def renew_soon(self) -> None:
+        """Renew after a random delay, so that not all nodes call the leader at once."""
+        if self._soon is None:
+            delay_s = self._ports.random.uniform(0, SPREAD_S)
+            self._soon = asyncio.get_running_loop().call_later(delay_s, self._is_due.set)
+
+    async def run(self) -> None:
+        """Renew the certificate whenever it is due, until cancelled."""
+        while True:
+            certificate = self._ports.crypto.facts(self._identity().certificate)
+            at = self._at(certificate)
+            while not self._is_due.is_set() and (left_s := self._left_s(at)) > 0:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(min(left_s, LOOK_S)):
+                        await self._is_due.wait()
+            self._is_due.clear()
+            if self._soon is not None:
+                self._soon.cancel()
+                self._soon = None
+            try:
+                await self._renew()
+                self.has_expired = False
+            except SwarmError as error:
+                self.has_expired = has_expired(certificate, self._ports.clock.wall())
+                log.warning(
+                    "could not renew this node's certificate, trying again",
+                    extra={"reason": str(error), "has_ended": self.has_expired},
+                )
+                await asyncio.sleep(RENEW_AGAIN_S)
+                self._is_due.set()
+
+    def _at(self, certificate: CertificateFacts) -> Timestamp:
+        if certificate.not_before < self._renewed_at < certificate.not_after:
+            # One that is dated long ago is not due on that account: the next would be dated so as well.
+            certificate = msgspec.structs.replace(certificate, not_before=self._renewed_at)
+        at, own = renew_at(certificate, self._ports.random.uniform), self._identity()
+        if own.begun_at > self._renewed_in and is_of_former_life(own, certificate):
+            return min(at, own.begun_at + SETTLED)
+        return at
+
+    def _left_s(self, at: Timestamp) -> Seconds:
+        clock = self._ports.clock
+        return max((at - clock.wall()) / 1e9, self._quiet_until - clock.monotonic())
+
+    async def _renew(self) -> None:
+        request, key = self._ports.crypto.new_request()
+        issued = unpack(await self._ask(RenewCall(request=request)), Issued)
+        log.info("certificate renewed", extra={"role": issued.role.value})
+        self._renewed_in = self._identity().begun_at
+        self._renewed_at = self._ports.clock.wall()
+        self._quiet_until = self._ports.clock.monotonic() + LEAST_S
+        raft_key = self._ports.random.token(RAFT_KEY_BYTES)
+        self._keep(renewed(self._identity(), issued, key, raft_key))
+
+    async def _ask(self, call: RenewCall) -> bytes:
+        manager = self._manager()
+        if manager is not None and manager.is_leader():
+            # Not over the wire: a lone manager that slept until its certificate had ended could not
+            # come in at its own door.
+            own = Peer(node_id=self._identity().node_id, role=Role.MANAGER.value)
+            return await manager.authority.renew(own, pack(call))
+        leader = self._leader()
+        if not leader:
+            raise UnavailableError("no leader is known")
+        return await self._links.call(leader, methods.RENEW, pack(call), timeout_s=RENEW_CALL_S)
+
+
+def renewed(identity: Identity, issued: Issued, key: str, raft_key: bytes) -> Identity:
+    """The identity with its new certificate.
+
+    A change of role resets the Raft membership, with `raft_key` as the new key.  So a manager's
+    keys are encrypted before they are first written, and a worker's plaintext keys cannot decrypt a
+    manager's data.
+    """
+    renewed = msgspec.structs.replace(
+        identity,
+        role=issued.role,
+        certificate=issued.certificate,
+        key=key,
+        is_key_to_change=False,
+        trusted=issued.trusted,
+        managers=issued.managers or identity.managers,
+    )
+    if issued.role is identity.role:
+        return renewed
+    return msgspec.structs.replace(
+        renewed,
+        raft_id="",
+        raft_key=raft_key,
+        former_raft_key=b"",
+        lock=issued.lock if issued.role is Role.MANAGER else Lock(),
+    )

@@ -1,0 +1,65 @@
+"""Follows a manager to the address that gossip reports, once the manager answers there.
+
+All nodes share gossip's keys, so any of them can report any address.  An unverified one would
+replace the right one, on disk too.
+"""
+
+import asyncio
+from collections.abc import Callable, Sequence
+
+from swarmd.gossip.messages import GossipMember
+from swarmd.lib.bell import Bell
+from swarmd.model.assignment import ManagerAddress
+from swarmd.model.ids import NodeID
+from swarmd.peers.address_change import elsewhere
+from swarmd.peers.pool import Links
+from swarmd.ports import Address, Seconds
+
+#: The pause before an address that did not answer is tried again.
+RETRY_S: Seconds = 1.0
+
+
+class Relocations:
+    """Calls `learn` with all managers when one of them has moved."""
+
+    def __init__(
+        self,
+        managers: Callable[[], Sequence[ManagerAddress]],
+        peers: Links,
+        learn: Callable[[Sequence[ManagerAddress]], None],
+    ) -> None:
+        self._managers, self._peers, self._learn = managers, peers, learn
+        #: manager → its gossip address, while that is on an unverified host
+        self._reported: dict[NodeID, Address] = {}
+        self._bell = Bell()
+
+    def hear(self, member: GossipMember) -> None:
+        """Take gossip's newest report on a node."""
+        node_id = NodeID(member.node_id)
+        self._reported.pop(node_id, None)
+        if member.is_live and self._new_address(node_id, member.address):
+            self._reported[node_id] = member.address
+            self._bell.ring()
+
+    async def run(self) -> None:
+        """Verify reported addresses until cancelled."""
+        while True:
+            await self._bell.wait()
+            while self._reported:
+                async with asyncio.TaskGroup() as group:
+                    for node_id, reported in self._reported.items():
+                        group.create_task(self._verify(node_id, reported))
+                    await asyncio.sleep(RETRY_S)
+
+    def _new_address(self, node_id: NodeID, reported: Address) -> str:
+        """The manager's port on the reported host; empty if known already, or not a manager's."""
+        known = self._managers()
+        return next((m.address for m in elsewhere(known, node_id, reported) if m not in known), "")
+
+    async def _verify(self, node_id: NodeID, reported: Address) -> None:
+        address = self._new_address(node_id, reported)
+        if address and not await self._peers.answers(address, node_id):
+            return
+        if self._reported.get(node_id) == reported:
+            del self._reported[node_id]
+            self._learn(elsewhere(self._managers(), node_id, reported))

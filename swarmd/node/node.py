@@ -1,0 +1,498 @@
+"""A node in a swarm: its port, gossip, agent, certificate, and the manager half while it is one."""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+
+import msgspec
+
+from swarmd.agent.description import NodeFacts
+from swarmd.agent.executor import NodeNetworks
+from swarmd.agent.loop import Agent, AgentHooks, AgentPorts
+from swarmd.agent.presence import LocalContainer
+from swarmd.ca.rotate import needs_renewal
+from swarmd.dataplane.loop import DataPlanes
+from swarmd.dataplane.withdrawal_delivery import Delivery
+from swarmd.dataplane.withdrawals import TOLD_S
+from swarmd.doctor.checks import Examiner
+from swarmd.errors import UnavailableError
+from swarmd.gossip.keyring import keyring
+from swarmd.gossip.loop import Gossip, GossipPorts
+from swarmd.gossip.messages import GossipMember, Status
+from swarmd.images.copies import Copies
+from swarmd.images.fetch import Images
+from swarmd.images.prune import Pruner
+from swarmd.lib.bell import Bell
+from swarmd.manager.hooks import ManagingHooks, NodeHooks
+from swarmd.manager.recovery import Summoned, Summons, following
+from swarmd.manager.role_watcher import Managing
+from swarmd.model.assignment import ManagerAddress, SessionMessage
+from swarmd.model.dataplane import PlaneNode
+from swarmd.model.devices import GOSSIP_PORT
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node as NodeRecord
+from swarmd.model.node import TLSInfo
+from swarmd.net.addresses import join_address, split_address
+from swarmd.net.serve import Handler, serve
+from swarmd.node.certificate_renewal import Renewing
+from swarmd.node.container_inventory import InventoryCache, InventorySource
+from swarmd.node.gossip_verdicts import Liveness
+from swarmd.node.liveness_probe import NodeWitness
+from swarmd.node.manager_addresses import Relocations
+from swarmd.node.settings import NodeSettings
+from swarmd.peers import api_tunnel, methods
+from swarmd.peers.address_change import placed
+from swarmd.peers.addresses import gossip_address, port_of
+from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
+from swarmd.peers.listener import Incoming
+from swarmd.peers.manager_picker import Following
+from swarmd.peers.pool import Links
+from swarmd.peers.sealed_keys import save
+from swarmd.peers.trust import Trust
+from swarmd.ports import Address, Connection, Peer, Seconds
+from swarmd.ports.bundle import Ports
+from swarmd.store.entry import FEATURE_LEVEL
+from swarmd.store.view import View
+from swarmd.usage.collector import Collector, Sampler
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+#: Interval of checks of the host's address.
+LOOK_S: Seconds = 1.0
+#: How long an interface may be down before the node moves to another interface's address.
+STAYS_S: Seconds = 10.0
+#: Retry interval after the identity could not be written.
+SAVE_AGAIN_S: Seconds = 1.0
+
+
+class Node:
+    """Runs from `swarm init` or `join` (or the daemon's start) until `leave`."""
+
+    def __init__(
+        self, identity: Identity, ports: Ports, settings: NodeSettings, hooks: NodeHooks
+    ) -> None:
+        self.identity = placed(identity, ports.network)
+        #: as it lies on the disk
+        self._written = identity
+        self._ports, self._settings, self._hooks = ports, settings, hooks
+        self.trust = Trust(lambda: self.identity, self._records, ports.clock, ports.crypto)
+        self.links = Links(
+            ports.network, lambda: self.identity.credentials, self.trust.judge_manager
+        )
+        self.following = Following(
+            self.links, lambda: self.identity, lambda: self.managing.manager, self._learn
+        )
+        self.renewing = Renewing(
+            lambda: self.identity,
+            self.keep,
+            ports,
+            self.links,
+            lambda: self.following.leader,
+            lambda: self.managing.manager,
+        )
+        self.managing: Managing = Managing(
+            lambda: self.identity,
+            self.keep_for_good,
+            ports,
+            self.links,
+            ManagingHooks(
+                witness=NodeWitness(ports.network, lambda: self.identity, self._dead),
+                believes=self.trust.believes_member,
+                summon=self._summon,
+                usage=lambda view: self.collector.current(view),  # noqa: PLW0108 - made below
+                pull_on=lambda node, pull: self.images.pull_on(node, pull),  # noqa: PLW0108
+                offer_on=lambda node, offer: self.images.offer_on(node, offer),  # noqa: PLW0108
+                renew_certificate=self.renewing.renew_now,
+                on_store=hooks.api.on_store,
+                on_change=hooks.on_change,
+            ),
+            settings.raft,
+        )
+        #: to every node, not to managers alone
+        self.peers = Links(ports.network, lambda: self.identity.credentials, self.trust.judge_node)
+        delivery = Delivery(
+            managers=self.links,
+            peers=self.peers,
+            leader=lambda: self.following.leader,
+            member=lambda node_id: self.gossip.member(node_id),  # noqa: PLW0108 - made below
+            address_of=self._address_of,
+        )
+        self.planes = DataPlanes(
+            ports, self.links, identity.node_id, settings.upstreams, delivery, self._host_changed
+        )
+        self.planes.tunnel.port = settings.facts.tunnel_port
+        self.sampler = Sampler(ports, self.planes.connection_counts, self.planes.container_counts)
+        self.collector = Collector(lambda: self.identity, self.peers, self.sampler)
+        self._listing = InventorySource(ports.engine)
+        self.inventory = InventoryCache(lambda: self.identity, self._records, self.peers)
+        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, self._needed_images)
+        self.images: Images = Images(
+            ports.engine, lambda: self.identity, self.links, self.peers, self._pruner, Copies(ports)
+        )
+        self.agent = Agent(
+            AgentPorts(
+                engine=ports.engine,
+                clock=ports.clock,
+                random=ports.random,
+                disk=ports.disk,
+                memory_files=ports.memory_files,
+            ),
+            AgentHooks(
+                connect=self.following.connect,
+                facts=self._facts,
+                networks=NodeNetworks(
+                    ready=self.planes.networks_ready,
+                    led_away=self.planes.led_away,
+                    local=self.planes.local,
+                ),
+                fetch_image=self.images.fetch,
+                on_session=self._on_session,
+                on_local=self._on_local,
+                on_engine=self._on_engine,
+                on_plain=self._on_plain,
+            ),
+            settings.agent,
+            node_id=identity.node_id,
+            cluster_id=identity.cluster_id,
+        )
+        self._liveness = Liveness(self._on_liveness, self._answers)
+        self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
+        self.gossip: Gossip = self._new_gossip()
+        self.examiner = Examiner(
+            ports,
+            lambda: self.identity,
+            self.peers,
+            self.gossip.alive,
+            self.planes,
+            settings.state_dir,
+        )
+        #: the leader's newest message; None before the first session
+        self.session: SessionMessage | None = None
+        #: rung when the disk does not have the present identity
+        self._unsaved = Bell()
+        if self.identity != identity:
+            self._unsaved.ring()
+        self._incoming = Incoming(
+            ports, lambda: self.identity.credentials, self._serve, self.trust.is_over
+        )
+
+    # ---- life
+
+    async def run(self) -> None:
+        """Run until cancelled.  Raises OSError if binding the port fails, or Raft's errors."""
+        await self._incoming.listen(Address(self.identity.listen_address))
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self.managing.run())
+                for name, run in (
+                    ("links", self.links.run),
+                    ("peers", self.peers.run),
+                    ("gossip", self._gossip),
+                    ("liveness", self._liveness.run),
+                    ("relocations", self._relocations.run),
+                    ("agent", self.agent.run),
+                    ("certificate", self.renewing.run),
+                    ("connections", self._incoming.run),
+                    ("identity", self._save),
+                    ("address", self._stay_found),
+                    ("data plane", self.planes.run),
+                    ("usage", self.sampler.run),
+                    ("inventory", self.inventory.run),
+                    ("image pruning", self._pruner.run),
+                ):
+                    group.create_task(self._ports.supervise(name, run))
+        finally:
+            self._incoming.close()
+
+    async def goodbye(self) -> None:
+        """Announce a graceful stop, so that other nodes need not detect it."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self.agent.goodbye())
+            group.create_task(self.gossip.leave())
+
+    def _on_local(self, containers: tuple[LocalContainer, ...]) -> None:
+        self.planes.on_local(containers)
+        self.sampler.on_local(containers)
+
+    def _on_engine(self) -> None:
+        self.planes.look()
+        self._listing.on_change()
+
+    def _on_plain(self) -> None:
+        self.planes.on_plain()
+        self._listing.on_change()
+
+    def _host_changed(self) -> None:
+        self.agent.describe_anew()
+
+    def _facts(self) -> NodeFacts:
+        """What the daemon knows of its node, as of now: the root that it trusts may change."""
+        # Once all nodes tell of certificates of the next root, the others are worth nothing: also to a
+        # node that is killed before it has written what it tells.
+        crypto, own = self._ports.crypto, self._written
+        issuer = crypto.issuer(own.certificate, own.trusted)
+        host, port = split_address(Address(self.identity.advertise_address))
+        return msgspec.structs.replace(
+            self._settings.facts,
+            tls_info=TLSInfo.of(own.trusted, issuer) if issuer is not None else None,
+            data_path_address=self.identity.data_path_address,
+            subnets=self.planes.host_subnets,
+            feature_level=FEATURE_LEVEL,
+            tunnel_key=self.planes.tunnel.public_key,
+            port=port,
+            other_addresses=tuple(a for a in self.planes.host_addresses if a != host),
+        )
+
+    def keep(self, identity: Identity) -> None:
+        """Switch to this identity now, and save it in the background.
+
+        A full disk does not end a session, because the node works from memory.
+        """
+        before, self.identity = self.identity, identity
+        self.managing.changed.set()
+        self._unsaved.ring()
+        if identity.certificate != before.certificate:
+            self.links.forget()
+            self.peers.forget()
+        if not identity.trusted.endswith(before.trusted):  # a next root comes in front
+            log.warning(
+                "a former root certificate is not trusted any more: opening all connections again"
+            )
+            self._reconnect()
+
+    async def keep_for_good(self, identity: Identity) -> None:
+        """Like `keep`, but wait until the identity is on disk.  Raises OSError."""
+        self.keep(identity)
+        await self._write(identity)
+
+    async def _write(self, identity: Identity) -> None:
+        """Raises OSError."""
+        await save(identity, self._ports)
+        before, self._written = self._written, identity
+        if (before.certificate, before.trusted) != (identity.certificate, identity.trusted):
+            self.agent.describe_anew()
+
+    async def _save(self) -> None:
+        while True:
+            await self._unsaved.wait()
+            try:
+                await self._write(self.identity)
+            except OSError as error:
+                log.error(  # noqa: TRY400  no trace needed
+                    "could not write this node's identity to its disk, trying again",
+                    extra={"reason": str(error)},
+                )
+                self._unsaved.ring()
+                await asyncio.sleep(SAVE_AGAIN_S)
+
+    # ---- the port
+
+    async def _stay_found(self) -> None:
+        """Follow the machine's address, and tell everybody."""
+        network, clock = self._ports.network, self._ports.clock
+        known, since = network.addresses(), clock.monotonic()
+        while True:
+            await asyncio.sleep(LOOK_S)
+            identity, now = placed(self.identity, network), clock.monotonic()
+            if identity.advertise_address == self.identity.advertise_address:
+                known, since = network.addresses(), now
+            # One that the machine had all along is of another link: the node's own may be up again soon.
+            elif identity.host not in known or now - since > STAYS_S:
+                try:
+                    await self._move(identity)
+                except OSError as error:
+                    log.warning(
+                        "could not use the host's new address yet, trying again",
+                        extra={"reason": str(error)},
+                    )
+
+    async def _move(self, identity: Identity) -> None:
+        """Raises OSError, with all as it was, if the new address cannot be bound."""
+        old, new = self.identity, identity
+        log.warning("the host's address changed", extra={"old": old.host, "new": new.host})
+        if new.listen_address != old.listen_address:
+            await self._incoming.listen(Address(new.listen_address))
+        self.keep(new)
+        self.gossip.move(
+            join_address(new.host, GOSSIP_PORT), gossip_address(Address(new.listen_address))
+        )
+        self._reconnect()
+
+    def _reconnect(self) -> None:
+        """End all connections: nothing comes back over those of an old address, or they are a thief's."""
+        self._incoming.hang_up()
+        self.links.drop_all()
+        self.peers.drop_all()
+        if self.managing.manager is not None:
+            self.managing.manager.raft.hang_up()
+
+    async def _serve(self, connection: Connection) -> None:
+        purpose = await connection.receive()
+        if purpose == methods.RPC:
+            await serve(connection, self._handler, self.trust.permit)
+        elif purpose == methods.RAFT and self.managing.manager is not None:
+            self.trust.permit(methods.STEP, connection.peer)
+            claimed = (await connection.receive()).decode("ascii", "replace")
+            await self.managing.manager.attach(connection, claimed)
+        elif purpose == methods.API:
+            await api_tunnel.admit(connection, self._settings.api_socket, self.trust.permit)
+
+    def _handler(self, method: str) -> Handler | None:
+        own: dict[str, Handler] = {
+            methods.FORWARD: self._hooks.api.forward,
+            methods.WITHDRAWN: self.planes.withdrawn,
+            methods.EXAMINE: self.examiner.answer,
+            methods.USAGE: self.sampler.answer,
+            methods.INVENTORY: self._listing.answer,
+            methods.PRE_PULL: self.images.answer,
+            methods.OFFER_IMAGE: self.images.copies.answer_offer,
+            methods.SEND_IMAGE: self.images.copies.send,
+            methods.SUMMON: self._summoned,
+        }
+        if method in own:
+            return own[method]
+        manager = self.managing.manager
+        return None if manager is None else manager.handlers.get(method)
+
+    async def _needed_images(self, names: bytes) -> bytes:
+        leader, timeout_s = self.following.leader, self._settings.agent.manager_call_s
+        if not leader:
+            raise UnavailableError("this node knows no leader")
+        return await self.links.call(leader, methods.NEEDED_IMAGES, names, timeout_s=timeout_s)
+
+    async def visit(self, node: NodeRecord) -> Connection:
+        """A connection to another node's API.  Raises UnavailableError."""
+        door = self._door_of(node.status.addr, node)
+        try:
+            return await self.peers.dial(door, methods.API, node_id=node.id)
+        except UnavailableError as error:
+            raise UnavailableError(f"{node.hostname} is not reached: {error}") from error
+
+    async def _summon(self, host: str, summons: Summons) -> Summoned:
+        view = self._records()
+        there = (n for n in (view.nodes().values() if view else ()) if n.status.addr == host)
+        answer = await self.peers.call(
+            self._door_of(host, next(there, None)), methods.SUMMON, pack(summons), timeout_s=TOLD_S
+        )
+        # An older swarmd says nothing.
+        return unpack(answer, Summoned) if answer else Summoned()
+
+    async def _summoned(self, peer: Peer, payload: bytes) -> bytes:
+        """Summons → Summoned."""
+        summons, before = unpack(payload, Summons), self.identity
+        manager = self.managing.manager
+        if summons.begun_at > before.begun_at:
+            self._follow(summons)
+            # Whoever leads this node now is a manager of that former life.
+            self.links.drop_all()
+        elif summons.begun_at < before.begun_at and manager is not None and manager.leading:
+            manager.leading.summoning.hear_of(peer.host)
+        return pack(Summoned(managers=before.managers))
+
+    def _follow(self, summons: Summons) -> None:
+        """The swarm was begun anew: what this node has of its former life counts no more."""
+        log.warning(
+            "another manager recovered the swarm: this node follows it",
+            extra={"managers": ",".join(manager.address for manager in summons.managers)},
+        )
+        key = self._ports.random.token(RAFT_KEY_BYTES)
+        self.keep(following(self.identity, summons, key))
+
+    def _door_of(self, host: str, node: NodeRecord | None) -> Address:
+        return join_address(host, port_of(node, self.identity.advertise_address))
+
+    def _address_of(self, node: PlaneNode) -> str:
+        host = node.addresses[0]
+        address = join_address(host, node.port) if node.port else self._door_of(host, None)
+        return next((m.address for m in self.identity.managers if m.node_id == node.id), address)
+
+    async def _answers(self, node_id: NodeID) -> bool:
+        node = self.planes.node(node_id)
+        return node is not None and await self.peers.answers(self._address_of(node), node_id)
+
+    def _records(self) -> View | None:
+        manager = self.managing.manager
+        return None if manager is None else manager.store.glance()
+
+    # ---- the agent's session
+
+    def _on_session(self, message: SessionMessage) -> None:
+        if message.begun_at < self.identity.begun_at:
+            log.warning(
+                "disconnecting from a manager that does not know that the swarm was recovered",
+                extra={"at": self.following.leader},
+            )
+            self.links.drop(self.following.leader)
+            return
+        if message.begun_at > self.identity.begun_at:
+            self._follow(Summons(begun_at=message.begun_at, managers=message.managers))
+        self.session = message
+        self.planes.on_session(self.following.leader, message)
+        identity = msgspec.structs.replace(
+            self.identity,
+            managers=message.managers or self.identity.managers,
+            gossip_keys=message.gossip_keys,
+            trusted=message.trusted or self.identity.trusted,
+            # An older leader names none.
+            demoted=message.demoted or self.identity.demoted,
+        )
+        if identity != self.identity:
+            self.keep(identity)
+            self.gossip.use_keys(keyring(identity.gossip_keys))
+            self.gossip.join(self._seeds())
+        if message.role is not identity.role:
+            self.renewing.renew_now()
+        elif needs_renewal(identity.certificate, identity.trusted, self._ports.crypto):
+            self.renewing.renew_soon()
+        self._hooks.on_session()
+
+    def _learn(self, managers: Sequence[ManagerAddress]) -> None:
+        """Other managers than the last leader named."""
+        if tuple(managers) != self.identity.managers:
+            self.keep(msgspec.structs.replace(self.identity, managers=tuple(managers)))
+
+    # ---- gossip
+
+    def _new_gossip(self) -> Gossip:
+        ports, host = self._ports, self.identity.host
+        me = GossipMember(
+            node_id=self.identity.node_id,
+            address=join_address(host, GOSSIP_PORT),
+            incarnation=ports.clock.wall() // 10**9,
+        )
+        return Gossip(
+            GossipPorts(
+                network=ports.network, clock=ports.clock, random=ports.random, crypto=ports.crypto
+            ),
+            me,
+            gossip_address(Address(self.identity.listen_address)),
+            keyring(self.identity.gossip_keys),
+            self._gossip_changed,
+            self._settings.gossip,
+        )
+
+    async def _gossip(self) -> None:
+        self.gossip.join(self._seeds())
+        await self.gossip.run()
+
+    def _seeds(self) -> list[Address]:
+        hosts = [split_address(Address(m.address))[0] for m in self.identity.managers]
+        return [join_address(host, GOSSIP_PORT) for host in hosts if host != self.identity.host]
+
+    def _gossip_changed(self, member: GossipMember) -> None:
+        node_id, has_left = NodeID(member.node_id), member.status is Status.LEFT
+        self._relocations.hear(member)
+        self.planes.on_left(node_id, has_left=has_left)
+        self._liveness.hear(node_id, is_alive=member.is_live)
+        manager = self.managing.manager
+        if not member.is_live and manager is not None and manager.leading is not None:
+            manager.leading.dispatcher.suspect(node_id, has_left=has_left)
+
+    def _on_liveness(self, node_id: NodeID, is_alive: bool) -> None:
+        self.planes.on_liveness(node_id, is_alive=is_alive)
+        if self.following.on_liveness(node_id, is_alive=is_alive):
+            self.agent.manager_heard()
+
+    def _dead(self) -> list[NodeID]:
+        return [NodeID(m.node_id) for m in self.gossip.members() if m.status is Status.DEAD]

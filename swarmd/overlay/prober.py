@@ -1,0 +1,133 @@
+"""Probes the other nodes through the cluster's networks, as the core (`ways`) decides."""
+
+import asyncio
+import logging
+import math
+from collections.abc import Awaitable, Callable
+
+from swarmd.lib.bell import Bell
+from swarmd.model.dataplane import DataPlane
+from swarmd.model.dataplane_diff import is_same_but_tasks
+from swarmd.model.ids import NodeID
+from swarmd.overlay.reachability import Ways, addresses_of
+
+log = logging.getLogger(__name__)
+
+#: Whether anything comes back from a node's own address in a cluster network; takes some seconds if not.
+Probe = Callable[[str], Awaitable[bool]]
+
+_BEHIND_NAT = "If one is behind NAT, create the networks with --opt encrypted"
+_BOTH_BEHIND_NAT = (
+    "If both are behind NAT, forward that port on one router. If they share a router, join each "
+    "with its own address as --data-path-addr"
+)
+_OTHER_FAMILY = (
+    "One data path is IPv4 and the other IPv6: have one node leave, and join it with a "
+    "--data-path-addr of the other's family"
+)
+
+
+class WayLoop:
+    """Probes the network paths from this node to the others."""
+
+    def __init__(
+        self,
+        probe: Probe,
+        on_change: Callable[[frozenset[NodeID]], None],
+        *,
+        is_encrypted: bool = False,
+    ) -> None:
+        self._probe = probe
+        #: which networks are probed
+        self._is_encrypted = is_encrypted
+        self._kind = "encrypted" if is_encrypted else "overlay"
+        #: called with the nodes that are to be spared, whenever they are others than before
+        self._on_change = on_change
+        self._ways = Ways()
+        self._plane = DataPlane()
+        #: nodes that gossip calls dead: nobody asks them
+        self._dead: set[NodeID] = set()
+        self._closed: frozenset[NodeID] = frozenset()
+        self._silent: frozenset[NodeID] = frozenset()
+        self._bell = Bell()
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """A warning about nodes that do not answer probes, if there are any."""
+        nodes = [node for node in self._plane.nodes if node.id in self._silent]
+        if not nodes:
+            return ()
+        first = min(nodes, key=lambda node: node.data_path)
+        others = f" and {len(nodes) - 1} more" if len(nodes) > 1 else ""
+        port, advice = (
+            (first.tunnel_port, _BOTH_BEHIND_NAT)
+            if self._is_encrypted
+            else (self._plane.vxlan_port, _BEHIND_NAT)
+        )
+        remedy = f"Open {port}/udp between the hosts, in both directions. {advice}"
+        if not self._is_encrypted and first.id not in self._plane.direct_paths():
+            remedy = _OTHER_FAMILY
+        warning = (
+            f"WARNING: no packet of the {self._kind} networks comes back from {first.data_path}{others}: "
+            f"this node prefers tasks on other nodes. {remedy}"
+        )
+        return (warning,)
+
+    def follow(self, plane: DataPlane) -> None:
+        """Set the newest data plane."""
+        before, self._plane = self._plane, plane
+        if not is_same_but_tasks(before, plane):
+            self._follow()
+
+    def live(self, node_id: NodeID, *, is_alive: bool) -> None:
+        """Record gossip's view of a node.  One that comes back must answer a probe first."""
+        if is_alive is (node_id in self._dead):
+            self._dead ^= {node_id}
+            self._follow()
+
+    def _follow(self) -> None:
+        ways = addresses_of(self._plane, is_encrypted=self._is_encrypted)
+        live = {node_id: way for node_id, way in ways.items() if node_id not in self._dead}
+        self._ways.follow(live, asyncio.get_running_loop().time())
+        self._tell()
+        self._bell.ring()
+
+    async def run(self) -> None:
+        """Send probes until cancelled."""
+        loop = asyncio.get_running_loop()
+        self._ways = Ways()
+        self._follow()
+        async with asyncio.TaskGroup() as group:
+            while True:
+                for node_id, address in self._ways.due(loop.time()):
+                    group.create_task(self._ask(node_id, address))
+                next_at = self._ways.next_at()
+                await self._bell.wait(
+                    None if next_at == math.inf else max(0.0, next_at - loop.time())
+                )
+
+    async def _ask(self, node_id: NodeID, address: str) -> None:
+        is_answered = await self._probe(address)
+        self._ways.heard(node_id, asyncio.get_running_loop().time(), is_answered=is_answered)
+        self._tell()
+        self._bell.ring()
+
+    def _tell(self) -> None:
+        if self._ways.silent is not self._silent:
+            self._log_changes()
+        before, self._closed = self._closed, self._ways.closed
+        if self._closed is not before and self._closed != before:
+            self._on_change(self._closed)
+
+    def _log_changes(self) -> None:
+        before, self._silent = self._silent, self._ways.silent
+        for node_id in sorted(self._silent - before):
+            log.warning(
+                "a node does not answer on the overlay networks: run `swarmd doctor`",
+                extra={"node": node_id, "networks": self._kind},
+            )
+        for node_id in sorted(before - self._silent):
+            log.info(
+                "a silent node answers on the overlay networks again, or has left",
+                extra={"node": node_id, "networks": self._kind},
+            )

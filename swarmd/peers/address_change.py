@@ -1,0 +1,81 @@
+"""Chooses a node's address after its machine's address changed, for example by DHCP.
+
+An address that the machine never had, such as a cloud's public one or a router's, was set by the
+operator and is kept.  An address that the machine lost is replaced by the source address that now
+reaches the other nodes.  Its interface may only be down, so the node returns to the old address if
+it reappears.  A node never moves from a private address to a public one, where anyone could read
+its overlay traffic.
+"""
+
+import ipaddress
+from collections.abc import Sequence
+
+import msgspec
+
+from swarmd.model.assignment import ManagerAddress
+from swarmd.model.ids import NodeID
+from swarmd.net.addresses import ip_in, join_address, split_address
+from swarmd.peers.identity import Identity
+from swarmd.ports import Address, Network
+
+#: Nobody's (RFC 5737, RFC 3849): the way there is the way to everybody that no other route names.
+_ANYBODY = {4: "192.0.2.1", 6: "2001:db8::1"}
+
+
+def placed(identity: Identity, network: Network) -> Identity:
+    """The identity with the address that the node has at the moment."""
+    if identity.home and network.is_own(identity.home):
+        return msgspec.structs.replace(moved(identity, identity.home), home="")
+    if network.is_own(identity.host):
+        return msgspec.structs.replace(identity, is_address_own=True)
+    if not identity.is_address_own:
+        return identity
+    hosts = [split_address(Address(m.address))[0] for m in identity.managers]
+    version = ipaddress.ip_address(identity.host).version
+    for host in (*(host for host in hosts if host != identity.host), _ANYBODY[version]):
+        source = network.source_to(host)
+        if source and _is_as_private(source, identity.host):
+            return moved(identity, source)
+    return identity  # it has none, and may get one
+
+
+def _is_as_private(new: str, old: str) -> bool:
+    address = ipaddress.ip_address(new)
+    if address.is_loopback:
+        return False
+    return not address.is_global or ipaddress.ip_address(old).is_global
+
+
+def moved(identity: Identity, host: str) -> Identity:
+    """A copy of the identity that uses `host`, another address of this machine."""
+
+    def instead(address: str) -> Address:
+        old, port = split_address(Address(address))
+        return join_address(host if old == identity.host else old, port)
+
+    data_path = identity.data_path_address
+    return msgspec.structs.replace(
+        identity,
+        listen_address=instead(identity.listen_address),
+        advertise_address=instead(identity.advertise_address),
+        data_path_address=host if data_path == identity.host else data_path,
+        is_address_own=True,
+        home=identity.home or identity.host,
+    )
+
+
+def elsewhere(
+    managers: Sequence[ManagerAddress], node_id: NodeID, gossips_at: Address
+) -> Sequence[ManagerAddress]:
+    """The managers, with the host of `node_id` updated to the one that it gossips from."""
+    host = ip_in(gossips_at)
+    if not host:
+        return managers
+
+    def followed(manager: ManagerAddress) -> ManagerAddress:
+        old, port = split_address(Address(manager.address))
+        if manager.node_id != node_id or old == host:
+            return manager
+        return msgspec.structs.replace(manager, address=join_address(host, port))
+
+    return [followed(manager) for manager in managers]

@@ -1,0 +1,173 @@
+"""Tunnels requests for containers on other nodes to those nodes' APIs.
+
+A manager opens one node-to-node connection per HTTP connection, and the remote node connects it to
+its own API socket.  The local end is a unix socket too, so code that talks to the engine can talk
+to another node in the same way.
+
+    client ─ swarmd's API ─ a unix socket for node B ═ TLS ═ node B ─ its own API's socket
+"""
+
+import asyncio
+import re
+import shutil
+from collections.abc import Awaitable, Callable
+from http import HTTPStatus
+from pathlib import Path
+
+import msgspec
+
+from swarmd.errors import NotPermittedError, SwarmError, UnavailableError
+from swarmd.model.ids import NodeID
+from swarmd.peers import methods
+from swarmd.ports import Connection, Peer, Seconds
+
+_CHUNK_BYTES = 256 * 1024
+#: A node that does not know of visits ends the connection without a word.
+_OLD = "its swarmd is older than this one, or is stopping: try again after its upgrade"
+#: A visitor's role is checked so often.
+_CHECK_S: Seconds = 1.0
+#: How a node's answer may begin.  A client would follow a redirect, with its rights on this manager.
+_ANSWER = re.compile(rb"HTTP/1\.[01] (101|[245][0-9][0-9]) ")
+_ANSWER_BYTES = len("HTTP/1.1 200 ")
+_NO_ANSWER = "the node of this container answered with a redirect, or not in HTTP: run the command on that node"
+
+
+class Visits:
+    """Unix sockets that proxy to other nodes' APIs, until `close`."""
+
+    def __init__(self, dial: Callable[[NodeID], Awaitable[Connection]], folder: Path) -> None:
+        #: raises UnavailableError
+        self._dial = dial
+        #: made when somebody visits, and root's alone; a socket's path may have 108 bytes
+        self._folder = folder
+        #: node → who serves its socket
+        self._servers: dict[str, asyncio.Server] = {}
+
+    async def socket_of(self, node_id: NodeID) -> str:
+        """The path of the socket for a node's API, created on first use.  Raises OSError."""
+        if not self._servers:
+            self.close()  # a daemon that was killed has left it
+            self._folder.mkdir(mode=0o700)
+        path = str(self._folder / node_id)
+        if node_id not in self._servers:
+
+            async def visit(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+                await self._visit(node_id, reader, writer)
+
+            self._servers[node_id] = await asyncio.start_unix_server(visit, path)
+        return path
+
+    def close(self) -> None:
+        """Close and delete the sockets.  Open connections end with the event loop."""
+        for server in self._servers.values():
+            server.close()
+        self._servers.clear()
+        shutil.rmtree(self._folder, ignore_errors=True)
+
+    async def _visit(
+        self, node_id: NodeID, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        try:
+            connection = await self._dial(node_id)
+            try:
+                refusal = (await connection.receive()).decode(errors="replace")
+            except ConnectionError:
+                refusal = _OLD
+            if refusal:
+                connection.close()
+                raise UnavailableError(refusal)
+        except SwarmError as error:
+            writer.write(_refused(f"the node of this container cannot be reached: {error}"))
+            writer.close()
+            return
+        await carry(connection, reader, writer, is_visitor=True)
+
+
+async def admit(
+    connection: Connection, own_socket: str, permit: Callable[[str, Peer], None]
+) -> None:
+    """Run `receive` while the peer is a manager.  Raises NotPermittedError if it is not one."""
+
+    async def close_when_demoted() -> None:
+        try:
+            while True:
+                await asyncio.sleep(_CHECK_S)
+                permit(methods.VISIT, connection.peer)
+        except NotPermittedError:
+            receiving.cancel()
+
+    permit(methods.VISIT, connection.peer)
+    async with asyncio.TaskGroup() as group:
+        receiving = group.create_task(receive(connection, own_socket))
+        watching = group.create_task(close_when_demoted())
+        receiving.add_done_callback(lambda _: watching.cancel())
+
+
+async def receive(connection: Connection, own_socket: str) -> None:
+    """Proxy a manager's connection to this node's API until both sides have finished."""
+    try:
+        reader, writer = await asyncio.open_unix_connection(own_socket)
+    except OSError as error:
+        connection.send(f"its API's socket {own_socket!r} cannot be reached: {error}".encode())
+        return
+    connection.send(b"")
+    await carry(connection, reader, writer)
+
+
+async def carry(
+    connection: Connection,
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    *,
+    is_visitor: bool = False,
+) -> None:
+    """Copy bytes both ways until both sides have finished, or one disconnects.
+
+    An empty frame is a half-close: `docker exec -i` closes its input and keeps reading.
+    """
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(_send(connection, reader))
+            group.create_task((_receive_answer if is_visitor else _receive)(connection, writer))
+    except* ConnectionError:
+        pass  # one end is gone, and the other has nobody to talk to
+    finally:
+        connection.close()
+        writer.close()
+
+
+async def _send(connection: Connection, reader: asyncio.StreamReader) -> None:
+    while data := await reader.read(_CHUNK_BYTES):
+        connection.send(data)
+        await connection.drain()
+    connection.send(b"")
+
+
+async def _receive_answer(connection: Connection, writer: asyncio.StreamWriter) -> None:
+    first = b""
+    while len(first) < _ANSWER_BYTES and (frame := await connection.receive()):
+        first += frame
+    if _ANSWER.match(first):
+        writer.write(first)
+        await _receive(connection, writer)
+    else:
+        writer.write(_refused(_NO_ANSWER) if first else b"")
+        writer.write_eof()
+
+
+async def _receive(connection: Connection, writer: asyncio.StreamWriter) -> None:
+    while frame := await connection.receive():
+        writer.write(frame)
+        await writer.drain()
+    writer.write_eof()
+
+
+def _refused(message: str) -> bytes:
+    """An answer as the engine gives it."""
+    status = HTTPStatus.SERVICE_UNAVAILABLE
+    body = msgspec.json.encode({"message": message})
+    head = (
+        f"HTTP/1.1 {status.value} {status.phrase}\r\n"
+        f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n"
+    )
+    return head.encode() + body

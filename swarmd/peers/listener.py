@@ -1,0 +1,76 @@
+"""Listens on the node's port and manages incoming connections."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+
+from swarmd.errors import SwarmError
+from swarmd.ports import Address, Connection, Credentials, Listener, Peer, Seconds
+from swarmd.ports.bundle import Ports
+
+log = logging.getLogger(__name__)
+
+#: Interval at which open connections are checked for expired certificates and removed nodes.
+JUDGE_S = 1.0
+#: Time limit of a connection without a certificate; a join takes half of it at most.
+STRANGER_S: Seconds = 30.0
+
+
+class Incoming:
+    """Accepts connections, and closes those whose peer is no longer authorized."""
+
+    def __init__(
+        self,
+        ports: Ports,
+        credentials: Callable[[], Credentials],
+        serve: Callable[[Connection], Awaitable[None]],
+        is_over: Callable[[Peer], bool],
+    ) -> None:
+        self._ports, self._credentials = ports, credentials
+        self._serve, self._is_over = serve, is_over
+        self._listener: Listener | None = None
+        #: open connections → when they were accepted, on the monotonic clock
+        self._connections: dict[Connection, Seconds] = {}
+
+    async def listen(self, address: Address) -> None:
+        """Listen at this address instead of the last.  Raises OSError, and then changes nothing."""
+        listener = await self._ports.network.listen(address, self._credentials, self._accept)
+        if self._listener is not None:
+            self._listener.close()
+        self._listener = listener
+
+    def close(self) -> None:
+        """Stop listening, and close all connections."""
+        if self._listener is not None:
+            self._listener.close()
+        self.hang_up()
+
+    def hang_up(self) -> None:
+        """Close all connections."""
+        for connection in list(self._connections):
+            connection.close()
+
+    async def _accept(self, connection: Connection) -> None:
+        self._connections[connection] = self._ports.clock.monotonic()
+        try:
+            await self._serve(connection)
+        except (ConnectionError, SwarmError) as error:
+            log.debug("connection ended", extra={"reason": str(error)})
+        finally:
+            del self._connections[connection]
+            connection.close()
+
+    async def run(self) -> None:
+        """Periodically close the connections of removed nodes and of expired certificates.
+
+        A peer without a certificate gets a limited time, because it may only ask to join.
+        """
+        while True:
+            await asyncio.sleep(JUDGE_S)
+            now = self._ports.clock.monotonic()
+            for connection, since in list(self._connections.items()):
+                peer = connection.peer
+                is_stranger = not peer.node_id
+                if now - since > STRANGER_S if is_stranger else self._is_over(peer):
+                    log.info("connection ended", extra={"node": peer.node_id, "host": peer.host})
+                    connection.close()

@@ -1,0 +1,152 @@
+"""Chooses the agent's manager: the leader if local Raft knows it, else each manager in turn.
+
+A host that loses power closes no connection, so the agent's call would hang until a timeout.
+Gossip detects the failure in about a second.  So the agent leaves a manager that gossip reports
+dead at once, and retries it rarely.  If that manager is alive and only its gossip port is blocked,
+just one session is lost.
+
+A follower knows the leader and the other managers.  The agent asks it for them before trying
+another address, because all managers may have changed while this node was offline.
+"""
+
+import logging
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+import msgspec
+
+from swarmd.errors import NoLeaderError, SwarmError
+from swarmd.model.assignment import ManagerAddress
+from swarmd.model.ids import NodeID
+from swarmd.peers import methods
+from swarmd.peers.dispatcher_client import RpcDispatcher
+from swarmd.peers.identity import Identity
+from swarmd.peers.pool import Links
+from swarmd.ports import Seconds
+from swarmd.wire.packed import unpack
+
+log = logging.getLogger(__name__)
+
+#: Rounds over the live managers before a dead one is tried, since that call may be slow.
+ROUNDS_OF_LIVING = 3
+#: Timeout for asking a manager who leads; it answers from memory.
+DIRECTORY_CALL_S: Seconds = 2.0
+
+
+class Directory(msgspec.Struct, frozen=True, kw_only=True):
+    """A manager's list of all managers, and which of them is the leader."""
+
+    #: its address; empty if it knows of none
+    leader: str
+    managers: tuple[ManagerAddress, ...]
+
+
+class Leaders(Protocol):
+    """What the local manager knows about the leader.  `Manager` implements it."""
+
+    def is_leader(self) -> bool:
+        """Whether this manager is the leader."""
+        ...
+
+    def hears_leader(self) -> bool:
+        """Whether the leader was heard recently.  If not, it may be a worker by now."""
+        ...
+
+    def leader_address(self) -> str:
+        """The leader's address.  Raises NoLeaderError."""
+        ...
+
+
+class Following:
+    """Finds the manager for each session of the agent."""
+
+    def __init__(
+        self,
+        links: Links,
+        identity: Callable[[], Identity],
+        manager: Callable[[], Leaders | None],
+        learn: Callable[[Sequence[ManagerAddress]], None],
+    ) -> None:
+        self._links, self._identity, self._manager = links, identity, manager
+        #: told of all managers, as one of them knows them
+        self._learn = learn
+        #: address of the manager last asked; empty before the first
+        self.leader = ""
+        self._client: RpcDispatcher | None = None
+        self._dead: set[NodeID] = set()
+        self._turn = 0
+
+    async def connect(self) -> RpcDispatcher:
+        """A client for the next session.  Raises NoLeaderError if no manager is known."""
+        self.leader = self._leader() or await self._told() or self._next()
+        self._client = RpcDispatcher(self._links, self.leader)
+        return self._client
+
+    def on_liveness(self, node_id: NodeID, *, is_alive: bool) -> bool:
+        """Handle gossip's report on a node.  True if a manager thought dead is alive again."""
+        if is_alive:
+            was_dead = node_id in self._dead
+            self._dead.discard(node_id)
+            return was_dead and self._is_heard(node_id)
+        self._dead.add(node_id)
+        self._turn = 0
+        if self._client is not None and self._is_dead(self._client.address):
+            log.info("this node's manager is dead: choosing another", extra={"node": node_id})
+            self._client.give_up()
+        return False
+
+    def _is_heard(self, node_id: NodeID) -> bool:
+        """On connections from before, what was lost is sent again after ever longer pauses."""
+        addresses = [m.address for m in self._identity().managers if m.node_id == node_id]
+        for address in addresses:
+            self._links.renew(address)
+        return bool(addresses)
+
+    def _leader(self) -> str:
+        """As this node's Raft has it; empty if it has none, or one that is dead or not heard any more."""
+        manager = self._manager()
+        if manager is None:
+            return ""
+        if manager.is_leader():
+            return self._identity().own_door
+        if not manager.hears_leader():
+            return ""
+        try:
+            address = manager.leader_address()
+        except NoLeaderError:
+            return ""
+        return "" if self._is_dead(address) else address
+
+    async def _told(self) -> str:
+        """The leader as the manager has it that was asked last in vain; empty if it cannot say."""
+        if self._client is None or not self._client.is_follower or self._is_dead(self.leader):
+            return ""
+        try:
+            answer = await self._links.call(
+                self.leader, methods.MANAGERS, b"", timeout_s=DIRECTORY_CALL_S
+            )
+            directory = unpack(answer, Directory)
+        except SwarmError as error:
+            log.debug(
+                "could not find out which manager is the leader",
+                extra={"at": self.leader, "reason": str(error)},
+            )
+            return ""
+        if directory.managers:
+            self._learn(directory.managers)
+        return "" if self._is_dead(directory.leader) else directory.leader
+
+    def _next(self) -> str:
+        managers = self._identity().managers
+        if not managers:
+            raise NoLeaderError
+        living = [m for m in managers if m.node_id not in self._dead]
+        dead = [m for m in managers if m.node_id in self._dead]
+        turns = [*living * ROUNDS_OF_LIVING, *dead]
+        address = turns[self._turn % len(turns)].address
+        self._turn += 1
+        return address
+
+    def _is_dead(self, address: str) -> bool:
+        managers = self._identity().managers
+        return any(m.address == address and m.node_id in self._dead for m in managers)

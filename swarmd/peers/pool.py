@@ -1,0 +1,192 @@
+"""Calls to managers: one connection for each address, made when it is needed, kept while it lives.
+
+The peer's certificate is checked before anything is sent.  Every node has a valid certificate, so
+otherwise a worker at a manager's old address could pose as that manager.
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+
+from swarmd.errors import NotPermittedError, UnavailableError
+from swarmd.model.node import Node
+from swarmd.net.addresses import join_address
+from swarmd.net.caller import RpcConnection
+from swarmd.peers.addresses import port_of
+from swarmd.peers.methods import RPC
+from swarmd.ports import Address, Connection, Credentials, Network, Peer, Seconds
+
+CONNECT_S: Seconds = 3.0
+
+#: Verifies (peer, its address, the expected node id or empty). Raises NotPermittedError if the peer
+#: is not trusted.
+Judge = Callable[[Peer, str, str], None]
+
+
+def address_of(node: Node, own_address: str) -> str:
+    """Where a node listens for other nodes."""
+    if node.member:
+        return node.member.address
+    return join_address(node.status.addr, port_of(node, own_address))
+
+
+class Links:
+    """A node's pool of outgoing connections, which `run` serves."""
+
+    def __init__(
+        self, network: Network, credentials: Callable[[], Credentials], judge: Judge
+    ) -> None:
+        self._network, self._credentials, self._judge = network, credentials, judge
+        #: by address, those that take new calls
+        self._open: dict[str, RpcConnection] = {}
+        #: the others, until their last calls end, with their addresses
+        self._retired: dict[RpcConnection, str] = {}
+        self._dialling: dict[str, asyncio.Lock] = {}
+        self._new: asyncio.Queue[tuple[str, RpcConnection]] = asyncio.Queue()
+
+    async def run(self) -> None:
+        """Serve the connections until cancelled; then all are closed."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                while True:
+                    address, link = await self._new.get()
+                    group.create_task(self._serve(address, link))
+        finally:
+            self.drop_all()
+
+    async def _serve(self, address: str, link: RpcConnection) -> None:
+        try:
+            await link.run()
+        finally:
+            if self._open.get(address) is link:
+                del self._open[address]
+            self._retired.pop(link, None)
+
+    def drop(self, address: str) -> None:
+        """Close all connections to `address`, so that their calls fail now and can go elsewhere."""
+        self.renew(address)
+        for link in [link for link, there in self._retired.items() if there == address]:
+            del self._retired[link]
+            link.close()
+
+    def renew(self, address: str) -> None:
+        """Use a new connection for later calls after an outage; running calls keep the old one."""
+        if (link := self._open.pop(address, None)) is not None:
+            self._retired[link] = address
+            link.retire()
+
+    def drop_all(self) -> None:
+        """Close all connections, as when this node's address changed and replies cannot arrive."""
+        self.forget()
+        retired, self._retired = self._retired, {}
+        for link in retired:
+            link.close()
+
+    def forget(self) -> None:
+        """Make later calls reconnect with the new credentials.  Running calls finish normally."""
+        for address in list(self._open):
+            self.renew(address)
+
+    async def call(
+        self,
+        address: str,
+        method: str,
+        payload: bytes,
+        *,
+        timeout_s: Seconds | None,
+        is_write: bool = False,
+    ) -> bytes:
+        """As `RpcConnection.call`; UnavailableError also if the node cannot be reached."""
+        link = await self.to(address)
+        return await link.call(method, payload, timeout_s=timeout_s, is_write=is_write)
+
+    async def stream(
+        self, address: str, method: str, payload: bytes
+    ) -> AsyncGenerator[bytes, None]:
+        """As `RpcConnection.stream`; UnavailableError also if the node cannot be reached."""
+        link = await self.to(address)
+        items = link.stream(method, payload)
+        try:
+            async for item in items:
+                yield item
+        finally:
+            await items.aclose()
+
+    async def call_once(
+        self,
+        address: str,
+        method: str,
+        payload: bytes,
+        *,
+        timeout_s: Seconds,
+        is_write: bool = False,
+    ) -> bytes:
+        """As `call`, over a connection of its own; needs no `run`."""
+        async with RpcConnection(await self.dial(address, RPC)) as link:
+            return await link.call(method, payload, timeout_s=timeout_s, is_write=is_write)
+
+    async def to(self, address: str) -> RpcConnection:
+        """The connection to a node.  Raises UnavailableError if it cannot be reached."""
+        async with self._dialling.setdefault(address, asyncio.Lock()):
+            link = self._open.get(address)
+            if link is None or not link.is_open or not self._is_welcome(link.peer, address):
+                self.renew(address)
+                link = RpcConnection(await self._dial_current(address))
+                self._open[address] = link
+                self._new.put_nowait((address, link))
+            return link
+
+    async def _dial_current(self, address: str) -> Connection:
+        """Dial again if the certificate was renewed meanwhile: the old one may have another role."""
+        while True:
+            shown = self._credentials().certificate
+            connection = await self.dial(address, RPC)
+            if shown == self._credentials().certificate:
+                return connection
+            connection.close()
+
+    async def to_node(self, node: Node, own_address: str) -> RpcConnection:
+        """The connection to this very node.  Raises UnavailableError.
+
+        Nodes behind one router share its address, and one must not get another's credentials.
+        """
+        address = address_of(node, own_address)
+        link = await self.to(address)
+        if link.peer.node_id != node.id:
+            raise UnavailableError(f"another node answers at {address}")
+        return link
+
+    async def answers(self, address: str, node_id: str) -> bool:
+        """Whether this very node accepts a new connection at the address."""
+        try:
+            (await self.dial(address, RPC, node_id=node_id)).close()
+        except UnavailableError:
+            return False
+        return True
+
+    def _is_welcome(self, peer: Peer, address: str) -> bool:
+        """Still: it may have been demoted since it was dialled."""
+        try:
+            self._judge(peer, address, "")
+        except NotPermittedError:
+            return False
+        return True
+
+    async def dial(self, address: str, purpose: bytes, *, node_id: str = "") -> Connection:
+        """Open a dedicated connection and announce its purpose.
+
+        Raises UnavailableError, also if the peer is not a manager, or not the node with `node_id`.
+        """
+        try:
+            async with asyncio.timeout(CONNECT_S):
+                connection = await self._network.connect(Address(address), self._credentials())
+        except TimeoutError:
+            raise UnavailableError(f"{address} does not answer") from None
+        except ConnectionError as error:  # which names the address
+            raise UnavailableError(str(error)) from error
+        try:
+            self._judge(connection.peer, address, node_id)
+        except NotPermittedError as error:
+            connection.close()
+            raise UnavailableError(f"{address}: {error}") from error
+        connection.send(purpose)
+        return connection

@@ -1,0 +1,55 @@
+"""The ports that a daemon is built from."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import msgspec
+
+from swarmd.dns.sockets import Listen
+from swarmd.dns.standby import Standby
+from swarmd.lib.tasks import Crashes, supervise
+from swarmd.overlay.prober import Probe
+from swarmd.ports import (
+    Clock,
+    Crypto,
+    Disk,
+    Engine,
+    Kernel,
+    MemoryFiles,
+    Meters,
+    Network,
+    Prometheus,
+    Random,
+    Signers,
+)
+
+
+class Ports(msgspec.Struct, frozen=True, kw_only=True):
+    """A daemon's interfaces to the outside world, real or simulated."""
+
+    clock: Clock
+    random: Random
+    crypto: Crypto
+    disk: Disk
+    memory_files: MemoryFiles
+    network: Network
+    engine: Engine
+    kernel: Kernel
+    meters: Meters
+    prometheus: Prometheus
+    signers: Signers
+    #: binds the resolver's sockets
+    resolver_sockets: Listen
+    #: whether anything comes back from a node's address in a cluster network
+    probe: Probe
+    #: answers containers' queries while no daemon does; None where the daemon is no process
+    standby: Standby | None = None
+    crashes: Crashes = msgspec.field(default_factory=Crashes)
+
+    async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
+        """Run a loop, and start it again whenever it crashes (`lib.tasks`)."""
+        await supervise(name, run, self.random.uniform, self.crashes)
+
+    def crashing(self) -> tuple[str, ...]:
+        """A sentence for each loop that keeps crashing."""
+        return self.crashes.repeated(asyncio.get_running_loop().time())

@@ -1,0 +1,107 @@
+"""What a saved plan depends on, and what of that has changed since.
+
+A plan depends on the specs of its stack, on the networks, secrets and configs that they use, and on
+the nodes on which it starts tasks.  Status reports of tasks change none of these.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+
+import msgspec
+
+from swarmd.explain import fields
+from swarmd.model.payload import payload_references
+from swarmd.model.settings import home_service
+from swarmd.model.spec import ServiceSpec
+from swarmd.stacks.content import Key, live, members
+from swarmd.store.view import View
+
+#: Field name → text.
+_State = Mapping[str, str]
+
+
+class Basis(msgspec.Struct, frozen=True, kw_only=True):
+    """The state that a plan was made for."""
+
+    #: the fields are empty for an object that did not exist
+    objects: tuple[tuple[Key, _State], ...]
+    #: by node id
+    nodes: Mapping[str, _State]
+
+
+def basis_of(before: View, after: View, stack: str, hostnames: Collection[str]) -> Basis:
+    """The basis of a plan that turns `before` into `after` and starts tasks on these hosts."""
+    keys = sorted({*members(before, stack), *_used(after, stack)})
+    chosen = [n.id for n in before.nodes().values() if (n.hostname or n.id) in hostnames]
+    return Basis(
+        objects=tuple((key, _object(before, key)) for key in keys),
+        nodes={identity: _node(before, identity, keys) for identity in chosen},
+    )
+
+
+def changed_since(view: View, stack: str, basis: Basis) -> list[str]:
+    """One sentence for each object that differs from the basis.  No values: they may be secret."""
+    objects: dict[Key, _State] = {key: {} for key in members(view, stack)}
+    objects.update(basis.objects)
+    found = [
+        *(_change(" ".join(key), was, _object(view, key)) for key, was in objects.items()),
+        *(
+            _change(f"node {was['hostname']}", was, _node(view, i, objects))
+            for i, was in basis.nodes.items()
+        ),
+    ]
+    return [text for text in found if text]
+
+
+def _change(what: str, old: _State, new: _State) -> str:
+    if old == new:
+        return ""
+    if not (old and new):
+        return f"{what} was {'created' if new else 'removed'}"
+    if old["id"] != new["id"]:
+        return f"{what} was replaced"
+    keys = sorted(key for key in {*old, *new} if old.get(key) != new.get(key))
+    return f"{what} has changed ({', '.join(keys)})"
+
+
+def _used(view: View, stack: str) -> Iterator[Key]:
+    for key, one in members(view, stack).items():
+        yield key
+        if isinstance(one.spec, ServiceSpec):
+            template = one.spec.task_template
+            yield from ((ref.kind, ref.name) for ref in payload_references(template.container_spec))
+            networks = (view.network(config.target) for config in template.networks)
+            yield from (("network", network.spec.name) for network in networks if network)
+
+
+def _object(view: View, key: Key) -> _State:
+    one = live(view, key)
+    if one is None:
+        return {}
+    state = {"id": one.id, "stack": one.stack}
+    if isinstance(one.spec, ServiceSpec):
+        return state | _flat(fields.of_spec(view, one.spec))
+    return state | {f"labels.{name}": value for name, value in one.spec.labels.items()}
+
+
+def _node(view: View, identity: str, keys: Collection[Key]) -> _State:
+    node = view.node(identity)
+    if node is None:
+        return {}
+    state = {"id": identity, "hostname": node.hostname, "state": node.status.state.value}
+    if node.description is not None:
+        resources = node.description.resources
+        state["resources"] = f"{resources.nano_cpus} {resources.memory_bytes}"
+        state |= {f"engine.labels.{k}": v for k, v in node.description.engine.labels.items()}
+    for name, text in _flat(fields.of_node(node)).items():
+        # The leader adds a label for each sticky slot; those of other stacks do not matter.
+        service = home_service(name.removeprefix("labels."))
+        if not service or ("service", service) in keys:
+            state[name] = text
+    return state
+
+
+def _flat(found: fields.Fields) -> dict[str, str]:
+    flat: dict[str, str] = {}
+    for (name, item), text in sorted(found.items()):
+        flat[name] = f"{flat.get(name, '')}{item}{text}\n"
+    return flat

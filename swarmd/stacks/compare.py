@@ -1,0 +1,68 @@
+"""The differences between two revisions of a stack, in the form that plans use."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarmd.explain import fields
+from swarmd.explain.differences import Difference, FieldChange, field_changes
+from swarmd.model.ids import NetworkID
+from swarmd.model.network import Network, NetworkSpec
+from swarmd.model.stack import StackObject
+from swarmd.stacks.content import KINDS, content_at
+from swarmd.store.tables import Tables
+from swarmd.store.view import View
+
+
+def compared(view: View, stack: str, first: int, second: int) -> Iterator[Difference]:
+    """What changes from revision `first` to `second`.  Revision 0 is the empty stack."""
+    before, after = content_at(view, stack, first), content_at(view, stack, second)
+    names = _with_former_objects(view, stack)
+    for key in sorted({*before, *after}, key=lambda key: (KINDS.index(key[0]), key[1])):
+        old, new = before.get(key), after.get(key)
+        if old is new:
+            continue
+        changes = field_changes(key[0], _fields(names, old), _fields(names, new))
+        if old and new and not changes and _is_replaced(old, new):
+            changes = (FieldChange(field="content", before="(removed)", after="(created again)"),)
+        if changes or not (old and new):
+            action = "remove" if new is None else "update" if old else "create"
+            yield Difference(kind=key[0], name=key[1], action=action, fields=changes)
+
+
+def _is_replaced(old: StackObject, new: StackObject) -> bool:
+    """Whether a secret or config may hold other data, although its revision number is the same."""
+    if old.config and new.config:
+        return old.config.data != new.config.data
+    return old.secret is not None and old.object_id != new.object_id
+
+
+def _with_former_objects(view: View, stack: str) -> View:
+    """A fork in which the ids in the stack's former specs can be looked up."""
+    fork = Tables.of(view)
+    # Oldest last: data that a rollback restored is shown with its first revision number.
+    for one in reversed(list(view.stack_objects(stack).values())):
+        if one.secret:
+            fork.put_secret(one.secret)
+        if one.config:
+            fork.put_config(one.config)
+        configs = one.service.spec.task_template.networks if one.service else ()
+        for config, name in zip(configs, one.network_names, strict=True):
+            if fork.network(config.target) is None:
+                spec = NetworkSpec(name=name, labels={})
+                fork.put_network(Network(id=NetworkID(config.target), spec=spec))
+    return fork
+
+
+def _fields(names: View, one: StackObject | None) -> fields.Fields | None:
+    if one is None:
+        return None
+    if one.service:
+        return fields.of_spec(names, one.service.spec)
+    if one.network:
+        return fields.of_network(Network(id=NetworkID(one.object_id), spec=one.network))
+    payload = one.secret or one.config
+    first = names.secret(one.object_id) or names.config(one.object_id)
+    assert payload is not None
+    assert first is not None
+    return fields.of_payload(replace(payload, revision=first.revision))

@@ -1,0 +1,48 @@
+"""What came of a stack's newest revision, read from the services that it changed."""
+
+from swarmd.dispatcher.control.slots import Cleanliness
+from swarmd.model.service import Service, UpdateState
+from swarmd.model.stack import StackRevision
+from swarmd.model.task import TaskState
+from swarmd.stacks.content import changed_in, content_at
+from swarmd.store.view import View
+
+#: Services named in one outcome.
+_NAMED = 3
+
+
+def outcome(view: View, revision: StackRevision) -> str:
+    """The stored outcome, else "converged", "removed", or the services that have not converged."""
+    if revision.outcome:
+        return revision.outcome
+    changed = changed_in(view, revision)
+    is_removal = not any(one.object_id for one in changed)
+    if is_removal and not content_at(view, revision.stack, revision.number):
+        return "removed"
+    problems = []
+    for one in changed:
+        service = view.service(one.object_id)
+        if service is not None and one.service is not None:
+            is_undone = service.spec_version < one.service.version
+            if problem := "rolled back" if is_undone else _problem(view, service):
+                problems.append(f"{service.name}: {problem}")
+    if len(problems) > _NAMED:
+        problems[_NAMED:] = [f"{len(problems) - _NAMED} more"]
+    return "; ".join(problems) or "converged"
+
+
+def _problem(view: View, service: Service) -> str:
+    status = service.update_status
+    if status is not None and status.state.is_paused:
+        return "update paused" if status.state is UpdateState.PAUSED else "rollback paused"
+    clean = Cleanliness(view, service)
+    tasks = view.tasks_of(service.id).values()
+    if view.spec(service).runs_to_completion:
+        last = {task.slot_key: task for task in tasks if clean.is_clean(task)}
+        done = sum(task.state is TaskState.COMPLETE for task in last.values())
+        return "" if done == len(last) else f"{done}/{len(last)} completed"
+    wanted = [task for task in tasks if task.is_wanted]
+    running = sum(task.is_running and clean.is_clean(task) for task in wanted)
+    slots = view.scaled_spec(service).slots
+    count = len(wanted) if slots is None else slots
+    return "" if running >= count else f"{running}/{count} running"

@@ -1,0 +1,270 @@
+"""Adds stack revisions to the writes of clients, in the same log entry.
+
+Writes with one deployment id form one revision.  Writes without an id, such as the docker CLI's,
+form one while they are less than ten seconds apart.
+
+The leader also changes specs: it rolls back a failed update, and moves services to new secrets and
+configs.  Its passes know nothing of stacks.  `catch_up` records their changes before the next
+revision starts, and readers apply it to a fork.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarmd.errors import ConflictError
+from swarmd.model.features import STACKS_LEVEL
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.payload import payload_ids, with_ids
+from swarmd.model.spec import SECOND, ServiceMode, ServiceSpec
+from swarmd.model.stack import Atomic, AtomicState, StackFile, StackObject, StackRevision
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import (
+    AUTOMATIC_ROLLBACK,
+    KINDS,
+    REMOVE,
+    Key,
+    by_id,
+    content_at,
+    forked,
+    live,
+    members,
+    open_deployment,
+    revisions,
+)
+from swarmd.stacks.outcome import outcome
+from swarmd.store.entry import (
+    Change,
+    Delete,
+    Kind,
+    PutConfig,
+    PutNetwork,
+    PutSecret,
+    PutService,
+    PutSpec,
+    PutStackObject,
+    PutStackRevision,
+    level_of,
+)
+from swarmd.store.rows import ROW_OF_PUT
+from swarmd.store.view import View
+
+#: Changes without a deployment id that are closer than this belong to one revision.
+WINDOW = 10 * SECOND
+#: Revisions kept for each stack.
+KEPT = 20
+#: Principals named in one revision.
+_PRINCIPALS = 5
+
+
+class Author(NamedTuple):
+    """Who makes a write, and the fields of the revision that it may start."""
+
+    principal: str
+    deployment: str = ""
+    action: str = ""
+    files: tuple[StackFile, ...] = ()
+    retired_networks: tuple[str, ...] = ()
+    message: str = ""
+    #: of an atomic deployment: SENDING, or WATCHED if this write is all of it
+    atomic: AtomicState | None = None
+    #: nanoseconds after which an atomic deployment has failed; 0 for no limit
+    timeout: int = 0
+
+
+def recorded(
+    view: View, changes: Sequence[Change], now: Timestamp, author: Author
+) -> Sequence[Change]:
+    """`changes` with the revisions of the stacks that they change."""
+    touched = touched_stacks(view, changes)
+    if not touched or level_of(view.cluster) < STACKS_LEVEL:
+        return changes
+    after = forked(view, changes, now)
+    stacks: dict[str, dict[Key, str]] = {}
+    for stack, key in dict.fromkeys(touched):
+        new = live(after, key)
+        if new != live(view, key):
+            stacks.setdefault(stack, {})[key] = new.id if new and new.stack == stack else ""
+        if author.atomic and _goes_on(view, stack, author):
+            stacks.setdefault(stack, {})  # the leader sees that its client is still there
+    for stack, ids in stacks.items():
+        first, revision = _revision(view, stack, now, author, is_removal=not any(ids.values()))
+        # The store copies each object as it is at that point of the entry.
+        changes = [*first, *changes, PutStackRevision(record=revision), *_versions(revision, ids)]
+    return changes
+
+
+def _goes_on(view: View, stack: str, author: Author) -> bool:
+    """Whether an atomic deployment has the newest revision.  Raises ConflictError if it has failed."""
+    kept = revisions(view, stack)
+    for one in kept:
+        if one.deployment == author.deployment and one.atomic and one.atomic.failed_at:
+            raise ConflictError(f"this deployment has {one.outcome}. Deploy the stack again")
+    return bool(kept) and kept[-1].deployment == author.deployment
+
+
+def touched_stacks(view: View, changes: Sequence[Change]) -> list[tuple[str, Key]]:
+    """The objects of stacks that the changes write, each with the name of its stack."""
+    return [(stack, key) for change in changes for stack, key in _touched(view, change) if stack]
+
+
+def _touched(view: View, change: Change) -> Iterator[tuple[str, Key]]:
+    """The object that a change concerns, with its stack before and after."""
+    match change:
+        case PutSpec(record=stored):
+            yield stored.spec.labels.get(NAMESPACE_LABEL, ""), ("service", stored.spec.name)
+        case PutService(record=service):
+            for version in (service.spec_version, service.previous_spec_version):
+                if version and (known := view.stored_spec(service.id, version)):
+                    yield known.spec.labels.get(NAMESPACE_LABEL, ""), ("service", service.name)
+        case PutNetwork() | PutSecret() | PutConfig():
+            key = (ROW_OF_PUT[type(change)].kind.value, change.record.spec.name)
+            yield change.record.spec.labels.get(NAMESPACE_LABEL, ""), key
+            if old := live(view, key):
+                yield old.stack, key
+        case Delete(kind=kind) if kind in KINDS and (old := by_id(view, kind, change.id)):
+            yield old.stack, (kind.value, old.spec.name)
+
+
+def _revision(
+    view: View, stack: str, now: Timestamp, author: Author, *, is_removal: bool
+) -> tuple[list[Change], StackRevision]:
+    """The changes that precede a write, and the revision that the write belongs to."""
+    action = REMOVE if is_removal else "deploy" if author.deployment else "change"
+    for last in revisions(view, stack)[-1:]:
+        is_open = bool(last.deployment) or now - last.changed_at < WINDOW
+        if is_open and last.principals and last.deployment == author.deployment:
+            principals = tuple(dict.fromkeys((*last.principals, author.principal)))[:_PRINCIPALS]
+            # With --prune, a deployment starts with removals.
+            action = action if last.action == REMOVE else last.action
+            return [], replace(last, changed_at=now, principals=principals, action=action)
+    return _start_revision(view, stack, now, author._replace(action=author.action or action))
+
+
+def _start_revision(
+    view: View, stack: str, now: Timestamp, author: Author
+) -> tuple[list[Change], StackRevision]:
+    """The changes that close the newest revision and drop old ones, and the next revision."""
+    changes = catch_up(view, stack)
+    if changes:
+        view = forked(view, changes, now)
+    kept = revisions(view, stack)
+    atomic = None
+    if author.atomic:
+        # One that replaces an unfinished atomic deployment takes that back too.
+        before = open_deployment(view, stack)
+        to = before.atomic.to if before and before.atomic else kept[-1].number if kept else 0
+        atomic = Atomic(
+            state=author.atomic, to=to, deadline=author.timeout and now + author.timeout
+        )
+    if kept:
+        changes += [_closed(view, kept[-1]), *_pruned(view, kept)]
+    return changes, StackRevision(
+        stack=stack,
+        number=kept[-1].number + 1 if kept else 1,
+        created_at=now,
+        changed_at=now,
+        principals=(author.principal,),
+        deployment=author.deployment,
+        action=author.action,
+        files=author.files,
+        retired_networks=author.retired_networks,
+        message=author.message,
+        atomic=atomic,
+    )
+
+
+def _closed(view: View, revision: StackRevision) -> Change:
+    return PutStackRevision(record=replace(revision, outcome=outcome(view, revision)))
+
+
+def _versions(revision: StackRevision, ids: Mapping[Key, str]) -> list[Change]:
+    return [_version(revision.stack, revision.number, key, ids[key]) for key in ids]
+
+
+def _version(stack: str, number: int, key: Key, object_id: str) -> Change:
+    version = StackObject(stack=stack, number=number, kind=key[0], name=key[1], object_id=object_id)
+    return PutStackObject(record=version)
+
+
+def catch_up(view: View, stack: str) -> list[Change]:
+    """The changes after which the newest revision equals the stack as it is now."""
+    kept = revisions(view, stack)
+    if not kept:
+        return _adopted(view, stack)
+    last, changed_at = kept[-1], kept[-1].changed_at
+    changes: list[Change] = []
+    undone: dict[Key, str] = {}
+    for key, one in content_at(view, stack, last.number).items():
+        service = view.service(one.object_id)
+        if service is None or one.service is None:
+            continue
+        if view.stored_spec(service.id, service.spec_version) == one.service:
+            continue
+        spec = view.spec(service)
+        if spec == one.service.spec:  # a node has reported the image's digest, for example
+            changes.append(_version(stack, one.number, key, service.id))
+        elif service.spec_version > one.service.version and _bare(spec) == _bare(one.service.spec):
+            changes.append(_version(stack, last.number, key, service.id))
+        else:
+            undone[key] = service.id
+            changed_at = max(changed_at, service.meta.updated_at)
+    if not undone:
+        return changes
+    revision = _by_leader(stack, last.number + 1, changed_at, AUTOMATIC_ROLLBACK)
+    return [
+        *changes,
+        _closed(view, last),
+        PutStackRevision(record=revision),
+        *_versions(revision, undone),
+    ]
+
+
+def _bare(spec: ServiceSpec) -> ServiceSpec:
+    """The spec without its replica count and the ids of its secrets and configs."""
+    return with_ids(replace(spec, mode=ServiceMode()), dict.fromkeys(payload_ids(spec), ""))
+
+
+def _adopted(view: View, stack: str) -> list[Change]:
+    """The first revision of a stack that was deployed before the cluster kept revisions."""
+    ids = {key: one.id for key, one in members(view, stack).items()}
+    if not ids:
+        return []
+    times = [found.meta.updated_at for i in ids.values() if (found := view.service(i))]
+    revision = _by_leader(stack, 1, max(times, default=view.time), "existing stack")
+    return [PutStackRevision(record=revision), *_versions(revision, ids)]
+
+
+def _by_leader(stack: str, number: int, at: Timestamp, action: str) -> StackRevision:
+    return StackRevision(stack=stack, number=number, created_at=at, changed_at=at, action=action)
+
+
+def _pruned(view: View, kept: Sequence[StackRevision]) -> list[Change]:
+    """Make room for one more revision, and delete the versions that only dropped ones needed."""
+    if len(kept) < KEPT:
+        return []
+    oldest = kept[1 - KEPT]
+    versions = view.stack_objects(oldest.stack).values()
+    inherited = content_at(view, oldest.stack, oldest.number)
+    old = [
+        v for v in versions if v.number < oldest.number and inherited.get((v.kind, v.name)) is not v
+    ]
+    superseded = [one for one in old if one.config and (one.kind, one.name) in inherited]
+    if superseded:
+        # After `service rollback`, a service uses an older config than its stack has.
+        used = {i for one in versions if one.service for i in payload_ids(one.service.spec)}
+        spared = {one.object_id: one for one in superseded if one.object_id in used}
+        old = [one for one in old if spared.get(one.object_id) is not one]
+    return [
+        *(Delete(kind=Kind.STACK, id=one.id) for one in kept[: 1 - KEPT]),
+        *(Delete(kind=Kind.STACK_OBJECT, id=one.id) for one in old),
+    ]
+
+
+def purged(view: View, stack: str) -> list[Change]:
+    """The deletion of all revisions of a stack."""
+    return [
+        *(Delete(kind=Kind.STACK_OBJECT, id=identity) for identity in view.stack_objects(stack)),
+        *(Delete(kind=Kind.STACK, id=one.id) for one in revisions(view, stack)),
+    ]

@@ -1,0 +1,178 @@
+"""Samples this node's usage, and collects that of all nodes for a manager."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import TypeVar
+
+import msgspec
+
+from swarmd.agent.presence import LocalContainer
+from swarmd.errors import EngineError, SwarmError, UnavailableError
+from swarmd.ingress.virtual_ips.counters import ContainerCounts
+from swarmd.model.ids import NodeID, ServiceID
+from swarmd.model.node import Node, NodeState
+from swarmd.model.usage import Current, Series
+from swarmd.peers import methods
+from swarmd.peers.identity import Identity
+from swarmd.peers.pool import Links
+from swarmd.ports import DiskSpace, Peer, Seconds
+from swarmd.ports.bundle import Ports
+from swarmd.store.view import View
+from swarmd.usage.recorder import Recorder, Sample, TaskReading
+from swarmd.wire.packed import pack, unpack
+
+T = TypeVar("T")
+
+SAMPLE_S: Seconds = 5.0
+#: The longest wait for one node, and for all of them.
+ANSWER_S: Seconds = 2.0
+COLLECT_S: Seconds = 15.0
+_AT_ONCE = 32
+_DISK_S: Seconds = 30.0
+
+
+class Sampler:
+    """The loop that feeds this node's `Recorder`."""
+
+    def __init__(
+        self,
+        ports: Ports,
+        connections: Callable[[], Awaitable[Mapping[ServiceID, int]]],
+        counts: ContainerCounts,
+    ) -> None:
+        self._ports, self._connections, self._counts = ports, connections, counts
+        self.recorder = Recorder()
+        self._running: Sequence[LocalContainer] = ()
+        self._disk = DiskSpace()
+
+    def on_local(self, containers: Sequence[LocalContainer]) -> None:
+        """Take the full list of task containers on this node."""
+        self._running = [container for container in containers if container.pid]
+
+    async def run(self) -> None:
+        """Sample until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._watch_disk())
+            while True:
+                await self.sample()
+                await asyncio.sleep(SAMPLE_S)
+
+    async def sample(self) -> None:
+        """Read and record all counters once."""
+        connections: Mapping[ServiceID, int] = {}
+        vip_connections: Mapping[ServiceID, int] = {}
+        packets: Mapping[ServiceID, int] = {}
+        # The mesh reports its own troubles with nftables.
+        with contextlib.suppress(OSError):
+            connections = await self._connections()
+            vip_connections = await self._counts.connections()
+            packets = await self._counts.packets()
+        meters = self._ports.meters
+        readings = meters.containers({one.container_id: one.pid for one in self._running})
+        tasks = {
+            one.task.id: TaskReading(
+                service_id=one.task.service_id,
+                service_name=one.spec.name,
+                name=one.task.short_name(one.spec.name),
+                reading=readings[one.container_id],
+            )
+            for one in self._running
+            if one.container_id in readings
+        }
+        at, host = self._ports.clock.monotonic(), meters.host()
+        self.recorder.record(
+            Sample(
+                at=at,
+                host=host,
+                disk=self._disk,
+                tasks=tasks,
+                connections=connections,
+                vip_connections=vip_connections,
+                packets=packets,
+            )
+        )
+
+    async def _watch_disk(self) -> None:
+        """Runs apart from the samples, which must go on while the engine or its disk hangs."""
+        path = ""
+        while True:
+            try:
+                path = path or (await self._ports.engine.info()).root_dir
+                self._disk = await self._ports.meters.disk(path)
+            except (EngineError, OSError):
+                path, self._disk = "", DiskSpace()
+            await asyncio.sleep(_DISK_S)
+
+    async def answer(self, _peer: Peer, payload: bytes) -> bytes:
+        """Answer a manager with `report`."""
+        return self.report(payload)
+
+    def report(self, service_id: bytes) -> bytes:
+        """A service's `Series`, or `Current` for an empty ID.  Raises UnavailableError."""
+        if service_id:
+            return pack(self.recorder.series(ServiceID(service_id.decode("ascii", "replace"))))
+        if self.recorder.current is None:
+            raise UnavailableError("the node has just started measuring")
+        return pack(self.recorder.current)
+
+
+class Collector:
+    """Asks all nodes for their usage.  Nodes that do not answer are left out."""
+
+    def __init__(self, identity: Callable[[], Identity], peers: Links, own: Sampler) -> None:
+        self._identity, self._peers, self._own = identity, peers, own
+        self._current: Mapping[NodeID, Current] = {}
+        self._fresh_until: Seconds = float("-inf")
+        self._collecting = asyncio.Lock()
+
+    async def current(self, view: View) -> Mapping[NodeID, Current]:
+        """The latest sample of each node.  Callers share one collection for half a period."""
+        now = asyncio.get_running_loop().time
+        async with self._collecting:
+            if now() >= self._fresh_until:
+                found: dict[NodeID, Current] = {}
+
+                def keep(node_id: NodeID, one: Current) -> None:
+                    # A faulty node could fill the cache with services that do not exist.
+                    known = {i: load for i, load in one.services.items() if view.service(i)}
+                    found[node_id] = msgspec.structs.replace(one, services=known)
+
+                await self._collect(view, b"", Current, keep)
+                self._current, self._fresh_until = found, now() + SAMPLE_S / 2
+        return self._current
+
+    async def series(self, view: View, service_id: ServiceID) -> tuple[Series, set[NodeID]]:
+        """A service's load summed over nodes, and the nodes that answered."""
+        total, answered = Series(), set()
+
+        def add(node_id: NodeID, series: Series) -> None:
+            nonlocal total
+            total = total.plus(series)
+            answered.add(node_id)
+
+        await self._collect(view, service_id.encode(), Series, add)
+        return total, answered
+
+    async def _collect(
+        self, view: View, question: bytes, type_: type[T], take: Callable[[NodeID, T], None]
+    ) -> None:
+        nodes = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
+
+        async def work() -> None:
+            for node in nodes:
+                with contextlib.suppress(SwarmError, TimeoutError):
+                    async with asyncio.timeout(ANSWER_S):
+                        take(node.id, unpack(await self._ask(node, question), type_))
+
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(COLLECT_S), asyncio.TaskGroup() as group:
+                for _ in range(_AT_ONCE):
+                    group.create_task(work())
+
+    async def _ask(self, node: Node, question: bytes) -> bytes:
+        own = self._identity()
+        if node.id == own.node_id:
+            return self._own.report(question)
+        link = await self._peers.to_node(node, own.advertise_address)
+        return await link.call(methods.USAGE, question, timeout_s=None)

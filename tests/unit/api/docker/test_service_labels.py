@@ -1,0 +1,121 @@
+"""Updates of services whose `swarmd.*` labels turn autoscaling on, or predate their meaning."""
+
+from typing import Any
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from swarmd.cli.commands.explain import told
+from swarmd.model.settings import is_autoscaled
+from swarmd.store.entry import PutCluster, PutSpec
+from tests.unit.api.fake_cluster import Api, service
+
+AUTOSCALED = {"swarmd.autoscale": "cpu=0.5", "swarmd.min": "3", "swarmd.max": "9"}
+
+
+async def update(api: Api, replicas: int, labels: dict[str, str]) -> Any:
+    body, query = service(replicas=replicas, Labels=labels), {"version": api.cluster.view().index}
+    answer = await api.ask("service_update", id="web", body=body, query=query)
+    assert isinstance(answer.body, bytes)
+    return msgspec.json.decode(answer.body)
+
+
+async def test_scaling_is_warned_about_before_the_first_decision(api: Api) -> None:
+    await api.create(service())
+    assert await update(api, 1, AUTOSCALED) == {"Warnings": None}
+    assert await update(api, 3, AUTOSCALED) == {"Warnings": None}
+    for replicas in (1, 5):
+        assert "is ignored" in (await update(api, replicas, AUTOSCALED))["Warnings"][0]
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["autoscale", "sticky", "rebalance", "strategy", "depends-on", "gpus", "timetable", "prefer"],
+)
+async def test_a_label_that_an_older_version_accepted_blocks_no_update(api: Api, name: str) -> None:
+    labels = {f"swarmd.{name}": "of course"}
+    web = await api.create(service())
+    assert "message" in await update(api, 5, labels)
+    (stored,) = api.cluster.view().specs_of(web).values()
+    await api.cluster.commit(
+        PutSpec(record=replace(stored, spec=replace(stored.spec, labels=labels)))
+    )
+    assert not is_autoscaled(labels)  # or the CLI would refuse to scale
+    assert await update(api, 5, labels) == {"Warnings": None}
+    assert "message" in await update(api, 5, {f"swarmd.{name}": "why not"})
+    assert "message" in await update(api, 5, {**labels, "swarmd.ordered": "true"})
+
+
+@pytest.mark.parametrize("zone", ["localtime", "Mars/Olympus"])
+@pytest.mark.parametrize(
+    ("mode", "before", "good", "bad"),
+    [
+        (
+            "Replicated",
+            {"timetable": "@daily=2", "max": "5"},
+            {"timetable": "@daily=3"},
+            {"max": "1"},
+        ),
+        ("ReplicatedJob", {"schedule": "@daily"}, {"concurrency": "replace"}, {"schedule": "x"}),
+    ],
+)
+async def test_a_stored_time_zone_that_is_now_refused_blocks_no_update(
+    api: Api,
+    zone: str,
+    mode: str,
+    before: dict[str, str],
+    good: dict[str, str],
+    bad: dict[str, str],
+) -> None:
+    def labels(changes: dict[str, str]) -> dict[str, str]:
+        return {f"swarmd.{k}": v for k, v in (before | {"time-zone": zone} | changes).items()}
+
+    async def status(changes: dict[str, str]) -> int:
+        body = service(Labels=labels(changes), Mode={mode: {}})
+        query = {"version": api.cluster.view().index}
+        return (await api.ask("service_update", id="web", body=body, query=query)).status
+
+    web = await api.create(service(Labels=labels({"time-zone": "UTC"}), Mode={mode: {}}))
+    assert await status({}) == 400
+    (stored,) = api.cluster.view().specs_of(web).values()
+    await api.cluster.commit(
+        PutSpec(record=replace(stored, spec=replace(stored.spec, labels=labels({}))))
+    )
+    changes = ({}, bad, {"time-zone": "right/UTC"}, good, {"time-zone": "Asia/Tokyo"})
+    assert [await status(one) for one in changes] == [200, 400, 400, 200, 200]
+
+
+@pytest.mark.parametrize(
+    ("labels", "template", "warning"),
+    [
+        ({"swarmd.autoscaling": "cpu=1"}, {}, "did you mean swarmd.autoscale?"),
+        ({"swarmd.max": "3"}, {}, "no effect alone"),
+        ({**AUTOSCALED, "swarmd.autoscale": "cpu=60"}, {}, "60 cores per task"),
+        ({**AUTOSCALED, "swarmd.autoscale": "memory=80"}, {}, "80 bytes per task"),
+        ({}, {"ContainerSpec": {"Image": "a", "Labels": AUTOSCALED}}, "deploy.labels"),
+        ({}, {"Placement": {"Constraints": ["node.id==a || b"]}}, "the value 'a || b'"),
+    ],
+)
+async def test_a_likely_mistake_is_accepted_with_a_warning(
+    api: Api, labels: dict[str, str], template: dict[str, Any], warning: str
+) -> None:
+    body = service(Labels=labels)
+    body["TaskTemplate"] |= template
+    (text,) = msgspec.json.decode((await api.ask("service_create", body=body)).body)["Warnings"]
+    assert warning in text
+
+
+async def test_explain_names_the_next_run(api: Api) -> None:
+    labels = {"swarmd.schedule": "0 3 * * *", "swarmd.time-zone": "Asia/Tokyo"}
+    await api.create(service(Labels=labels, Mode={"ReplicatedJob": {}}))
+    found = msgspec.json.decode((await api.ask("service_explain", id="web")).body)
+    assert any(line.endswith("03:00 JST.") for line in told(found))
+
+
+async def test_a_vip_setting_is_refused_while_a_manager_would_ignore_it(api: Api) -> None:
+    await api.create(service())
+    cluster = replace(api.cluster.view().cluster, feature_level=6)
+    await api.cluster.commit(PutCluster(record=cluster))
+    assert "port maps" in (await update(api, 1, {"swarmd.port-map": "80:8080"}))["message"]
+    assert "IPv6" in (await update(api, 1, {"swarmd.ipv6": "yes"}))["message"]

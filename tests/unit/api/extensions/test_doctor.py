@@ -1,0 +1,44 @@
+"""What the doctor adds to what nodes say: from the swarm's records."""
+
+import msgspec
+
+from swarmd.api.extensions.doctor import down
+from swarmd.dispatcher import nodes
+from swarmd.model.node import NodeState
+from swarmd.model.spec import SECOND
+from swarmd.store.entry import PutNode
+from tests.unit.api.fake_cluster import Api, manager, service, worker
+
+
+async def test_a_node_that_is_down_is_not_passed_over(api: Api) -> None:
+    for node, has_left in ((worker("n2"), False), (manager("n3"), False), (worker("n4"), True)):
+        status = msgspec.structs.replace(node.status, state=NodeState.DOWN, has_left=has_left)
+        await api.cluster.commit(PutNode(record=msgspec.structs.replace(node, status=status)))
+    texts = [finding.text for _, finding in down(api.cluster.view())]
+    assert [text.partition(":")[0] for text in texts] == ["host-n2 is down", "host-n3 is down"]
+    assert "`swarmd node rm --force n2`" in texts[0]
+    assert "`swarmd node demote n3`, then `swarmd node rm --force n3`" in texts[1]
+
+
+async def test_the_slots_that_wait_for_a_node_that_is_down_are_named(api: Api) -> None:
+    await api.cluster.commit(PutNode(record=worker("n2")))
+    await api.create(service("db", Labels={"swarmd.sticky": "yes"}))
+    await api.create(service("web"))
+    await api.cluster.settle()
+    view = api.cluster.view()
+    (slot,) = [t.slot for t in view.tasks_on("n2").values() if view.spec_of(t).name == "db"]
+    await api.cluster.commit(*nodes.down(view, "n2", "lost", api.cluster.now))
+    await api.cluster.settle()
+    api.cluster.now += 60 * SECOND
+    await api.cluster.settle()
+    ((_, finding),) = down(api.cluster.view())
+    assert finding.text.startswith(
+        f"host-n2 is down, and has the data of db.{slot}, which cannot run without it: start"
+    )
+
+
+async def test_a_node_that_never_reached_the_leader_is_not_passed_over(api: Api) -> None:
+    fresh = msgspec.structs.replace(worker("n2"), description=None)
+    await api.cluster.commit(PutNode(record=fresh))
+    ((_, finding),) = down(api.cluster.view())
+    assert finding.text.startswith("Node n2 has not reached the leader yet")

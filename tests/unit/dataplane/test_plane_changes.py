@@ -1,0 +1,244 @@
+"""A node that follows its planes change by change ends where a node ends that sees only the last."""
+
+import random
+import re
+from functools import partial
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.dataplane import filtered_plane
+from swarmd.dataplane.backend_filter import Serving
+from swarmd.dns.zone import Zones
+from swarmd.ingress.published import Taken
+from swarmd.ingress.routes import moved_work, route_work, wanted_routes
+from swarmd.ingress.virtual_ips.rules import ContainerRules
+from swarmd.linux.ruleset import changes
+from swarmd.model.dataplane import (
+    Backend,
+    Endpoint,
+    LocalTask,
+    PlaneNetwork,
+    PlanePort,
+    ServiceNetwork,
+)
+from swarmd.model.dataplane_delta import (
+    BackendPart,
+    EndpointPart,
+    NetworkPart,
+    PlaneChange,
+    PlaneMirror,
+    ServicePart,
+)
+from swarmd.model.dataplane_diff import differing
+from swarmd.sim.kernel import applied
+from tests.planes import HostTables, keeping, without
+from tests.unit.dns.test_zone import answers
+
+pytestmark = pytest.mark.parametrize("seed", range(4))
+
+NODES, SERVICES, TASKS = 4, 5, 150
+NETWORKS = ("0", "1")
+
+
+def node(number, *, is_there):
+    for net in NETWORKS:
+        own = Endpoint(addresses=(f"10.{net}.0.{number + 1}",), node_id=f"n{number}")
+        yield EndpointPart(network_id=net, node_id=own.node_id, endpoint=own if is_there else None)
+
+
+def service(number, *, is_there, kind=0):
+    """Services share aliases with one another, and with host names of tasks.
+
+    Each `kind` has other settings.  Some have the port or the virtual address of another service.
+    """
+    wakes, place = kind == 1, (number + (kind == 2)) % SERVICES
+    port = PlanePort(
+        protocol=("tcp", "udp")[place % 2], published_port=80 + place, target_port=1, wakes=wakes
+    )
+    ports = (port, replace(port, published_port=90 + number))[: (1, 2, 1, 0)[kind]]
+    for net in NETWORKS:
+        shown = ServiceNetwork(
+            network_id=net,
+            aliases=(f"s{number}", f"name{(number + kind) % 3}"),
+            virtual_ips=(f"10.{net}.2.{place}",)[: number % 4],
+            is_counted=kind in (1, 3),
+            wakes=wakes,
+            port_map=(("udp", 53, 5353),) if kind == 3 else (),
+        )
+        names = {
+            "id": f"s{number}",
+            "name": f"shop_s{number}",
+            "stack": "" if kind == 3 else "shop",
+        }
+        yield ServicePart(**names, network_id=net, ports=ports, part=shown if is_there else None)
+
+
+def tasks_of(number, *, is_there):
+    for one in range(number, TASKS, SERVICES):
+        yield from task(one, is_there=is_there)
+
+
+def task(number, *, is_there):
+    for net in NETWORKS:
+        where = {"network_id": net, "task_id": f"t{number}"}
+        facts = {
+            "addresses": (f"10.{net}.1.{number}",),
+            "node_id": f"n{number % NODES}",
+            "task_id": f"t{number}",
+        }
+        yield EndpointPart(**where, endpoint=Endpoint(**facts, stack="shop") if is_there else None)
+        # Some have only their own names, some share one with a single other task, and
+        # some are named like its address.
+        names = f"name{number % 7}", f"pair{number // 8}", f"t{number}.own", f"10.1.1.{number - 1}"
+        shared = names[number % 4]
+        backend = Backend(**facts, names=(f"t{number}", shared)) if is_there else None
+        yield BackendPart(**where, service_id=f"s{number % SERVICES}", backend=backend)
+
+
+def planes(draw):
+    mirror = PlaneMirror()
+    first = PlaneNetwork(
+        id="0", name="in", vni=1, subnets=("10.0.0.0/16",), endpoints=(), is_ingress=True
+    )
+    second = replace(first, id="1", name="shop", vni=2, subnets=("10.1.0.0/16",), is_ingress=False)
+    kinds = [(node, NODES), (service, SERVICES), (task, TASKS)]
+    parts = [NetworkPart(id=one.id, network=one) for one in (first, second)]
+    parts += (p for make, count in kinds for n in range(count) for p in make(n, is_there=True))
+    yield mirror.take(PlaneChange(parts=tuple(parts), is_complete=True, node_id="n0"))
+    for _ in range(80):
+        parts, other = [], partial(service, kind=draw.randrange(4))
+        choices = [*kinds, (other, SERVICES), (tasks_of, SERVICES)]
+        for make, count in draw.choices(choices, (1, 1, 12, 2, 1), k=draw.choice((1, 1, 3, 60))):
+            parts += make(draw.randrange(count), is_there=draw.random() < 0.6)
+        if draw.random() < 0.1:
+            parts.append(NetworkPart(id="1", network=replace(second, name=draw.choice("ab"))))
+        yield mirror.take(PlaneChange(parts=tuple(parts)))
+
+
+def test_records_that_came_and_went_are_found_wherever_they_are(seed):
+    draw, records = random.Random(seed), [object() for _ in range(500)]
+    for share in (0, 0.1, 0.9, 0.999):
+        old, new = (tuple(one for one in records if draw.random() < p) for p in (0.99, share))
+        gone, come = differing(old, new)
+        assert (set(gone), set(come)) == (set(old) - set(new), set(new) - set(old))
+
+
+def test_names_are_the_same(seed):
+    titles = [f"{start}{n}" for start in ("s", "shop_s", "name", "pair") for n in range(7)]
+    names = [*titles, *(f"tasks.{title}" for title in titles), *(f"10.1.2.{n}" for n in range(7))]
+    names += (form.format(n) for form in ("t{}", "10.1.1.{}") for n in range(0, TASKS, 3))
+    zones, known = Zones(), set()
+    for plane in planes(random.Random(seed)):
+        zone, anew = zones.of(plane), Zones().of(plane)
+        found = answers(zone, names)
+        assert (zone.askers, found) == (anew.askers, answers(anew, names))
+        known.update(one.answer.addresses for one, _ in found)
+    assert len(known) > 100
+
+
+def meaning(ruleset):
+    """Its lines without what depends on history: which backends have slots, and which comes first."""
+    lines = set()
+    for line in ruleset.splitlines():
+        if slot := re.fullmatch(r"add element (.+) slots_(\w+)_\d+ \d+ : (\S+)", line):
+            lines.add(slot.groups())
+        elif listed := re.fullmatch(r"add rule (\S+ \S+) (\w+) .*numgen .*\{(.+)\}", line):
+            lines.update((*listed.group(1, 2), one) for one in re.findall(r": (10[\d.]+)", line))
+        elif fixed := re.fullmatch(r"add rule (\S+ \S+) (\w+) .*dnat to (10[\d.]+).*", line):
+            lines.update((fixed.groups(), line.replace(fixed[3], "a backend")))
+        elif "slots_" not in line:
+            lines.add(line)
+    return lines
+
+
+def taken(plane):
+    """Other programs have some ports now and then."""
+    count = len(plane.ingress.endpoints)
+    return Taken(frozenset({("tcp", 80 + count % 7)}), frozenset({("udp", 80 + count % 3)}))
+
+
+def has_clash(plane):
+    ports = [port.published_port for one in plane.services for port in one.ports]
+    vips = [vip for one in plane.services for part in one.networks for vip in part.virtual_ips]
+    return len({*ports, *vips}) < len(ports) + len(vips)
+
+
+def in_host():
+    tables = HostTables()
+    return lambda plane: [*tables.of(plane, taken(plane)), tables.ipv6(plane, taken(plane))]
+
+
+def in_container():
+    task = LocalTask(
+        task_id="t0",
+        service_id="s0",
+        container_id="c",
+        pid=8,
+        addresses={net: (f"10.{net}.1.0",) for net in NETWORKS},
+    )
+    rules = None
+
+    def of(plane):
+        nonlocal rules
+        rules = ContainerRules(plane, rules)
+        return [rules.of(task).rules]
+
+    return of
+
+
+@pytest.mark.parametrize("place", [in_host, in_container])
+def test_the_kernel_has_the_same_rules(seed, place):
+    follow, before, kernel = place(), (None,) * 3, ""
+    for plane in planes(random.Random(seed)):
+        tables = follow(plane)
+        before, kernel = tables, applied(kernel, "".join(map(changes, before, tables)))
+        anew = applied("", "".join(changes(None, table) for table in place()(plane)))
+        # Of two services with one port or address, either may get it.
+        assert meaning(kernel) == meaning(anew) or has_clash(plane)
+
+
+def test_the_same_routes_are_added_and_deleted(seed):
+    before, *later = planes(random.Random(seed))
+    for plane in later:
+        assert moved_work(before, plane) == route_work(plane, wanted_routes(before))
+        before = plane
+
+
+@pytest.mark.parametrize("search_cost", [1, 50])
+def test_the_same_tasks_serve(seed, search_cost, monkeypatch):
+    monkeypatch.setattr(filtered_plane, "_SEARCH_COST", search_cost)
+    draw, serving = random.Random(seed), Serving("n0")
+    here, dead, withdrawn, unreached = set(), set(), set(), set()
+    serving.serve(here)
+
+    def is_gone(backend):
+        if backend.node_id == "n0":
+            return backend.task_id not in here
+        return backend.node_id in dead or backend.task_id in withdrawn
+
+    def expected(plane):
+        def reached(part):
+            return tuple(b for b in part.backends if b.node_id not in unreached) or part.backends
+
+        return keeping(without(plane, is_gone), reached)
+
+    for plane in planes(draw):
+        serving.take(plane)
+        withdrawn &= {endpoint.task_id for endpoint in plane.ingress.endpoints}
+        assert serving.plane() == expected(plane)
+        number = draw.randrange(TASKS)
+        node_id, task_id = f"n{number % NODES}", f"t{number}"
+        if node_id == "n0":
+            here ^= {task_id}
+            serving.serve(here)
+        elif draw.random() < 0.2:
+            dead ^= {node_id}
+            serving.live(node_id, is_alive=node_id not in dead)
+        elif draw.random() < 0.3:
+            unreached ^= {node_id}
+            serving.reach_all_but(frozenset(unreached))
+        else:
+            withdrawn.add(task_id)
+            serving.withdraw(node_id, [task_id])
+        assert serving.plane() == expected(plane)

@@ -1,0 +1,83 @@
+"""Nodes whose data plane is not the one that the committed state says find out."""
+
+import pytest
+
+from swarmd.dispatcher.feed.digests import PlaneDigests
+from swarmd.model.dataplane_delta import PlaneChange, PlaneMirror, form
+from swarmd.model.ids import NodeID
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.node import NodeDescription
+from swarmd.model.spec import ContainerSpec
+from tests.unit.dispatcher.cluster import Cluster, spec
+from tests.unit.dispatcher.control.test_allocate import attached, with_network
+from tests.unit.dispatcher.feed.follower import Follower, tell_digests
+from tests.unit.dispatcher.feed.test_planes import network_of, part_of, with_web
+
+N1 = NodeID("n1")
+
+
+def test_a_node_that_missed_a_change_is_told_so_and_gets_it_by_asking_again() -> None:
+    """Whoever lost it: here the log does not follow the hostname of a node."""
+    cluster = Cluster(nodes=1)
+    with_network(cluster, "a", "10.9.0.0/24")
+    named = ContainerSpec(image="busybox", hostname="on-{{.Node.Hostname}}")
+    cluster.deploy(spec(1, networks=attached("a"), container_spec=named))
+    cluster.settle()
+    follower = Follower(cluster, N1)
+    follower.next()
+    assert (tell_digests(cluster, [follower]), follower.is_wrong) == ([1], False)
+    cluster.change_node("n1", description=NodeDescription(hostname="moved"))
+    follower.next()
+    assert (tell_digests(cluster, [follower]), follower.is_wrong) == ([1], True)
+    again = Follower(cluster, N1, follower.log)
+    again.next()
+    assert again.plane is not None
+    assert "on-moved" in part_of(again.plane).backends[0].names
+    assert (tell_digests(cluster, [again]), again.is_wrong) == ([1], False)
+
+
+@pytest.mark.parametrize(("change", "stack"), [("removed", "shop"), ("relabelled", "other")])
+def test_a_change_of_a_stacks_service_needs_no_repair(change: str, stack: str) -> None:
+    """Each endpoint names its task's stack, also while the task stops."""
+    cluster = Cluster(nodes=1)
+    with_network(cluster, "a", "10.9.0.0/24")
+    cluster.deploy(spec(1, networks=attached("a"), labels={NAMESPACE_LABEL: "shop"}))
+    cluster.settle()
+    follower = Follower(cluster, N1)
+    follower.next()
+    if change == "removed":
+        cluster.remove("web")
+    else:
+        cluster.deploy(spec(1, networks=attached("a"), labels={NAMESPACE_LABEL: stack}))
+    plane = follower.next()
+    assert (tell_digests(cluster, [follower]), follower.is_wrong) == ([1], False)
+    assert plane is not None
+    assert [one.stack for one in network_of(plane).endpoints if one.task_id] == [stack]
+
+
+def test_a_digest_is_of_the_plane_that_was_marked_whatever_comes_meanwhile(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("swarmd.dispatcher.feed.digests.PORTION_PARTS", 5)
+    cluster = with_web(nodes=2, replicas=6)
+    follower = Follower(cluster, N1)
+    follower.next()
+    digests = PlaneDigests(follower.log)
+    with digests.told_to(follower.feed):
+        for number, _ in enumerate(digests.tell(cluster.tables.view())):
+            cluster.deploy(spec(7 + number, networks=attached("a")))
+            cluster.settle()
+            follower.next()
+        assert number > 1
+        follower.next()
+    assert (follower.digests, follower.is_wrong) == (1, False)
+
+
+def test_digests_of_parts_that_a_node_knows_otherwise_are_not_compared() -> None:
+    """A manager of another version."""
+    mirror = PlaneMirror()
+    mirror.take(PlaneChange(is_complete=True))
+    mirror.take(PlaneChange(digest=5, form=form() + 1))
+    assert mirror.is_right
+    mirror.take(PlaneChange(digest=5, form=form()))
+    assert mirror.is_right is False

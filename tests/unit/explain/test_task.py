@@ -1,0 +1,119 @@
+"""A user asks why a task is on its node, and what happened in its slot."""
+
+import msgspec
+import pytest
+
+from swarmd.cli.commands.explain import task_lines
+from swarmd.errors import NotFoundError
+from swarmd.explain.task import explain_task
+from swarmd.model.features import CHOICES_LEVEL
+from swarmd.model.spec import SECOND, Placement
+from swarmd.model.task import TaskState
+from swarmd.store.entry import PutCluster
+from swarmd.store.find import find_named_task
+from tests.unit.dispatcher.cluster import Cluster, constraints, no_delay, spec
+
+
+def task(cluster, name="web.1"):
+    return find_named_task(cluster.tables.view(), name)
+
+
+def explained(cluster, name="web.1"):
+    return explain_task(cluster.tables.view(), task(cluster, name))
+
+
+def test_the_reason_is_that_of_the_moment_of_the_choice():
+    cluster = Cluster(nodes=2)
+    cluster.deploy(spec(3))
+    cluster.deploy(spec(1, name="db"))
+    cluster.add_node("n3")
+    assert [explained(cluster, name).placement[1] for name in ("web.1", "web.2", "db.1")] == [
+        "It was as good as host-n2, and joined the swarm earlier.",
+        "It had fewer tasks of this service than host-n1, the next best: 0 against 1.",
+        "It had fewer tasks in all than host-n1, the next best: 1 against 2.",
+    ]
+    assert explained(cluster).placement[0] == "2 nodes could run the task."
+
+
+def test_a_node_on_which_the_service_keeps_failing_is_named():
+    cluster = Cluster(nodes=2)
+    cluster.deploy(spec(1, restart_policy=no_delay()))
+    for _ in range(4):
+        cluster.set_status(task(cluster), TaskState.FAILED)
+        cluster.think()
+    assert "had just failed 4 times on host-n1" in explained(cluster).placement[1]
+
+
+def test_constraints_and_preferences_are_named():
+    cluster = Cluster(nodes=2)
+    zones = [{"Spread": {"SpreadDescriptor": "node.labels.zone"}}]
+    placement = msgspec.convert({"Constraints": ["node.id==n2"], "Preferences": zones}, Placement)
+    cluster.deploy(spec(1, placement=placement))
+    assert explained(cluster).placement == (
+        "It met the constraints node.id==n2.",
+        "Tasks are spread over node.labels.zone, and this node's group needed one more.",
+        "No other node of that group could run the task.",
+    )
+
+
+def test_a_global_task_is_called_by_its_node():
+    cluster = Cluster()
+    cluster.deploy(spec(None))
+    assert explained(cluster, "web.n2").placement == (
+        "A global service has a task on each eligible node.",
+    )
+
+
+def test_a_pending_task_has_each_node_s_refusal_and_a_remedy():
+    cluster = Cluster()
+    cluster.deploy(spec(1, placement=constraints("node.labels.disk==ssd")))
+    found = explained(cluster)
+    assert (found.placement, len(found.nodes)) == ((), 3)
+    assert "--label-add disk=ssd" in found.remedy
+
+
+def test_no_choice_is_stored_while_an_older_manager_would_drop_it():
+    cluster = Cluster()
+    older = msgspec.structs.replace(cluster.tables.cluster, feature_level=CHOICES_LEVEL - 1)
+    cluster.commit(PutCluster(record=older))
+    cluster.deploy(spec(1))
+    assert task(cluster).choice is None
+    assert "not recorded" in explained(cluster).placement[0]
+
+
+def test_the_history_of_a_slot_is_printed_in_order():
+    cluster = Cluster(nodes=2)
+    cluster.deploy(spec(1, restart_policy=no_delay()))
+    first = task(cluster)
+    cluster.set_status(first, TaskState.RUNNING)
+    cluster.now += 120 * SECOND
+    cluster.set_status(first, TaskState.FAILED, err="non-zero exit (1)")
+    cluster.think()
+    cluster.set_status(task(cluster), TaskState.RUNNING)
+    cluster.down("n1")
+    old, new = first.id[:12], task(cluster).id[:12]
+    found = msgspec.to_builtins(explained(cluster))
+    assert list(task_lines(found, cluster.now / SECOND + 5.5)) == [
+        f"web.1 ({new}): running on host-n1.",
+        "",
+        "Why this node:",
+        "  2 nodes could run the task.",
+        "  It was as good as host-n2, and joined the swarm earlier.",
+        "",
+        "History of its slot:",
+        f"  2 minutes ago  {old}  created",
+        f"  2 minutes ago  {old}  started on host-n1",
+        f"  5 seconds ago  {old}  failed on host-n1: non-zero exit (1)",
+        f"  5 seconds ago  {new}  created",
+        f"  5 seconds ago  {new}  started on host-n1",
+        f"  5 seconds ago  {new}  its node host-n1 went down",
+    ]
+    assert task(cluster, old).id == task(cluster, f"web.1.{first.id}").id == first.id
+
+
+@pytest.mark.parametrize("name", ["web.2", "web.1.-", "db.1", "."])
+def test_a_task_that_does_not_exist_is_not_found(name):
+    cluster = Cluster()
+    cluster.deploy(spec(1))
+    with pytest.raises(NotFoundError):
+        task(cluster, name)

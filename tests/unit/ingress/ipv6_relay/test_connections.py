@@ -1,0 +1,170 @@
+"""What the relay carries between a client of IPv6 and a server of IPv4, over real sockets."""
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+
+from swarmd.ingress.ipv6_relay import connections
+from swarmd.ingress.marks import relay_address, relayed_port
+from tests.beside import beside
+
+MANY = b"x" * 3_000_000
+#: A busy machine may take a hundred times as long as an idle one.
+LONGEST_S = 60.0
+
+
+def test_the_address_at_which_a_client_arrives_says_which_port_it_asked_for() -> None:
+    assert relay_address(8080) == "fd73:7761:7236::1f90"
+    assert [relayed_port(relay_address(port)) for port in (1, 65535)] == [1, 65535]
+    assert relayed_port("::1") == 0
+
+
+class Far(asyncio.Transport):
+    """Keeps what it is told."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.told: list[object] = []
+
+    def write(self, data: object) -> None:
+        self.told.append(data)
+
+    def write_eof(self) -> None:
+        self.told.append("eof")
+
+    def pause_reading(self) -> None:
+        self.told.append("pause")
+
+    def resume_reading(self) -> None:
+        self.told.append("resume")
+
+
+def test_what_a_server_says_before_its_client_is_there_is_kept() -> None:
+    """A busy machine reads the greeting of a mail server first."""
+    with socket.socket() as own:
+        first, second = connections._Side(own, set()), connections._Side(own, set())
+        first.other, second.other = second, first
+        server, client = Far(), Far()
+        first.connection_made(server)
+        first.data_received(b"220 ready")
+        assert first.eof_received()
+        second.connection_made(client)
+    assert client.told == [b"220 ready", "eof"]
+    assert server.told == ["pause", "resume"]
+
+
+@pytest.fixture
+def server(monkeypatch: pytest.MonkeyPatch) -> socket.socket:
+    """Asked by the relay, whatever its clients ask for."""
+    made = socket.create_server(("127.0.0.1", 0))
+    made.settimeout(LONGEST_S)
+    port = made.getsockname()[1]
+    monkeypatch.setattr(connections, "RELAY_ENTRY", "127.0.0.1")
+    monkeypatch.setattr(connections, "relayed_port", lambda _address: port)
+    return made
+
+
+@asynccontextmanager
+async def connected() -> AsyncIterator[tuple[socket.socket, connections.Streams]]:
+    """A client at a relay; in the end the relay has none left."""
+    listening = socket.create_server(("::1", 0), family=socket.AF_INET6)
+    async with asyncio.timeout(LONGEST_S), asyncio.TaskGroup() as group:
+        streams = connections.Streams(listening, group)
+        with socket.create_connection(listening.getsockname()[:2], LONGEST_S) as client:
+            yield client, streams
+        for _ in range(6000):
+            if not streams.are_there:
+                break
+            await asyncio.sleep(0.01)
+        assert not streams.are_there
+        streams.stop()
+
+
+async def test_both_may_say_all_and_listen_on(
+    server: socket.socket, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Whoever ends its part first, as a client does that sends a file and waits for the word."""
+    with server:
+        async with connected() as (client, _):
+
+            def answer() -> None:
+                connection, _ = server.accept()
+                with connection:
+                    connection.sendall(b"220 ready\n")
+                    count = 0
+                    while data := connection.recv(65536):
+                        count += len(data)
+                    connection.sendall(f"got {count}\n".encode() + MANY)
+
+            def ask() -> bytes:
+                assert client.recv(99) == b"220 ready\n"
+                client.sendall(MANY)
+                client.shutdown(socket.SHUT_WR)
+                return client.makefile("rb").read()
+
+            async with beside(asyncio.to_thread(answer)):
+                assert await asyncio.to_thread(ask) == f"got {len(MANY)}\n".encode() + MANY
+        assert [r.getMessage() for r in caplog.records if r.levelname != "DEBUG"] == []
+
+
+async def test_a_connection_that_breaks_does_not_look_ended(server: socket.socket) -> None:
+    """Half of an answer would be taken for the whole."""
+    with server:
+        async with connected() as (client, _):
+
+            def answer() -> None:
+                connection, _ = server.accept()
+                connection.sendall(b"half")
+                assert connection.recv(99)
+                connections._break(connection)
+                connection.close()
+
+            def ask() -> bytes:
+                assert client.recv(99) == b"half"
+                client.sendall(b"go on")
+                return client.recv(99)
+
+            async with beside(asyncio.to_thread(answer)):
+                with pytest.raises(ConnectionResetError):
+                    await asyncio.to_thread(ask)
+
+
+async def test_a_client_is_refused_when_nobody_listens(server: socket.socket) -> None:
+    server.close()
+    async with connected() as (client, _):
+        with pytest.raises(ConnectionResetError):
+            await asyncio.to_thread(client.recv, 99)
+
+
+async def test_answers_to_datagrams_come_from_where_they_were_asked(
+    server: socket.socket, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    arriving = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
+    arriving.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
+    arriving.bind(("::", 0))
+    with server, arriving, socket.socket(type=socket.SOCK_DGRAM) as echo:
+        echo.bind(server.getsockname())
+        echo.settimeout(LONGEST_S)
+        datagrams = connections.Datagrams(arriving)
+        with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as client:
+            client.settimeout(LONGEST_S)
+            # One that is connected takes answers from there alone.
+            client.connect(("::1", arriving.getsockname()[1]))
+            sources = set()
+            for number in range(3):
+                question = f"question {number}".encode()
+                client.send(question)
+                asked, source = await asyncio.to_thread(echo.recvfrom, 99)
+                sources.add(source)
+                echo.sendto(asked.upper(), source)
+                assert await asyncio.to_thread(client.recv, 99) == question.upper()
+            assert len(sources) == 1, "a client keeps its socket, and so its backend"
+        datagrams.forget_silent()
+        assert datagrams.are_there
+        monkeypatch.setattr(connections, "_SILENT_S", -1.0)
+        datagrams.forget_silent()
+        assert not datagrams.are_there
+        datagrams.stop()

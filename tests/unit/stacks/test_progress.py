@@ -1,0 +1,120 @@
+"""Whether a service's release is on its way, has arrived, or will never arrive."""
+
+import pytest
+
+from swarmd.model.settings import PROGRESS_DEADLINE, SCHEDULE
+from swarmd.model.spec import GlobalJob, RestartCondition, ServiceMode, ServiceSpec
+from swarmd.model.task import TaskState
+from swarmd.stacks.progress import Progress, State, judged
+from tests.unit.dispatcher.cluster import constraints, no_delay
+from tests.unit.dispatcher.scene import ROLLBACK, Scene, migration, release
+
+EVERYWHERE = ServiceMode(global_job=GlobalJob())
+NOWHERE = constraints("node.id==nowhere")
+
+
+def progress(scene: Scene, name: str = "web") -> Progress:
+    return judged(scene.tables, [scene.service(name)], scene.now)[0]
+
+
+def job(image: str, **parts: object) -> ServiceSpec:
+    return migration(image, "job", name="web", **parts)
+
+
+@pytest.mark.parametrize(
+    ("wanted", "text"),
+    [
+        (release("v1"), "3/3 running v1"),
+        (release("registry.example:5000/team/app:4", None), "3/3 running app:4"),
+        (release("v1", 0), "no task to run; its first task will be watched"),
+        (release("v1", None, placement=NOWHERE), "no task to run; its first task will be watched"),
+        (job("done"), "completed in 1 s"),
+        (job("done", mode=EVERYWHERE), "completed in 1 s"),
+        (job("bad", labels={SCHEDULE: "@yearly"}), "scheduled"),
+        (
+            release("done", restart_policy=no_delay(condition=RestartCondition.NONE)),
+            "completed in 1 s",
+        ),
+    ],
+)
+def test_a_service_is_done_when_it_runs_or_has_done_its_work(
+    wanted: ServiceSpec, text: str
+) -> None:
+    found = progress(Scene(wanted))
+    assert (found.state, found.text) == (State.DONE, text)
+
+
+def test_a_new_service_is_verified_before_it_is_done() -> None:
+    scene = Scene()
+    scene.ship(release("v1"))
+    scene.pass_time(4)
+    assert progress(scene).text == "verifying, 3/3 running"
+    scene.kill(scene.running()[0], err="task: non-zero exit (137): out of memory")
+    assert progress(scene).text == "starting, 2/3 running; a task exited with 137 (out of memory)"
+
+
+@pytest.mark.parametrize(
+    ("wanted", "cause"),
+    [
+        (release("bad"), "its task exited with 1, again and again"),
+        (release("bad", None), "its task exited with 1, again and again"),
+        (release("done"), "its task exited with 0, again and again"),
+        (job("bad", attempts=0), "its task exited with 1, again and again"),
+        (job("bad", attempts=0, mode=EVERYWHERE), "its task exited with 1, again and again"),
+        (release("v1", placement=NOWHERE), "no suitable node (scheduling constraints not"),
+        (release("v1", after="other"), "waiting for other to be created"),
+    ],
+)
+def test_what_could_be_retried_for_ever_has_failed_after_a_minute(
+    wanted: ServiceSpec, cause: str
+) -> None:
+    scene = Scene(wanted, release("v1", name="next", after="web:healthy"))
+    assert {progress(scene, name).state for name in ("web", "next")} == {State.WORKING}
+    scene.pass_time(33)
+    assert (progress(scene).state, progress(scene).cause[: len(cause)]) == (State.FAILED, cause)
+    assert progress(scene, "next").cause == "web failed"
+
+
+def test_a_progress_deadline_replaces_that_minute() -> None:
+    scene = Scene(release("bad", 1, labels={PROGRESS_DEADLINE: "2m"}))
+    scene.pass_time(80)
+    assert progress(scene).state is State.WORKING
+    scene.pass_time(15)
+    assert progress(scene).state is State.FAILED
+
+
+@pytest.mark.parametrize("first", [migration("long", "job"), release("slow", name="migrate")])
+def test_nothing_has_failed_while_what_it_waits_for_is_at_work(first: ServiceSpec) -> None:
+    condition = "completed" if first.runs_to_completion else "healthy"
+    scene = Scene(first, release("v1", after=f"migrate:{condition}"))
+    scene.pass_time(86_400)
+    assert progress(scene).state is State.WORKING
+    scene.set_status(
+        scene.tasks("migrate")[0],
+        TaskState.COMPLETE if first.runs_to_completion else TaskState.RUNNING,
+    )
+    assert progress(scene).state is State.WORKING, "nor before the leader has reacted"
+
+
+def test_a_rollback_that_fails_too_ends_the_release_with_both_causes() -> None:
+    scene = Scene(release("v1", 1))
+    scene.ship(release("slow", 1, action=ROLLBACK))
+    scene.settle()
+    scene.kill(scene.tasks()[0], err="task: non-zero exit (3)")
+    assert (progress(scene).state, progress(scene).text) == (
+        State.RECOVERING,
+        "rolling back to v1",
+    )
+    scene.pass_time(2)
+    scene.kill(scene.running()[0], err="task: non-zero exit (4)")
+    assert (progress(scene).state, progress(scene).cause) == (
+        State.FAILED,
+        "its new task exited with 3; in the rollback, its new task exited with 4",
+    )
+
+
+def test_a_service_that_lost_a_task_and_never_restarts_it_has_failed() -> None:
+    scene = Scene(release("v1", restart_policy=no_delay(condition=RestartCondition.NONE)))
+    scene.down("n1")
+    scene.pass_time(61)
+    assert progress(scene).cause == "its restart policy replaces no task"
