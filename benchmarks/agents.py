@@ -34,7 +34,7 @@ from swarmd.net.streams import TLSNetwork
 from swarmd.peers import methods
 from swarmd.peers.dispatcher_client import RpcDispatcher
 from swarmd.peers.identity import Identity
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Clock, Crypto, Network, Random
 from swarmd.ports.bundle import Ports
 from swarmd.store.entry import FEATURE_LEVEL
@@ -61,7 +61,7 @@ class Agent:
         self, identity: Identity, number: int, came: Callable[[str], None], ports: Ports
     ) -> None:
         self._number, self._came, self._clock = number, came, ports.clock
-        self._links = Links(ports.network, lambda: identity.credentials, lambda *_: None)
+        self._links = ConnectionPool(ports.network, lambda: identity.credentials, lambda *_: None)
         self._known: set[str] = set()
         self.has_session = asyncio.Event()
 

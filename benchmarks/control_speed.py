@@ -16,14 +16,14 @@ from tests.unit.dispatcher.cluster import Cluster, spec
 def rounds(cluster: Cluster) -> list[tuple[float, float]]:
     """Rounds until nothing is due: (control, apply) in CPU milliseconds each."""
     taken = []
-    while cluster.agenda.is_due(cluster.now):
-        docket = cluster.agenda.take(cluster.tables, cluster.now)
+    while cluster.work_queue.is_due(cluster.now):
+        dirty_set = cluster.work_queue.take(cluster.tables, cluster.now)
         began = time.process_time()
-        plan = control(cluster.tables.view(), docket, cluster.now)
+        plan = control(cluster.tables.view(), dirty_set, cluster.now)
         thought = time.process_time()
         if plan.changes:
             cluster.commit(*plan.changes)
-        cluster.agenda.planned(plan)
+        cluster.work_queue.planned(plan)
         taken.append(((thought - began) * 1e3, (time.process_time() - thought) * 1e3))
     return taken
 
@@ -62,7 +62,7 @@ def main() -> None:
     report("one task fails among 100,000", rounds(cluster))
     cluster.deploy(spec(101, name="s501"))
     report("one service scaled among 1,000", rounds(cluster))
-    cluster.agenda.everything(cluster.tables)
+    cluster.work_queue.everything(cluster.tables)
     report("taking office: everything is looked at", rounds(cluster))
     cluster.down("n7")
     report("a node dies with its 100 tasks", rounds(cluster))

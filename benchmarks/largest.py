@@ -37,13 +37,13 @@ def row(what: str, steps: Iterable[object]) -> None:
 
 def thinking(cluster: Cluster) -> Iterator[None]:
     """Rounds until nothing is due."""
-    while cluster.agenda.is_due(cluster.now):
-        docket = cluster.agenda.take(cluster.tables, cluster.now)
-        plan = control(cluster.tables.view(), docket, cluster.now)
+    while cluster.work_queue.is_due(cluster.now):
+        dirty_set = cluster.work_queue.take(cluster.tables, cluster.now)
+        plan = control(cluster.tables.view(), dirty_set, cluster.now)
         yield
         if plan.changes:
             cluster.commit(*plan.changes)
-        cluster.agenda.planned(plan)
+        cluster.work_queue.planned(plan)
         yield
 
 
@@ -66,7 +66,7 @@ def events(cluster: Cluster, tasks: int) -> None:
     row("a node dies", thinking(cluster))
     cluster.add_node("n0")
     row("a node joins", thinking(cluster))
-    cluster.agenda.everything(cluster.tables)
+    cluster.work_queue.everything(cluster.tables)
     row("a new leader checks everything", thinking(cluster))
     row("a snapshot is encoded", snapshot(cluster.tables.view()))
     row("a snapshot is restored", map(restore, [list(snapshot(cluster.tables.view()))]))

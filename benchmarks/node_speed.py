@@ -251,7 +251,7 @@ class Node:
         return await asyncio.Event().wait()
 
     async def stream(self, *_: object) -> AsyncGenerator[bytes, None]:
-        """As `Links.stream`."""
+        """As `ConnectionPool.stream`."""
         while True:
             yield await self._changes.get()
 

@@ -12,7 +12,7 @@ from typing import Any, Unpack
 
 from benchmarks.plan_speed import SERVICES, TASKS
 from swarmd.daemon.main import calm_collector
-from swarmd.explain.fast_forward import hastened
+from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.store.entry import Delete, Kind, PutNode, PutSpec
@@ -51,7 +51,7 @@ async def measure_updates(api: Api, what: str, number: int) -> None:
 def converge(cluster: FakeCluster) -> None:
     """Run the leader and the agents until nothing changes."""
     forecast = Forecast(cluster.view(), cluster.now)
-    forecast.change(*hastened(cluster.view(), HORIZON)[0])
+    forecast.change(*fast_forwarded(cluster.view(), HORIZON)[0])
     for _ in forecast.run():
         pass
     forecast.change(*(PutSpec(record=one) for one in cluster.view().all_specs()))

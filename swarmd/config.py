@@ -38,7 +38,7 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True):
     #: in progress can finish
     signal_delay_s: float = 0.5
     #: longest wait for all live nodes to stop sending traffic to a task (Swarm always waits 2 s)
-    lead_away_s: float = 12.0
+    drain_connections_s: float = 12.0
     #: statuses are batched for this long; RUNNING and final states are reported at once
     report_s: float = 1.0
     #: changes that no action waits for are on disk after this

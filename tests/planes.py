@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
-from swarmd.ingress.ipv6_relay.rules import SixRules
+from swarmd.ingress.ipv6_relay.rules import RelayRules
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
 from swarmd.ingress.rules import HostRules
 from swarmd.model.dataplane import (
@@ -140,7 +140,7 @@ class HostTables:
     """The tables of a host that follows its planes."""
 
     def __init__(self, found=None):
-        self._ports, self._rules, self._six = NO_PORTS, HostRules(found), SixRules()
+        self._ports, self._rules, self._six = NO_PORTS, HostRules(found), RelayRules()
 
     def of(self, plane, taken=NONE_TAKEN):
         """Those for IPv4 and for bridges."""

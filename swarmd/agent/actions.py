@@ -83,7 +83,7 @@ class Start(_Tagged, frozen=True, kw_only=True):
     container_id: str
 
 
-class LeadAway(_Tagged, frozen=True, kw_only=True):
+class DrainConnections(_Tagged, frozen=True, kw_only=True):
     """Wait a limited time until no node sends the task new connections.  May be cancelled."""
 
     task: Task
@@ -109,7 +109,16 @@ class Remove(_Tagged, frozen=True, kw_only=True):
 
 
 Action = (
-    Pull | AwaitNetworks | BringFiles | Create | Inspect | Start | LeadAway | Signal | Kill | Remove
+    Pull
+    | AwaitNetworks
+    | BringFiles
+    | Create
+    | Inspect
+    | Start
+    | DrainConnections
+    | Signal
+    | Kill
+    | Remove
 )
 
 
@@ -153,7 +162,7 @@ class Inspected(_Tagged, frozen=True, kw_only=True):
 
 
 class Done(_Tagged, frozen=True, kw_only=True):
-    """A `Start`, `Signal`, `Kill`, `Remove` or `LeadAway` has completed."""
+    """A `Start`, `Signal`, `Kill`, `Remove` or `DrainConnections` has completed."""
 
 
 class Refused(_Tagged, frozen=True, kw_only=True):

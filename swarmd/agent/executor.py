@@ -19,11 +19,11 @@ from swarmd.agent.actions import (
     Create,
     Created,
     Done,
+    DrainConnections,
     FilesReady,
     Inspect,
     Inspected,
     Kill,
-    LeadAway,
     Lost,
     NetworksReady,
     Outcome,
@@ -61,7 +61,7 @@ class NodeNetworks(msgspec.Struct, frozen=True, kw_only=True):
     #: EngineError with status 0: try again; other SwarmErrors reject the task
     ready: Callable[[Task], Awaitable[TaskNetworks]]
     #: before a stop: returns when no node sends new connections to the task any more
-    led_away: Callable[[Task], Awaitable[None]]
+    drained: Callable[[Task], Awaitable[None]]
     #: networks that the engine creates without the data plane
     local: LocalNetworks
 
@@ -140,7 +140,7 @@ class Executor:
     def _too_late(self, order: Order, limit_s: Seconds) -> Outcome:
         if order.key in self._cut:
             return Lost(message="no longer wanted")
-        if isinstance(order.action, LeadAway):
+        if isinstance(order.action, DrainConnections):
             # A node that does not answer must not keep a task from being stopped.
             log.info(
                 "stopping the task although some nodes may still send it traffic",
@@ -164,10 +164,12 @@ class Executor:
                 return asyncio.Semaphore(1), config.pull_s
             case BringFiles():
                 return self._files_lane, config.files_s
-            case AwaitNetworks() | LeadAway():
+            case AwaitNetworks() | DrainConnections():
                 # Others do it: no lane of ours to wait in.
-                is_stop = isinstance(action, LeadAway)
-                return asyncio.Semaphore(1), config.lead_away_s if is_stop else config.networks_s
+                is_stop = isinstance(action, DrainConnections)
+                return asyncio.Semaphore(
+                    1
+                ), config.drain_connections_s if is_stop else config.networks_s
             case Remove():
                 return self._quick_lane, config.call_s
             case Inspect() | Signal() | Kill():
@@ -180,7 +182,7 @@ class Executor:
         match action:
             case Pull():
                 return await self._pulls.bring(action)
-            case AwaitNetworks() | LeadAway():
+            case AwaitNetworks() | DrainConnections():
                 return await self._await_node(action)
             case BringFiles():
                 return await self._bring(action)
@@ -201,10 +203,10 @@ class Executor:
                 assert_never(action)
         return Done()
 
-    async def _await_node(self, action: AwaitNetworks | LeadAway) -> Outcome:
+    async def _await_node(self, action: AwaitNetworks | DrainConnections) -> Outcome:
         if isinstance(action, AwaitNetworks):
             return NetworksReady(networks=await self._networks.ready(action.task))
-        await self._networks.led_away(action.task)
+        await self._networks.drained(action.task)
         return Done()
 
     async def _bring(self, action: BringFiles) -> Outcome:

@@ -4,7 +4,7 @@ from enum import Enum
 
 import msgspec
 
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
 from swarmd.model.ids import TaskID
 from swarmd.model.names import is_mutable
@@ -109,7 +109,7 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     retry_at: Timestamp = 0
 
     def __repr__(self) -> str:
-        return discreet(self, "registry_auth")
+        return redacted(self, "registry_auth")
 
     @property
     def state(self) -> TaskState:

@@ -83,8 +83,8 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     on_local: Callable[[tuple[LocalContainer, ...]], None]
     #: called when the engine becomes reachable; its state may have changed
     on_engine: Callable[[], None]
-    #: called when a plain container is created, removed, started or stopped
-    on_plain: Callable[[], None]
+    #: called when a standalone container is created, removed, started or stopped
+    on_standalone: Callable[[], None]
 
 
 class Agent:
@@ -101,7 +101,9 @@ class Agent:
     ) -> None:
         self._ports, self._hooks, self._config = ports, hooks, config
         self._node_id, self._cluster_id = node_id, cluster_id
-        self._watch = EngineWatch(ports.engine, config, ports.random, cluster_id, hooks.on_plain)
+        self._watch = EngineWatch(
+            ports.engine, config, ports.random, cluster_id, hooks.on_standalone
+        )
         #: rung when the worker was told something
         self._bell = Bell()
         #: rung when the disk has something to do

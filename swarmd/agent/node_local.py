@@ -40,7 +40,7 @@ class LocalNetworks:
         self._held: Counter[str] = Counter()
         self._bell = Bell()
 
-    def look(self) -> None:
+    def resync(self) -> None:
         """Schedule a check, because the engine's networks may have changed."""
         self._bell.ring()
 
@@ -48,7 +48,7 @@ class LocalNetworks:
         """Schedule a check, because a removed container may have left a network unused."""
         # Most nodes never have one.
         if self.networks:
-            self.look()
+            self.resync()
 
     async def run(self) -> None:
         """Remove unused networks until cancelled, also those whose containers went unnoticed."""

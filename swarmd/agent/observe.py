@@ -46,11 +46,11 @@ class EngineWatch:
         config: AgentConfig,
         random: Random,
         cluster_id: ClusterID,
-        on_plain: Callable[[], None],
+        on_standalone: Callable[[], None],
     ) -> None:
         self._engine, self._config, self._random = engine, config, random
         #: called when a container that is no task's came, went, began or ended
-        self._on_plain = on_plain
+        self._on_standalone = on_standalone
         self._cluster_id = cluster_id
         #: as last told; None until the engine answered once
         self.info: EngineInfo | None = None
@@ -154,7 +154,7 @@ class EngineWatch:
                     _pass_on(event, worker, clock.now())
                     changed()
                 elif event.action in _PLAIN and TASK_ID_LABEL not in event.labels:
-                    self._on_plain()
+                    self._on_standalone()
 
     def _is_telling(self, event: EngineEvent) -> bool:
         return (

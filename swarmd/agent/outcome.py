@@ -17,10 +17,10 @@ from swarmd.agent.actions import (
     Create,
     Created,
     Done,
+    DrainConnections,
     FilesReady,
     Inspected,
     Kill,
-    LeadAway,
     Lost,
     NetworksReady,
     Outcome,
@@ -53,8 +53,8 @@ _ABSENT = Sighting(container=None)
 
 def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rules: Rules) -> Local:
     """The task once `action` has ended with `outcome`."""
-    if isinstance(action, LeadAway):
-        return _led_away(local, now)
+    if isinstance(action, DrainConnections):
+        return _drained(local, now)
     change: dict[str, object]
     match outcome:
         case Refused():
@@ -151,10 +151,10 @@ def is_in_vain(local: Local, action: Action) -> bool:
     if isinstance(action, Pull | AwaitNetworks | BringFiles):
         return not local.is_wanted
     # A forced removal does not wait for traffic.
-    return isinstance(action, LeadAway) and local.is_condemned
+    return isinstance(action, DrainConnections) and local.is_condemned
 
 
-def _led_away(local: Local, now: Timestamp) -> Local:
+def _drained(local: Local, now: Timestamp) -> Local:
     """However the wait has ended: a stop waits for nobody any longer."""
     stopping = local.memory.stopping
     if stopping is None:

@@ -22,9 +22,9 @@ from swarmd.agent.actions import (
     AwaitNetworks,
     BringFiles,
     Create,
+    DrainConnections,
     Inspect,
     Kill,
-    LeadAway,
     Pull,
     Remove,
     Signal,
@@ -323,7 +323,7 @@ def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> S
     if now >= stopping.kill_at:
         return _step(local, Kill(container_id=container.id))
     if not stopping.is_led_away:
-        return _step(local, LeadAway(task=local.task))
+        return _step(local, DrainConnections(task=local.task))
     if now < stopping.signal_at:
         return Step(memory=local.memory, wake_at=stopping.signal_at)
     if not stopping.is_signalled:

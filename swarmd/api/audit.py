@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 import msgspec
 
-from swarmd.api.dispatch import Front
+from swarmd.api.dispatch import RequestRouter
 from swarmd.api.message import Request
 from swarmd.model.reason import Cause
 from swarmd.ports import Seconds
@@ -45,7 +45,9 @@ def container_access(path: str) -> tuple[str, str]:
 class Trace:
     """Logs and records for one daemon."""
 
-    def __init__(self, front: Front, own_id: Callable[[], str], now: Callable[[], Seconds]) -> None:
+    def __init__(
+        self, front: RequestRouter, own_id: Callable[[], str], now: Callable[[], Seconds]
+    ) -> None:
         self._front, self._own_id, self._now = front, own_id, now
         #: client and object → when it was last recorded, oldest first
         self._recorded: dict[tuple[str, str], Seconds] = {}

@@ -13,7 +13,7 @@ from swarmd.errors import SwarmError
 log = logging.getLogger(__name__)
 
 
-class Front:
+class RequestRouter:
     """All handlers, ours and merged; each route has one, or the daemon does not start."""
 
     def __init__(self, *parts: Mapping[str, Handler]) -> None:

@@ -41,7 +41,7 @@ _ROUTED: Mapping[str, CallHandler] = {
 }
 
 
-class Nouns:
+class ClusterHandlers:
     """The handlers for all kinds of cluster objects, bundled for the daemon.
 
     Attributes:
@@ -74,7 +74,7 @@ class Nouns:
         self.events = EventLog()
 
     def handlers(self) -> Mapping[str, Handler]:
-        """The handlers for `Front` by route name, for routes of the kind OURS."""
+        """The handlers for `RequestRouter` by route name, for routes of the kind OURS."""
         forwarded = self.forwarder.handlers()
         return {
             **{name: forwarded[name] for name in self._routed},

@@ -20,11 +20,11 @@ from aiohttp.http import StreamWriter
 
 from swarmd.api import listen, respond, routes
 from swarmd.api.audit import Trace, container_access
-from swarmd.api.dispatch import Front
+from swarmd.api.dispatch import RequestRouter
 from swarmd.api.message import Request, Response
 from swarmd.api.proxy.hijack import Spent, cut, splice
 from swarmd.api.proxy.passthrough import relay
-from swarmd.api.proxy.remote_containers import Elsewhere, There
+from swarmd.api.proxy.remote_containers import RemoteContainers, Target
 from swarmd.api.proxy.secret_guard import SecretGuard
 from swarmd.api.proxy.upstream import Upstream, end_to_end
 from swarmd.api.socket_activation import Inherited
@@ -70,9 +70,9 @@ class Server:
     def __init__(
         self,
         hosts: Sequence[str],
-        front: Front,
+        front: RequestRouter,
         upstream: Upstream,
-        elsewhere: Elsewhere,
+        elsewhere: RemoteContainers,
         guards: Guards,
         *,
         held: Sequence[Inherited] = (),
@@ -193,7 +193,7 @@ class Server:
         request: web.BaseRequest,
         kind: routes.Kind,
         version: ApiVersion,
-        there: There,
+        there: Target,
         query: str,
     ) -> web.StreamResponse:
         """A request that another node answers."""

@@ -31,7 +31,7 @@ PRINCIPAL = "autoscaler"
 CollectUsage = Callable[[View], Awaitable[Usage]]
 
 
-class Autoscaling:
+class Autoscaler:
     """Scales services during one leadership term."""
 
     def __init__(self, store: Store, usage: CollectUsage, prometheus: Prometheus) -> None:

@@ -14,7 +14,7 @@ from swarmd.model.dataplane import DataPlane
 from swarmd.model.dataplane_diff import changed_services
 from swarmd.model.ids import ServiceID
 from swarmd.peers import methods
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds
 
 log = logging.getLogger(__name__)
@@ -23,11 +23,11 @@ POLL_S: Seconds = 0.2
 CALL_S: Seconds = 2.0
 
 
-class Waking:
+class Waker:
     """One node's watch over the services at zero."""
 
     def __init__(
-        self, links: Links, *counts: Callable[[], Awaitable[Mapping[ServiceID, int]]]
+        self, links: ConnectionPool, *counts: Callable[[], Awaitable[Mapping[ServiceID, int]]]
     ) -> None:
         self._links, self._counts = links, counts
         #: the address of the manager with which the agent has its session

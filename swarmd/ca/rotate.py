@@ -13,7 +13,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.cluster import Cluster, JoinSecrets, RootRotation
 from swarmd.model.node import Node, TLSInfo
 from swarmd.ports import CertificateFacts, Crypto, Timestamp
@@ -34,7 +34,7 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
     cross_signed: str = ""
 
     def __repr__(self) -> str:
-        return discreet(self, "key")
+        return redacted(self, "key")
 
 
 def with_wish(cluster: Cluster, wish: Wish, crypto: Crypto, now: Timestamp) -> Cluster:

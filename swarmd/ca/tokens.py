@@ -12,7 +12,7 @@ import re
 import msgspec
 
 from swarmd.errors import BadRequestError
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.ids import base36
 
 SECRET_BYTES = 16
@@ -30,7 +30,7 @@ class JoinToken(msgspec.Struct, frozen=True, kw_only=True):
     secret: str
 
     def __repr__(self) -> str:
-        return discreet(self, "secret")
+        return redacted(self, "secret")
 
 
 def new_secret(token: bytes) -> str:

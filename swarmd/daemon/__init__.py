@@ -51,7 +51,7 @@ Every node:
     relocations  verifies reports that a manager has another address
     witness      checks whether another node is alive
     visits       requests to another node's API
-    inventory    a manager's lists of the other nodes' plain containers
+    inventory    a manager's lists of the other nodes' standalone containers
     autoscaling  reads metrics and scales services, on the leader
     waking       reports connections to services that have scaled to zero
     measuring    samples usage, and collects it from other nodes
@@ -81,6 +81,6 @@ Networking:
     dataplane    passes it to the network loops
     withdrawals  announces stopping tasks to other nodes
     mailboxes    delivers those announcements, also behind NAT
-    plain        plain containers in cluster networks
+    plain        standalone containers in cluster networks
     nameservers  the host's current name servers
 """

@@ -10,14 +10,14 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.extensions.usage import UsageHandlers
-from swarmd.api.handlers import Nouns
+from swarmd.api.handlers import ClusterHandlers
 from swarmd.api.proxy.container_lookup import Inventory
 from swarmd.daemon import preflight
 from swarmd.daemon.lifecycle import init, join, leave, recover, restore, transfer_leadership
 from swarmd.daemon.lifecycle.backup import export
-from swarmd.daemon.node_runner import Life
-from swarmd.dataplane.standalone import PlainLoop
-from swarmd.doctor.collect import look
+from swarmd.daemon.node_runner import NodeRunner
+from swarmd.dataplane.standalone import StandaloneLoop
+from swarmd.doctor.collect import collect_facts
 from swarmd.doctor.facts import Answered, Examined
 from swarmd.errors import (
     ConflictError,
@@ -73,13 +73,13 @@ class Daemon:
         self._ports = ports
         self.crashes = ports.crashes
         self._default_advertise = default_advertise_address
-        self.nouns = Nouns(self, self, ports.crypto)
+        self.nouns = ClusterHandlers(self, self, ports.crypto)
         self.usage = UsageHandlers(self.view, self._collector)
         api = ApiHooks(
             on_store=self.nouns.events.follow,
             forward=lambda _peer, payload: self.nouns.forwarder.serve(payload),
         )
-        self._life = Life(ports, settings, api)
+        self._runner = NodeRunner(ports, settings, api)
         #: the files are of a `swarm init` that nobody was told of
         self._is_left_over = False
 
@@ -99,9 +99,9 @@ class Daemon:
         await preflight.check_ports(self._ports.network, listen, lambda: identity.credentials)
         if identity.is_locked:
             log.warning("this manager is locked: unlock it with `swarmd swarm unlock`")
-            self._life.locked = identity
+            self._runner.locked = identity
         else:
-            self._life.begin(identity)
+            self._runner.begin(identity)
 
     async def run(self) -> None:
         """Run the daemon until cancelled.  Call `start` first.
@@ -110,20 +110,20 @@ class Daemon:
         next start checks them again.
         """
         if self._is_left_over:
-            async with self._life.changing:
+            async with self._runner.changing:
                 log.warning("undoing a `swarm init` that was interrupted")
                 await self._ports.disk.run(lambda: wipe(self._ports.disk))
-        await self._life.run()
+        await self._runner.run()
 
     @property
     def node(self) -> Node | None:
         """The node that this daemon runs; None = it is in no swarm."""
-        return self._life.node
+        return self._runner.node
 
     async def goodbye(self) -> None:
         """Prepare a graceful stop: transfer leadership and notify the other nodes."""
         if self.node is not None:
-            await transfer_leadership.hand_over_before_the_end(self._life)
+            await transfer_leadership.hand_over_before_the_end(self._runner)
             await self.node.goodbye()
 
     async def prepare_stop(self) -> None:
@@ -140,7 +140,7 @@ class Daemon:
         """See `api.extensions.vacate.Vacate`."""
         if self.node is not None:
             return await self.node.agent.vacate(is_engine_only=is_engine_only)
-        if self._life.locked is not None:
+        if self._runner.locked is not None:
             return "this manager is locked; run `swarmd swarm unlock` first"
         return "this host is not in a swarm"
 
@@ -148,15 +148,15 @@ class Daemon:
 
     def standing(self) -> Standing:
         """See `Cluster`."""
-        node, locked = self.node, self._life.locked
+        node, locked = self.node, self._runner.locked
         if locked is not None:
             return Standing(state="locked", error=IS_LOCKED, node_address=locked.host)
         if node is None:
             return Standing(state="inactive")
-        identity, manager = node.identity, node.managing.manager
-        is_manager = self._life.is_manager
-        state = "active" if is_manager or self._life.is_ready else "pending"
-        error = self._life.error or _refusal(node)
+        identity, manager = node.identity, node.role_watcher.manager
+        is_manager = self._runner.is_manager
+        state = "active" if is_manager or self._runner.is_ready else "pending"
+        error = self._runner.error or _refusal(node)
         if error:
             state = "error"
         return Standing(
@@ -184,14 +184,14 @@ class Daemon:
 
     def _local_manager(self) -> Manager:
         """The manager, for reading its own copy of the state.  That needs no valid certificate."""
-        if self._life.locked is not None:
+        if self._runner.locked is not None:
             raise LockedError(IS_LOCKED)
         if self.node is None:
             raise NotManagerError(NOT_IN_SWARM)
-        if self.node.managing.manager is None:
+        if self.node.role_watcher.manager is None:
             is_worker = self.node.identity.role is Role.WORKER
             raise NotManagerError(IS_WORKER if is_worker else IS_STARTING)
-        return self.node.managing.manager
+        return self.node.role_watcher.manager
 
     def _collector(self) -> Collector:
         self.require_manager()
@@ -232,33 +232,33 @@ class Daemon:
 
     async def hand_over(self, to: NodeID | None) -> NodeID:
         """See `Cluster`."""
-        return await transfer_leadership.hand_over(self._life, to)
+        return await transfer_leadership.hand_over(self._runner, to)
 
     async def examine(self, *, is_local: bool) -> Sequence[Answered]:
         """See `api.extensions.doctor.Examination`."""
-        node, ports, settings = self.node, self._ports, self._life.settings
+        node, ports, settings = self.node, self._ports, self._runner.settings
         if node is None:
             servers = settings.upstreams().servers
-            host = await look(ports.engine, ports.kernel, settings.state_dir, servers)
+            host = await collect_facts(ports.engine, ports.kernel, settings.state_dir, servers)
             examined = Examined(host=host)
         elif _refusal(node):
             # Other nodes refuse this one, so every probe would blame the network.
-            examined = await node.examiner.examine(())
-        elif node.managing.manager is None:
-            examined = await node.examiner.examine_worker()
+            examined = await node.checker.examine(())
+        elif node.role_watcher.manager is None:
+            examined = await node.checker.examine_worker()
         elif is_local:
-            examined = await node.examiner.examine(())
-        elif node.managing.manager.raft.hears_leader:
-            return await node.examiner.examine_all(self.view())
+            examined = await node.checker.examine(())
+        elif node.role_watcher.manager.raft.hears_leader:
+            return await node.checker.examine_all(self.view())
         else:
-            return await node.examiner.examine_leaderless(self.view(), settings.facts.hostname)
+            return await node.checker.examine_leaderless(self.view(), settings.facts.hostname)
         own = "" if node is None else node.identity.node_id
         return [
             Answered(
                 node_id=own,
                 hostname=settings.facts.hostname,
                 examined=examined,
-                is_locked=self._life.locked is not None,
+                is_locked=self._runner.locked is not None,
             )
         ]
 
@@ -272,14 +272,14 @@ class Daemon:
         container = spec.task_template.container_spec if spec else None
         return container is None or bool(container.secrets)
 
-    def plain_containers(self) -> PlainLoop | None:
-        """The loop that tracks this node's plain containers; None outside a swarm.
+    def standalone_containers(self) -> StandaloneLoop | None:
+        """The loop that tracks this node's standalone containers; None outside a swarm.
 
         Raises LockedError.
         """
-        if self._life.locked is not None:
+        if self._runner.locked is not None:
             raise LockedError(IS_LOCKED)
-        return None if self.node is None else self.node.planes.plain
+        return None if self.node is None else self.node.planes.standalone
 
     # ---- api.elsewhere.Swarm
 
@@ -331,21 +331,21 @@ class Daemon:
 
     async def init(self, request: InitRequest) -> NodeID:
         """See `Cluster`."""
-        async with self._life.changing:
+        async with self._runner.changing:
             if self.node is not None and request.force_new_cluster:
-                node_id = await recover.begin(request, self._life)
+                node_id = await recover.begin(request, self._runner)
             else:
                 addresses = await self._prepare(request)
-                node_id = await init.begin(request, addresses, self._life)
-        await init.await_session(self._life)
+                node_id = await init.begin(request, addresses, self._runner)
+        await init.await_session(self._runner)
         return node_id
 
     async def join(self, request: JoinRequest) -> None:
         """See `Cluster`."""
-        async with self._life.changing:
+        async with self._runner.changing:
             addresses = await self._prepare(request)
-            node = await join.begin(request, addresses, self._life)
-        await join.await_joined(node, self._life)
+            node = await join.begin(request, addresses, self._runner)
+        await join.await_joined(node, self._runner)
 
     async def _prepare(self, request: InitRequest | JoinRequest) -> Addresses:
         """Call with `changing` held: another request may have begun a node since the API checked."""
@@ -355,22 +355,22 @@ class Daemon:
 
     async def unlock(self, key: bytes) -> None:
         """See `Cluster`."""
-        async with self._life.changing:
-            if self._life.locked is None:
+        async with self._runner.changing:
+            if self._runner.locked is None:
                 raise ConflictError("swarm is not locked")
-            await self._life.unlock(key)
+            await self._runner.unlock(key)
 
     async def leave(self) -> None:
         """See `Cluster`."""
-        async with self._life.changing:
-            await leave.leave(self._life)
+        async with self._runner.changing:
+            await leave.leave(self._runner)
 
     # ---- api.backup.Keeping
 
     @property
     def is_in_swarm(self) -> bool:
         """See `Keeping`."""
-        return self.node is not None or self._life.locked is not None
+        return self.node is not None or self._runner.locked is not None
 
     async def backup(self) -> State:
         """See `Keeping`."""
@@ -378,10 +378,10 @@ class Daemon:
 
     async def restore(self, state: State, request: InitRequest) -> NodeID:
         """See `Keeping`."""
-        async with self._life.changing:
+        async with self._runner.changing:
             addresses = await self._prepare(request)
-            node_id = await restore.begin(state, addresses, self._life)
-        await init.await_session(self._life)
+            node_id = await restore.begin(state, addresses, self._runner)
+        await init.await_session(self._runner)
         return node_id
 
     # ---- api.leader.Leadership
@@ -400,7 +400,7 @@ class Daemon:
             # The others lead on.  This manager cannot show what it writes; its agent knows the leader.
             if is_write:
                 manager.raft.check_room()
-            address = node.following.leader
+            address = node.manager_picker.leader
         try:
             link = await node.links.to(address)
         except UnavailableError as error:
@@ -420,8 +420,8 @@ class Daemon:
 
     def announce_commit(self) -> None:
         """See `Leadership`."""
-        if self.node is not None and self.node.managing.manager is not None:
-            self.node.managing.manager.raft.announce_commit()
+        if self.node is not None and self.node.role_watcher.manager is not None:
+            self.node.role_watcher.manager.raft.announce_commit()
 
     async def wait_applied(self, index: Version) -> None:
         """See `Leadership`."""
@@ -432,6 +432,6 @@ def _refusal(node: Node) -> str:
     """Why the other nodes refuse this one, for the user; empty if they do not."""
     if node.agent.is_removed:
         return IS_REMOVED
-    if not node.renewing.has_expired:
+    if not node.renewal.has_expired:
         return ""
     return HAS_EXPIRED if node.identity.role is Role.WORKER else MANAGER_HAS_EXPIRED

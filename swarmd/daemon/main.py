@@ -17,7 +17,7 @@ import uvloop
 import swarmd
 from swarmd.agent.description import NodeFacts
 from swarmd.api.audit import Trace
-from swarmd.api.dispatch import Front
+from swarmd.api.dispatch import RequestRouter
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.extensions.doctor import Doctor
 from swarmd.api.extensions.vacate import vacating
@@ -27,7 +27,7 @@ from swarmd.api.proxy.info import SwarmInfo
 from swarmd.api.proxy.network_connect import Attaching
 from swarmd.api.proxy.network_names import KnownNetworks
 from swarmd.api.proxy.networks import MergedNetworks
-from swarmd.api.proxy.remote_containers import Elsewhere
+from swarmd.api.proxy.remote_containers import RemoteContainers
 from swarmd.api.proxy.secret_guard import SecretGuard
 from swarmd.api.proxy.system import Merged
 from swarmd.api.proxy.upstream import Upstream
@@ -58,7 +58,7 @@ from swarmd.net.https import HTTPSigners
 from swarmd.net.prometheus import HTTPPrometheus
 from swarmd.net.streams import TLSNetwork
 from swarmd.node.settings import NodeSettings
-from swarmd.peers.api_tunnel import Visits
+from swarmd.peers.api_tunnel import ApiTunnels
 from swarmd.ports.bundle import Ports
 
 log = logging.getLogger(__name__)
@@ -189,8 +189,8 @@ async def _serve(
 ) -> None:
     merged = Merged(upstream, SwarmInfo(daemon), release=swarmd.__version__, limits=limits)
     known = KnownNetworks(daemon.networks_here)
-    attaching = Attaching(upstream, daemon.plain_containers)
-    front = Front(
+    attaching = Attaching(upstream, daemon.standalone_containers)
+    front = RequestRouter(
         merged.handlers(),
         MergedContainers(upstream, known).handlers(),
         MergedNetworks(upstream, daemon.nouns.networks, attaching.settle).handlers(),
@@ -202,8 +202,8 @@ async def _serve(
         daemon.usage.handlers(),
         daemon.nouns.handlers(),
     )
-    visits = Visits(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))
-    elsewhere = Elsewhere(upstream, daemon, visits.socket_of)
+    visits = ApiTunnels(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))
+    elsewhere = RemoteContainers(upstream, daemon, visits.socket_of)
     copies = SecretGuard(upstream, str(root_for(config.state_dir)), daemon.may_have_secrets)
     trace = Trace(front, daemon.own_id, SystemClock().monotonic)
     guards = Guards(trace, None if config.allow_secret_copies else copies)

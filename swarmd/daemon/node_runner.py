@@ -1,6 +1,6 @@
 """Starts, runs and stops this machine's node, and lets callers wait for it.
 
-A daemon has one `Life`.  Founding, joining and leaving begin and end the node in it; they hold
+A daemon has one `NodeRunner`.  Founding, joining and leaving begin and end the node in it; they hold
 `changing` meanwhile, so that there is one node at most.
 """
 
@@ -34,7 +34,7 @@ REJOIN = (
 )
 
 
-class Life:
+class NodeRunner:
     """Runs one node at most."""
 
     def __init__(self, ports: Ports, settings: NodeSettings, api: ApiHooks) -> None:
@@ -138,7 +138,7 @@ class Life:
     @property
     def is_manager(self) -> bool:
         """The node is a manager that knows the cluster."""
-        manager = self.node.managing.manager if self.node else None
+        manager = self.node.role_watcher.manager if self.node else None
         return manager is not None and manager.store.glance().cluster is not None
 
     def check_running(self) -> None:

@@ -11,7 +11,7 @@ announced its stop: its containers run on, but it could not withdraw one that ex
 
 from collections.abc import Collection, Iterable
 
-from swarmd.dataplane.filtered_plane import Fault, Sifting
+from swarmd.dataplane.filtered_plane import Fault, FilteredPlane
 from swarmd.model.dataplane import Backend, DataPlane, Endpoint
 from swarmd.model.dataplane_diff import differing
 from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID
@@ -20,7 +20,7 @@ from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID
 _MOST_UNKNOWN = 4096
 
 
-class Serving:
+class BackendFilter:
     """One node's newest data plane, and which of its backends no longer serve."""
 
     def __init__(self, node_id: NodeID) -> None:
@@ -39,7 +39,7 @@ class Serving:
         self._withdrawn: set[tuple[NodeID, TaskID]] = set()
         #: by node and task
         self._endpoints: dict[tuple[NodeID, TaskID], dict[NetworkID, Endpoint]] = {}
-        self._sifting = Sifting(self._fault_of)
+        self._filtered_plane = FilteredPlane(self._fault_of)
 
     def take(self, plane: DataPlane) -> None:
         """Store the newest data plane from the leader."""
@@ -52,8 +52,8 @@ class Serving:
         # Once it has no endpoint any more, no plane will name it again.
         ended = {key for key in self._withdrawn if key not in self._endpoints}
         self._withdrawn -= ended
-        self._sifting.take(plane)
-        self._sifting.judge(task_id for _, task_id in ended)
+        self._filtered_plane.take(plane)
+        self._filtered_plane.judge(task_id for _, task_id in ended)
 
     def addresses(self, node_id: NodeID, task_id: TaskID) -> dict[str, NetworkID]:
         """The addresses of a task and their networks; none unless it runs on `node_id`."""
@@ -64,9 +64,9 @@ class Serving:
         """Set which local tasks serve, and return those that stopped serving."""
         before, self._here = self._here, frozenset(task_ids)
         if before is None:
-            self._sifting.judge()
+            self._filtered_plane.judge()
             return ()
-        self._sifting.judge(before ^ self._here)
+        self._filtered_plane.judge(before ^ self._here)
         return tuple(sorted(before - self._here))
 
     def withdraw(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
@@ -76,31 +76,31 @@ class Serving:
         room = _MOST_UNKNOWN - sum(k[0] == node_id and k not in known for k in self._withdrawn)
         own.update([i for i in task_ids if i not in own and len(i) <= ID_LENGTH][:room])
         self._withdrawn.update((node_id, task_id) for task_id in own)
-        self._sifting.judge(own)
+        self._filtered_plane.judge(own)
 
     def live(self, node_id: NodeID, *, is_alive: bool) -> None:
         """Record gossip's report that a node is alive or dead."""
         if is_alive is (node_id in self._dead):
             self._dead ^= {node_id}
-            self._sifting.judge()
+            self._filtered_plane.judge()
 
     def leave(self, node_id: NodeID, *, has_left: bool) -> None:
         """Record whether gossip reports that a node's daemon announced its stop."""
         if has_left is not (node_id in self._left):
             self._left ^= {node_id}
-            self._sifting.judge()
+            self._filtered_plane.judge()
 
     def reach_all_but(self, node_ids: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
         """Set the nodes with which this node cannot exchange traffic in networks of this kind."""
         self._unreached[is_encrypted] = node_ids
-        self._sifting.judge()
+        self._filtered_plane.judge()
 
     def plane(self) -> DataPlane | None:
         """The data plane without dead backends; None before the first one arrives.
 
         If no backend is dead, this is the same object that `take` received.
         """
-        return None if self.told is None else self._sifting.plane()
+        return None if self.told is None else self._filtered_plane.plane()
 
     def _index(
         self, network_id: NetworkID, gone: Iterable[Endpoint], come: Iterable[Endpoint]

@@ -28,7 +28,7 @@ class Fault(enum.Enum):
     UNREACHED = enum.auto()
 
 
-class Sifting:
+class FilteredPlane:
     """The leader's newest plane, and the faults of its backends."""
 
     def __init__(self, fault_of: Callable[[NetworkID, Backend], Fault | None]) -> None:
@@ -38,7 +38,7 @@ class Sifting:
         self._backends: dict[TaskID, dict[_Where, Backend]] = {}
         self._faults: dict[_Where, dict[Backend, Fault]] = {}
         #: the services that lack backends, and the ids of those that must be sifted again
-        self._sifted: dict[ServiceID, PlaneService] = {}
+        self._filtered: dict[ServiceID, PlaneService] = {}
         self._due: set[ServiceID] = set()
 
     def take(self, plane: DataPlane) -> None:
@@ -63,20 +63,20 @@ class Sifting:
     def plane(self) -> DataPlane:
         """The plane without faulty backends.  Unchanged parts keep their identity."""
         for service_id in self._due:
-            self._sifted.pop(service_id, None)
+            self._filtered.pop(service_id, None)
             told = self._services.get(service_id)
             if told and any((service_id, n.network_id) in self._faults for n in told.networks):
                 parts = (
-                    _sifted(n, self._faults.get((service_id, n.network_id), {}))
+                    _filtered(n, self._faults.get((service_id, n.network_id), {}))
                     for n in told.networks
                 )
-                self._sifted[service_id] = replace(told, networks=tuple(parts))
+                self._filtered[service_id] = replace(told, networks=tuple(parts))
         self._due = set()
-        if not self._sifted:
+        if not self._filtered:
             return self._told
         services = self._told.services
         return replace(
-            self._told, services=tuple(map(self._sifted.get, map(_ID, services), services))
+            self._told, services=tuple(map(self._filtered.get, map(_ID, services), services))
         )
 
     def _move(self, where: _Where, gone: Iterable[Backend], come: Iterable[Backend]) -> None:
@@ -102,7 +102,7 @@ class Sifting:
                 del self._faults[where]
 
 
-def _sifted(part: ServiceNetwork, faults: Mapping[Backend, Fault]) -> ServiceNetwork:
+def _filtered(part: ServiceNetwork, faults: Mapping[Backend, Fault]) -> ServiceNetwork:
     if len(faults) < len(part.backends):
         return _without(part, faults)
     return _without(part, [backend for backend, fault in faults.items() if fault is Fault.GONE])

@@ -14,9 +14,9 @@ import msgspec
 
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.presence import LocalContainer
-from swarmd.autoscale.wake import Waking
-from swarmd.dataplane.backend_filter import Serving
-from swarmd.dataplane.standalone import PlainLoop, PlainPorts
+from swarmd.autoscale.wake import Waker
+from swarmd.dataplane.backend_filter import BackendFilter
+from swarmd.dataplane.standalone import StandaloneLoop, StandalonePorts
 from swarmd.dataplane.stream import PlaneStream
 from swarmd.dataplane.withdrawal_delivery import Delivery
 from swarmd.dataplane.withdrawals import TOLD_S, Withdrawals, Withdrawn
@@ -31,7 +31,7 @@ from swarmd.ingress.loop import leave as leave_mesh
 from swarmd.ingress.virtual_ips.counters import ContainerCounts
 from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
 from swarmd.ingress.virtual_ips.loop import VipLoop
-from swarmd.lib.repairs import Kept, Upkeep
+from swarmd.lib.repairs import Kept, Repairs
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork, PlaneNode
 from swarmd.model.devices import BRIDGE_PREFIX, VXLAN_PREFIX
@@ -41,9 +41,9 @@ from swarmd.model.spec import ContainerSpec
 from swarmd.model.task import Task
 from swarmd.overlay.apply import leave as leave_overlay
 from swarmd.overlay.loop import OverlayLoop
-from swarmd.overlay.prober import WayLoop
+from swarmd.overlay.prober import Prober
 from swarmd.overlay.routing import RouteLoop
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Peer
 from swarmd.ports.bundle import Ports
 from swarmd.wire.packed import unpack
@@ -61,30 +61,30 @@ class DataPlanes:
     def __init__(
         self,
         ports: Ports,
-        links: Links,
+        links: ConnectionPool,
         node_id: NodeID,
         upstreams: Callable[[], Upstreams],
         delivery: Delivery,
         on_host: Callable[[], None],
     ) -> None:
         self._ports, self._links = ports, links
-        self._upkeep = Upkeep()
-        self._mesh = MeshLoop(ports.kernel, upkeep=self._upkeep)
+        self._repairs = Repairs()
+        self._mesh = MeshLoop(ports.kernel, repairs=self._repairs)
         self._overlay = OverlayLoop(
             ports.engine,
             ports.kernel,
-            on_made=self._mesh.look,
+            on_made=self._mesh.resync,
             on_host=on_host,
             name_servers=lambda: upstreams().needed,
-            upkeep=self._upkeep,
+            repairs=self._repairs,
             guarded=self._mesh.guarded,
         )
         self.connection_counts = self._mesh.connection_counts
         self.tunnel = self._overlay.tunnel
         self._ipv6_nat = IPv6Nat(ports.kernel, self._tell)
-        self._vips = VipLoop(ports.kernel, upkeep=self._upkeep, ipv6_nat=self._ipv6_nat)
+        self._vips = VipLoop(ports.kernel, repairs=self._repairs, ipv6_nat=self._ipv6_nat)
         self.container_counts = ContainerCounts(ports.kernel, ports.clock, self._vips.counting_pids)
-        self._waking = Waking(links, self.connection_counts, self.container_counts.connections)
+        self._waker = Waker(links, self.connection_counts, self.container_counts.connections)
         self._routes = RouteLoop(ports.kernel)
         self._resolver = Resolver(
             self._connected,
@@ -94,12 +94,12 @@ class DataPlanes:
         known = ports.standby.take() if ports.standby else None
         if known and known.plane.node_id == node_id:
             self._resolver.resume(known)
-        self._ways = WayLoop(ports.probe, self._on_ways)
-        self._tunnel_ways = WayLoop(
-            ports.probe, partial(self._on_ways, is_encrypted=True), is_encrypted=True
+        self._prober = Prober(ports.probe, self._on_unreachable)
+        self._tunnel_prober = Prober(
+            ports.probe, partial(self._on_unreachable, is_encrypted=True), is_encrypted=True
         )
         self._upstreams = upstreams
-        self._serving = Serving(node_id)
+        self._backends = BackendFilter(node_id)
         #: processes of this node's containers
         self._pids: frozenset[int] = frozenset()
         self._delivery = delivery
@@ -110,8 +110,8 @@ class DataPlanes:
         self.local = LocalNetworks(ports.engine)
         #: tasks whose engine asks name servers of the user's
         self._with_own_servers: frozenset[TaskID] = frozenset()
-        self.plain = PlainLoop(
-            PlainPorts(
+        self.standalone = StandaloneLoop(
+            StandalonePorts(
                 engine=ports.engine,
                 kernel=ports.kernel,
                 random=ports.random,
@@ -120,25 +120,25 @@ class DataPlanes:
                 local=self.local,
             ),
             on_tasks=self._follow_containers,
-            on_needed=self._run_plain,
+            on_needed=self._run_standalone,
         )
-        #: where the loop of plain containers is to run; None once it does
-        self._group_for_plain: asyncio.TaskGroup | None = None
+        #: where the loop of standalone containers is to run; None once it does
+        self._group_for_standalone: asyncio.TaskGroup | None = None
         #: the same for the loop that polls the mailbox
         self._group_for_mailbox: asyncio.TaskGroup | None = None
-        self._stream = PlaneStream(links, self._take, self._upkeep, ports.random.uniform)
+        self._stream = PlaneStream(links, self._take, self._repairs, ports.random.uniform)
 
     # ---- the loops
 
     async def run(self) -> None:
         """Run the data plane's loops until cancelled.  Interfaces and rules stay in place."""
         async with asyncio.TaskGroup() as group:
-            self._group_for_plain = self._group_for_mailbox = group
+            self._group_for_standalone = self._group_for_mailbox = group
             for name, run in (
                 ("overlay", self._overlay.run),
                 ("node-local networks", self.local.run),
-                ("ways", self._ways.run),
-                ("encrypted ways", self._tunnel_ways.run),
+                ("ways", self._prober.run),
+                ("encrypted ways", self._tunnel_prober.run),
                 ("mesh", self._mesh.run),
                 ("relay", self._mesh.relaying.run),
                 ("vips", self._vips.run),
@@ -146,17 +146,17 @@ class DataPlanes:
                 ("resolver", self._resolver.run),
                 ("plane", self._stream.run),
                 ("withdrawals", self._withdrawals.run),
-                ("waking", self._waking.run),
+                ("waking", self._waker.run),
                 ("link changes", self._watch_links),
                 ("rule changes", self._watch_rules),
             ):
                 group.create_task(self._ports.supervise(name, run))
 
-    def _run_plain(self) -> None:
-        """Only on demand: most nodes have no network that plain containers may join."""
-        group, self._group_for_plain = self._group_for_plain, None
+    def _run_standalone(self) -> None:
+        """Only on demand: most nodes have no network that standalone containers may join."""
+        group, self._group_for_standalone = self._group_for_standalone, None
         if group is not None:
-            group.create_task(self._ports.supervise("plain containers", self.plain.run))
+            group.create_task(self._ports.supervise("standalone containers", self.standalone.run))
 
     def _poll_if_behind_nat(self, node_id: NodeID) -> None:
         group = self._group_for_mailbox
@@ -167,12 +167,12 @@ class DataPlanes:
 
     def _take(self, plane: DataPlane) -> None:
         """The leader's newest."""
-        self._serving.take(plane)
+        self._backends.take(plane)
         self._poll_if_behind_nat(plane.node_id)
         bridges = split(plane)
-        self._ways.follow(bridges)
-        self._tunnel_ways.follow(bridges)
-        self._waking.follow(plane)
+        self._prober.follow(bridges)
+        self._tunnel_prober.follow(bridges)
+        self._waker.follow(plane)
         self._is_told.set()
         self._tell()
 
@@ -181,17 +181,17 @@ class DataPlanes:
         async with contextlib.aclosing(self._ports.kernel.links_gone()) as names:
             async for name in names:
                 if not name or name.startswith((BRIDGE_PREFIX, VXLAN_PREFIX)):
-                    self.look()
+                    self.resync()
 
     async def _watch_rules(self) -> None:
         """Rules of the mesh that somebody takes away, or puts his own behind, are mended at once."""
         async with contextlib.aclosing(self._ports.kernel.rules_touched()) as places:
             async for table, chain in places:
                 if is_ours(table, chain):
-                    self._mesh.look()
+                    self._mesh.resync()
 
     def _tell(self) -> None:
-        plane = self._serving.plane()
+        plane = self._backends.plane()
         if plane is None:
             return
         # Forwarding entries before the names and maps that send traffic there.
@@ -201,7 +201,7 @@ class DataPlanes:
         self._routes.follow(plane)
         self._vips.follow(plane)
         self._resolver.follow(self._ipv6_nat.usable(plane))
-        self.plain.follow(plane)
+        self.standalone.follow(plane)
 
     async def _connected(self, task_id: TaskID) -> None:
         """Wait until a container can reach the addresses that the resolver gives it."""
@@ -220,8 +220,8 @@ class DataPlanes:
     async def remove(self) -> None:
         """Remove the swarm's networks and rules once the node left and its containers are gone."""
         try:
-            await self._vips.clear(self.plain.tasks)
-            await self.plain.remove()
+            await self._vips.clear(self.standalone.tasks)
+            await self.standalone.remove()
             try:
                 await leave_overlay(self._ports.engine, self._ports.kernel)
             finally:
@@ -241,24 +241,24 @@ class DataPlanes:
 
     async def _withdraw(self, node_id: NodeID, withdrawn: Withdrawn) -> None:
         task_ids = dict.fromkeys(withdrawn.task_ids)
-        self._serving.withdraw(node_id, task_ids)
+        self._backends.withdraw(node_id, task_ids)
         self._tell()
         try:
             async with asyncio.timeout(TOLD_S):
-                await self._lead_away(node_id, task_ids)
+                await self._drain_connections(node_id, task_ids)
         except TimeoutError:
             raise UnavailableError("the tables are not written yet") from None
 
-    async def _lead_away(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
+    async def _drain_connections(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
         """Returns when nothing here leads to these tasks of a node, which serve no more."""
         await self._settled()
         # Sockets that go on sending leave them by themselves meanwhile.
         await asyncio.sleep(SILENT_S)
         addresses: dict[str, NetworkID] = {}
         for task_id in task_ids:
-            addresses |= self._serving.addresses(node_id, task_id)
-        await self._mesh.lead_silent(ipv4(addresses))
-        await self._vips.lead_silent(addresses, frozenset(addresses.values()))
+            addresses |= self._backends.addresses(node_id, task_id)
+        await self._mesh.move_idle_flows(ipv4(addresses))
+        await self._vips.move_idle_flows(addresses, frozenset(addresses.values()))
         await self._mesh.forget_closed(addresses)
 
     async def _settled(self) -> None:
@@ -270,17 +270,19 @@ class DataPlanes:
     @property
     def networks(self) -> Sequence[PlaneNetwork]:
         """The networks that the leader sent this node, and its node-local networks."""
-        plane = self._serving.plane()
+        plane = self._backends.plane()
         return (*(() if plane is None else plane.networks), *self.local.networks)
 
     def node(self, node_id: NodeID) -> PlaneNode | None:
         """A node as the leader described it."""
-        return next((n for n in (self._serving.told or DataPlane()).nodes if n.id == node_id), None)
+        return next(
+            (n for n in (self._backends.told or DataPlane()).nodes if n.id == node_id), None
+        )
 
     @property
     def service_names(self) -> dict[ServiceID, str]:
         """The names of the services in this node's networks."""
-        return {one.id: one.name for one in (self._serving.told or DataPlane()).services}
+        return {one.id: one.name for one in (self._backends.told or DataPlane()).services}
 
     @property
     def name_servers(self) -> tuple[str, ...]:
@@ -292,7 +294,7 @@ class DataPlanes:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(TOLD_S):
                 await self._is_told.wait()
-        told = self._serving.told
+        told = self._backends.told
         return VXLAN_PORT if told is None else told.vxlan_port
 
     @property
@@ -308,36 +310,36 @@ class DataPlanes:
     @property
     def warnings(self) -> tuple[str, ...]:
         """The data plane's warnings for users of this node."""
-        loops = (self._mesh, self._overlay, self._ways, self._tunnel_ways, self._resolver)
+        loops = (self._mesh, self._overlay, self._prober, self._tunnel_prober, self._resolver)
         known = [warning for one in (*loops, self._ipv6_nat) for warning in one.warnings]
-        return self._upkeep.warnings(known)
+        return self._repairs.warnings(known)
 
     @property
     def kept(self) -> Kept:
         """Recent repairs of the node's networks, and the problems that could not be repaired."""
-        return self._upkeep.kept(asyncio.get_running_loop().time())
+        return self._repairs.kept(asyncio.get_running_loop().time())
 
     # ---- what the node tells it
 
-    def look(self) -> None:
+    def resync(self) -> None:
         """Check the node's networks again, as after an engine restart or the loss of a bridge."""
-        self._overlay.look()
-        self.local.look()
-        self._mesh.look()
-        self.plain.look_anew()
+        self._overlay.resync()
+        self.local.resync()
+        self._mesh.resync()
+        self.standalone.resync_all()
 
     def on_session(self, leader: str, message: SessionMessage) -> None:
         """Use the agent's current session with `leader` for the data plane too."""
-        self._waking.leader = leader
+        self._waker.leader = leader
         session = (leader, message.session_id)
         if self._stream.on_session(session):
-            self.plain.on_session(session)
+            self.standalone.on_session(session)
 
     def on_local(self, containers: tuple[LocalContainer, ...]) -> None:
         """Update the data plane from the full list of task containers on this node."""
-        ended = self._serving.serve([c.task.id for c in containers if c.is_serving])
-        if self._serving.told is not None:
-            self._withdrawals.announce(ended, self._serving.told)
+        ended = self._backends.serve([c.task.id for c in containers if c.is_serving])
+        if self._backends.told is not None:
+            self._withdrawals.announce(ended, self._backends.told)
         self._tasks = attached_tasks(containers)
         self._with_own_servers = frozenset(
             c.task.id for c in containers if _has_servers(c.spec.task_template.container_spec)
@@ -346,36 +348,36 @@ class DataPlanes:
         self._tell()
 
     def _follow_containers(self) -> None:
-        """Those of tasks, and plain ones."""
-        tasks = (*self._tasks, *self.plain.tasks)
+        """Those of tasks, and standalone ones."""
+        tasks = (*self._tasks, *self.standalone.tasks)
         self._vips.follow_tasks(tasks)
         self._routes.follow_tasks(tasks)
-        self._resolver.leave_to_users(self._with_own_servers | self.plain.with_own_servers)
+        self._resolver.leave_to_users(self._with_own_servers | self.standalone.with_own_servers)
         self._overlay.follow_tasks(tasks)
         pids = frozenset(task.pid for task in tasks)
         if pids - self._pids:
             self._mesh.container_started()
         self._pids = pids
 
-    def on_plain(self) -> None:
-        """Handle the creation, removal, start or exit of a plain container."""
-        self.plain.look()
+    def on_standalone(self) -> None:
+        """Handle the creation, removal, start or exit of a standalone container."""
+        self.standalone.resync()
         self.local.container_gone()
 
     def on_liveness(self, node_id: NodeID, *, is_alive: bool) -> None:
         """Handle gossip's report that a node is alive or dead."""
-        self._serving.live(node_id, is_alive=is_alive)
+        self._backends.live(node_id, is_alive=is_alive)
         self._withdrawals.live(node_id, is_alive=is_alive)
-        self._tunnel_ways.live(node_id, is_alive=is_alive)
-        self._ways.live(node_id, is_alive=is_alive)
+        self._tunnel_prober.live(node_id, is_alive=is_alive)
+        self._prober.live(node_id, is_alive=is_alive)
         self._tell()
 
     def on_left(self, node_id: NodeID, *, has_left: bool) -> None:
         """Note whether a node's daemon announced its stop.  Call before `on_liveness`."""
-        self._serving.leave(node_id, has_left=has_left)
+        self._backends.leave(node_id, has_left=has_left)
 
-    def _on_ways(self, unreached: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
-        self._serving.reach_all_but(unreached, is_encrypted=is_encrypted)
+    def _on_unreachable(self, unreached: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
+        self._backends.reach_all_but(unreached, is_encrypted=is_encrypted)
         self._tell()
 
     async def networks_ready(self, task: Task) -> TaskNetworks:
@@ -383,26 +385,26 @@ class DataPlanes:
         networks = TaskNetworks()
         if task.attachments:
             networks = await self._endpoints(task.id, [a.network_id for a in task.attachments])
-        plane = self._serving.told
+        plane = self._backends.told
         inner = plane.own_addresses() if plane else ()
         own = set(self._ports.network.addresses()).difference(inner)
         return msgspec.structs.replace(networks, host_addresses=tuple(sorted(own)))
 
     async def _endpoints(self, task_id: TaskID, network_ids: Sequence[NetworkID]) -> TaskNetworks:
-        """Of a task or a plain container."""
+        """Of a task or a standalone container."""
         networks = await self._overlay.attach(task_id, network_ids)
         upstreams = self._upstreams()
         return msgspec.structs.replace(
             networks, upstreams=upstreams.reachable, dns_options=upstreams.options
         )
 
-    async def led_away(self, task: Task) -> None:
+    async def drained(self, task: Task) -> None:
         """Returns when neither this node nor another sends new connections to a task."""
         await self._is_told.wait()
-        assert self._serving.told is not None
+        assert self._backends.told is not None
         # The daemon may have been restarted since it began to tell the others.
-        self._withdrawals.announce([task.id], self._serving.told)
-        await self._lead_away(task.node_id, [task.id])
+        self._withdrawals.announce([task.id], self._backends.told)
+        await self._drain_connections(task.node_id, [task.id])
         await self._withdrawals.heard(task.id)
 
 

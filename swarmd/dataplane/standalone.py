@@ -1,4 +1,4 @@
-"""Reports this node's plain containers in cluster networks to the leader.
+"""Reports this node's standalone containers in cluster networks to the leader.
 
 Level-triggered.  The node lists the engine's containers when one is added or removed, and every
 half minute.  It sends the leader the full list after a change and in each new session.  So an
@@ -28,13 +28,13 @@ from swarmd.model.standalone import (
     Attached,
     AttachRequest,
     Misplaced,
-    PlainContainers,
     Reserved,
+    StandaloneContainers,
 )
 from swarmd.overlay.attach import task_networks
 from swarmd.overlay.standalone import attachable, local_tasks, mac_rules, told, with_own_servers
 from swarmd.peers import methods
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Container, Engine, Kernel, Random, Seconds
 from swarmd.wire.node_local import NodeLocal
 from swarmd.wire.packed import pack, unpack
@@ -63,23 +63,23 @@ _FAILED = "attaching to network failed"
 _NEEDS_LEADER = "Only the swarm's leader can assign an address: run `swarmd doctor`"
 
 
-class PlainPorts(msgspec.Struct, frozen=True, kw_only=True):
-    """The ports that `PlainLoop` uses, and the loops that it notifies about containers."""
+class StandalonePorts(msgspec.Struct, frozen=True, kw_only=True):
+    """The ports that `StandaloneLoop` uses, and the loops that it notifies about containers."""
 
     engine: Engine
     kernel: Kernel
     random: Random
-    links: Links
+    links: ConnectionPool
     #: returns a container's endpoints once its networks are set up here
     attach: Callable[[TaskID, Sequence[NetworkID]], Awaitable[TaskNetworks]]
     local: LocalNetworks
 
 
-class PlainLoop:
-    """Tracks one node's plain containers and reports them to the leader."""
+class StandaloneLoop:
+    """Tracks one node's standalone containers and reports them to the leader."""
 
     def __init__(
-        self, ports: PlainPorts, on_tasks: Callable[[], None], on_needed: Callable[[], None]
+        self, ports: StandalonePorts, on_tasks: Callable[[], None], on_needed: Callable[[], None]
     ) -> None:
         self._ports = ports
         #: called with each plane that has an attachable network: `run` has to run then
@@ -97,7 +97,7 @@ class PlainLoop:
         #: (leader's address, session id)
         self._session: tuple[str, str] | None = None
         #: what the leader has heard; None = nothing, or it may have changed since
-        self._told: PlainContainers | None = None
+        self._told: StandaloneContainers | None = None
         #: containers whose address is another's, and where
         self._misplaced: Sequence[tuple[str, NetworkID]] = ()
         #: as written; empty = not known
@@ -130,15 +130,15 @@ class PlainLoop:
         self._session = session
         self._bell.ring()
 
-    def look(self) -> None:
+    def resync(self) -> None:
         """Schedule a check, because a container was created, removed, started or stopped."""
         if attachable(self._plane):
             self._bell.ring()
 
-    def look_anew(self) -> None:
+    def resync_all(self) -> None:
         """Report all containers again: managers may have dropped them in an engine outage."""
         self._told = None
-        self.look()
+        self.resync()
 
     # -- the loop
 
@@ -193,7 +193,7 @@ class PlainLoop:
             if session is None or not attachable(plane):
                 return
             leader, session_id = session
-            news = PlainContainers(
+            news = StandaloneContainers(
                 session_id=session_id, containers=told(plane, self._found), reserved=reserved
             )
             if news == self._told:

@@ -12,7 +12,7 @@ from typing import Protocol
 
 from swarmd.errors import SwarmError
 from swarmd.lib.backoff import Backoff
-from swarmd.lib.repairs import Upkeep
+from swarmd.lib.repairs import Repairs
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.dataplane_delta import PlaneChange, PlaneMirror
 from swarmd.peers import methods
@@ -30,7 +30,7 @@ class Streams(Protocol):
     """Opens streaming calls to managers."""
 
     def stream(self, address: str, method: str, payload: bytes) -> AsyncGenerator[bytes, None]:
-        """As `Links.stream`."""
+        """As `ConnectionPool.stream`."""
         ...
 
 
@@ -41,10 +41,10 @@ class PlaneStream:
         self,
         links: Streams,
         on_plane: Callable[[DataPlane], None],
-        upkeep: Upkeep,
+        repairs: Repairs,
         uniform: Callable[[float, float], float],
     ) -> None:
-        self._links, self._on_plane, self._upkeep = links, on_plane, upkeep
+        self._links, self._on_plane, self._repairs = links, on_plane, repairs
         #: (leader's address, session id)
         self._session: tuple[str, str] | None = None
         self._new_session = asyncio.Event()
@@ -97,5 +97,5 @@ class PlaneStream:
         if mirror.is_right is not False or now < self._anew_at:
             return False
         self._anew_at = now + self._anew.next_s()
-        self._upkeep.repaired(["this node's view of the swarm's networks"], now)
+        self._repairs.repaired(["this node's view of the swarm's networks"], now)
         return True

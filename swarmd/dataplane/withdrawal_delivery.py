@@ -21,7 +21,7 @@ from swarmd.model.dataplane import PlaneNode
 from swarmd.model.ids import NodeID
 from swarmd.net.addresses import ip_in
 from swarmd.peers import methods
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Peer, Seconds
 from swarmd.wire.packed import pack, unpack
 
@@ -106,8 +106,8 @@ def _round_robin(notices: Iterable[Notice]) -> list[Notice]:
 class Delivery(msgspec.Struct, frozen=True, kw_only=True):
     """A node's side."""
 
-    managers: Links
-    peers: Links
+    managers: ConnectionPool
+    peers: ConnectionPool
     #: the leader's address; empty if it is unknown
     leader: Callable[[], str]
     member: Callable[[str], GossipMember | None]

@@ -13,7 +13,7 @@ plane         tracks changes of the data plane (pure)
 planeparts    builds its parts from the state (pure)
 planedigest   computes the expected digest of each node's data plane (pure)
 digesting     sends these digests
-plain         addresses of plain containers (pure)
+plain         addresses of standalone containers (pure)
 logs          passes log lines from agents to readers
 autoscaler    chooses the number of replicas (pure)
 images        which nodes get an image, and which images are needed (pure)

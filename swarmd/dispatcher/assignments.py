@@ -9,7 +9,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarmd.dispatcher.control.logins import login_for
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.assignment import Assignments
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version
 from swarmd.model.names import registry_of
@@ -32,7 +32,7 @@ class _Credentials(msgspec.Struct, frozen=True, gc=False):
     registry: str = ""
 
     def __repr__(self) -> str:
-        return discreet(self, "auth")
+        return redacted(self, "auth")
 
 
 class AssignmentFeed:

@@ -12,7 +12,7 @@ CHANGES = 4
 WITHIN_S: Seconds = 60.0
 
 
-class Twins:
+class Clones:
     """Counts how often each node changes hosts.  Times are on the leader's monotonic clock."""
 
     def __init__(self) -> None:

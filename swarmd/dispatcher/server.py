@@ -13,7 +13,7 @@ from functools import partial
 import msgspec
 
 from swarmd.dispatcher.assignments import AssignmentFeed
-from swarmd.dispatcher.clones import Twins
+from swarmd.dispatcher.clones import Clones
 from swarmd.dispatcher.down_checks import Answer, Witness
 from swarmd.dispatcher.feed.digest_loop import DigestLoop
 from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
@@ -47,7 +47,7 @@ from swarmd.dispatcher.standalone import (
 from swarmd.dispatcher.statuses import accepted, first_images
 from swarmd.errors import NoLeaderError, NotPermittedError, SwarmError, UnavailableError
 from swarmd.lib.bell import Bell
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 from swarmd.model.assignment import (
     Assignments,
     Heartbeat,
@@ -61,7 +61,7 @@ from swarmd.model.assignment import (
 )
 from swarmd.model.ids import NodeID, RequestID, id_of
 from swarmd.model.node import Node, NodeDescription, NodeState
-from swarmd.model.standalone import Attached, AttachRequest, PlainContainers
+from swarmd.model.standalone import Attached, AttachRequest, StandaloneContainers
 from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind
@@ -96,7 +96,7 @@ class Dispatcher:
         self._clock, self._random, self._crypto = ports.clock, ports.random, ports.crypto
         self._witness = witness
         self._sessions = Sessions(heartbeat_period_s(store.view()))
-        self._twins = Twins()
+        self._clones = Clones()
         #: called when a node is no longer silent
         self.on_heard: Callable[[], None] = lambda: None
         self.logs = LogBroker(self._wake_everybody)
@@ -107,7 +107,7 @@ class Dispatcher:
         self._planes = PlaneLog()
         #: as last announced to all sessions
         self._managers: tuple[ManagerAddress, ...] = ()
-        self._managers_in = Remembered(managers_of)
+        self._managers_in = Memo(managers_of)
         self._digests = DigestLoop(self._planes, store, ports.clock)
         #: all that is there is to be learned: taking office
         self._to_learn = Bell()
@@ -300,7 +300,7 @@ class Dispatcher:
         self._sessions.recorded(node_id, session_id)
         self.on_heard()
         log.info("a node opened a session", extra={"node": node_id, "session": session_id})
-        if twin := self._twins.came(node_id, peer.host, self._clock.monotonic()):
+        if twin := self._clones.came(node_id, peer.host, self._clock.monotonic()):
             log.warning(
                 "two hosts use the same node identity: on the clone, stop swarmd, delete its "
                 "state directory and join again",
@@ -359,7 +359,7 @@ class Dispatcher:
         return b""
 
     async def attach(self, peer: Peer, payload: bytes) -> bytes:
-        """Attach a plain container to a network: AttachRequest → Attached, once committed."""
+        """Attach a standalone container to a network: AttachRequest → Attached, once committed."""
         request = unpack(payload, AttachRequest)
         node_id = NodeID(peer.node_id)
         network = find_network(self._store.view(), request.network)
@@ -378,8 +378,8 @@ class Dispatcher:
         return pack(Attached(id=container.id, network_id=network_id))
 
     async def containers(self, peer: Peer, payload: bytes) -> bytes:
-        """Store a node's plain containers: PlainContainers → Misplaced, once committed."""
-        told = unpack(payload, PlainContainers)
+        """Store a node's standalone containers: StandaloneContainers → Misplaced, once committed."""
+        told = unpack(payload, StandaloneContainers)
         node_id = NodeID(peer.node_id)
         self._check(node_id, told.session_id)
         if any(followed(self._store.view(), node_id, told)):

@@ -1,4 +1,4 @@
-"""Allocates and frees the addresses of plain containers in cluster networks.
+"""Allocates and frees the addresses of standalone containers in cluster networks.
 
 Pure.  A node requests an address before its engine creates an endpoint, and reports all its
 containers whenever one is added or removed.  The records follow the reports, so an address is freed
@@ -27,13 +27,18 @@ from swarmd.errors import (
 )
 from swarmd.model.features import (
     ENCRYPTION_LEVEL,
-    PLAIN_CONTAINERS_LEVEL,
     SEGMENTS_LEVEL,
     SHARED_ADDRESSES_LEVEL,
+    STANDALONE_CONTAINERS_LEVEL,
 )
 from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID, id_from
 from swarmd.model.network import Network
-from swarmd.model.standalone import AttachRequest, Misplaced, PlainContainer, PlainContainers
+from swarmd.model.standalone import (
+    AttachRequest,
+    Misplaced,
+    StandaloneContainer,
+    StandaloneContainers,
+)
 from swarmd.model.task import Attachment
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, level_of
@@ -56,7 +61,7 @@ def attached(
 
     Raises SwarmError, in Docker's words where there are any.
     """
-    if level_of(view.cluster) < PLAIN_CONTAINERS_LEVEL:
+    if level_of(view.cluster) < STANDALONE_CONTAINERS_LEVEL:
         raise PreconditionError(TOO_OLD)
     draft = Draft(view, now)
     # One that was created a moment ago has no subnet yet.
@@ -65,7 +70,7 @@ def attached(
     check_attachable(network, request)
     _check_encryption(view, node_id, network)
     _check_segments(view, node_id, network)
-    container = record_of(view, node_id, request) or PlainContainer(
+    container = record_of(view, node_id, request) or StandaloneContainer(
         id=request.id, node_id=node_id, container_id=request.container_id
     )
     if container.node_id != node_id or not _is_free(view, container.id):
@@ -112,7 +117,7 @@ def _is_free(view: View, identity: str) -> bool:
     return bool(_ID.fullmatch(identity)) and not is_taken
 
 
-def _check_size(containers: Iterable[PlainContainer]) -> None:
+def _check_size(containers: Iterable[StandaloneContainer]) -> None:
     if len(msgspec.msgpack.encode(list(containers))) > MOST_BYTES_OF_NODE:
         raise InvalidArgumentError(
             "the records of this node's standalone containers exceed "
@@ -152,7 +157,7 @@ def _check_segments(view: View, node_id: NodeID, network: Network) -> None:
         )
 
 
-def record_of(view: View, node_id: NodeID, request: AttachRequest) -> PlainContainer | None:
+def record_of(view: View, node_id: NodeID, request: AttachRequest) -> StandaloneContainer | None:
     """The record of the container that a request is about."""
     if not request.container_id:
         return view.container(request.id)
@@ -208,7 +213,7 @@ def _ipv4_of(network: Network, address: ipaddress.IPv6Address) -> ipaddress.IPv4
 class _Follower:
     """What a node told of its containers, held against the records."""
 
-    def __init__(self, view: View, node_id: NodeID, told: PlainContainers) -> None:
+    def __init__(self, view: View, node_id: NodeID, told: StandaloneContainers) -> None:
         self._view, self._node_id, self._told = view, node_id, told
         self._known = _of_node(view, node_id)
         self._ids = {c.container_id: c.id for c in self._known.values() if c.container_id}
@@ -244,11 +249,11 @@ class _Follower:
                 if network is not None and (is_twice or not self._may_have(identity, attachment)):
                     yield seen.container_id, attachment.network_id
 
-    def _seen(self) -> Iterator[tuple[TaskID, PlainContainer]]:
+    def _seen(self) -> Iterator[tuple[TaskID, StandaloneContainer]]:
         for seen in self._told.containers:
             yield self._identity(seen), seen
 
-    def _identity(self, seen: PlainContainer) -> TaskID:
+    def _identity(self, seen: StandaloneContainer) -> TaskID:
         """Of its record: known by the engine's id, or by an address that was reserved for it."""
         if seen.container_id in self._ids:
             return self._ids[seen.container_id]
@@ -258,7 +263,7 @@ class _Follower:
                 return holder.id
         return TaskID(id_from("container", self._node_id, seen.container_id))
 
-    def _recorded(self) -> Iterator[PlainContainer]:
+    def _recorded(self) -> Iterator[StandaloneContainer]:
         """An address goes to a claimant that runs, else to its holder, else to the first.
 
         A container has one address in each network.
@@ -290,13 +295,13 @@ class _Follower:
         return TaskID(next((holders[a] for a in attachment.addresses if a in holders), ""))
 
 
-def followed(view: View, node_id: NodeID, told: PlainContainers) -> Iterator[Change]:
+def followed(view: View, node_id: NodeID, told: StandaloneContainers) -> Iterator[Change]:
     """The changes that make the records of a node's containers match its report."""
-    if level_of(view.cluster) >= PLAIN_CONTAINERS_LEVEL:
+    if level_of(view.cluster) >= STANDALONE_CONTAINERS_LEVEL:
         yield from _Follower(view, node_id, told).changes()
 
 
-def misplaced(view: View, node_id: NodeID, told: PlainContainers) -> Misplaced:
+def misplaced(view: View, node_id: NodeID, told: StandaloneContainers) -> Misplaced:
     """The reported containers that use an address allocated to something else."""
     return Misplaced(places=tuple(_Follower(view, node_id, told).misplaced()))
 
@@ -309,7 +314,7 @@ def forgotten(view: View, now: Timestamp) -> Iterator[Change]:
             yield Delete(kind=Kind.CONTAINER, id=container.id)
 
 
-def _of_node(view: View, node_id: NodeID) -> Mapping[TaskID, PlainContainer]:
+def _of_node(view: View, node_id: NodeID) -> Mapping[TaskID, StandaloneContainer]:
     return {c.id: c for c in view.containers().values() if c.node_id == node_id}
 
 

@@ -8,7 +8,7 @@ import msgspec
 
 from swarmd.dataplane.loop import DataPlanes
 from swarmd.dataplane.nameservers import nameservers
-from swarmd.doctor.collect import look
+from swarmd.doctor.collect import collect_facts
 from swarmd.doctor.echo import comes_back, connects, largest_size
 from swarmd.doctor.facts import Answered, Asked, Examined, HostFacts, Reach, Way
 from swarmd.engine.client import DockerEngine
@@ -20,7 +20,7 @@ from swarmd.net.addresses import join_address, split_address
 from swarmd.peers import methods
 from swarmd.peers.addresses import port_of
 from swarmd.peers.identity import Identity
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Peer, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.store.view import View
@@ -34,14 +34,14 @@ _MOST_WAYS = 50
 _SMALL_BYTES = 100
 
 
-class Examiner:
+class Checker:
     """Runs the doctor's checks on one node."""
 
     def __init__(
         self,
         ports: Ports,
         identity: Callable[[], Identity],
-        peers: Links,
+        peers: ConnectionPool,
         alive: Callable[[], Collection[str]],
         planes: DataPlanes,
         state_dir: str,
@@ -66,7 +66,7 @@ class Examiner:
         ports, planes = self._ports, self._planes
         overlay_port = await planes.overlay_port()
         port = split_address(Address(self._identity().listen_address))[1]
-        seen = await look(
+        seen = await collect_facts(
             ports.engine, ports.kernel, self._state_dir, planes.name_servers, overlay_port, port
         )
         kept = planes.kept
@@ -174,5 +174,5 @@ def _way(view: View, node: Node, port: int) -> Way:
 async def examine_this_host(engine_path: str, state_dir: str) -> Answered:
     """Check this host without a running daemon."""
     async with DockerEngine(engine_path) as engine:
-        host = await look(engine, LinuxKernel(), state_dir, nameservers()().servers)
+        host = await collect_facts(engine, LinuxKernel(), state_dir, nameservers()().servers)
     return Answered(node_id="", hostname=platform.node(), examined=Examined(host=host))

@@ -51,7 +51,7 @@ _NO_IPTABLES = re.compile(r'--iptables=(false|0)|"iptables"\s*:\s*false')
 _ASKED, _ANSWER_S = 2, Seconds(1.5)
 
 
-async def look(
+async def collect_facts(
     engine: Engine,
     kernel: Kernel,
     state_dir: str,

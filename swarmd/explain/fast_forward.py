@@ -47,7 +47,7 @@ class _Update(msgspec.Struct, frozen=True, kw_only=True):
         return self.steps * (self.config.delay + UPDATE_MONITOR)
 
 
-def hastened(view: View, horizon: Timestamp) -> tuple[Sequence[PutSpec], bool]:
+def fast_forwarded(view: View, horizon: Timestamp) -> tuple[Sequence[PutSpec], bool]:
     """Specs changed to update faster, and whether the forecast's placement stays exact."""
     updates = [found for service in view.services().values() if (found := _update(view, service))]
     looks = sum(update.steps for update in updates) * len(view.nodes())

@@ -14,7 +14,7 @@ import msgspec
 
 from swarmd.dispatcher.control.passes import control
 from swarmd.dispatcher.control.slots import roster, running_count
-from swarmd.dispatcher.control.work_queue import Agenda
+from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.dispatcher.images import pre_pull_ended
 from swarmd.model.dependencies import Condition, dependencies
 from swarmd.model.ids import RequestID, ServiceID, TaskID, Version
@@ -49,8 +49,8 @@ class Forecast:
 
     def __init__(self, view: View, now: Timestamp) -> None:
         self._tables, self._now, self._end = Tables.of(view), now, now + HORIZON
-        self._agenda = Agenda()
-        self._agenda.everything(view)
+        self._work_queue = WorkQueue()
+        self._work_queue.everything(view)
         #: tasks that their agents may have something to do with
         self._touched: dict[TaskID, None] = dict.fromkeys(task.id for task in view.tasks())
         #: the lowest number of running tasks, for each service whose tasks changed
@@ -72,7 +72,7 @@ class Forecast:
             feature_level=0, time=self._now, proposer="", request_id=RequestID(""), changes=changes
         )
         touched = apply(self._tables, Version(self._tables.index + 1), entry)
-        self._agenda.touched(self._tables, touched)
+        self._work_queue.touched(self._tables, touched)
         if any(one.kind is Kind.SPEC for one in touched):
             self._finite = None
         self._touched.update(dict.fromkeys(TaskID(one.id) for one in touched))
@@ -89,7 +89,7 @@ class Forecast:
 
     def decide(self) -> Iterator[None]:
         """Run the control rounds that are due before any agent acts; yields after each."""
-        while self._agenda.is_due(self._now):
+        while self._work_queue.is_due(self._now):
             self._round()
             yield
 
@@ -98,19 +98,19 @@ class Forecast:
         while True:
             yield from self.decide()
             if not (yield from self._agents()):
-                wake = self._agenda.next_wake()
+                wake = self._work_queue.next_wake()
                 if wake is None or wake > self._end:
                     return
                 self._now = max(self._now, wake)
             yield
 
     def _round(self) -> None:
-        taken = self._agenda.take(self._tables, self._now)
+        taken = self._work_queue.take(self._tables, self._now)
         taken = msgspec.structs.replace(taken, starts_runs=False)
         plan = control(self._tables.view(), taken, self._now)
         if plan.changes:
             self.change(*plan.changes)
-        self._agenda.planned(plan)
+        self._work_queue.planned(plan)
         for put in plan.changes:
             if isinstance(put, PutService) and (ended := pre_pull_ended(self._tables, put.record)):
                 self.change(*ended)  # simulated nodes pull at once

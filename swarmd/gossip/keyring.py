@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 
 KEY_BYTES = 32
 KEY_ID_BYTES = 4
@@ -25,7 +25,7 @@ class Keyring(msgspec.Struct, frozen=True, kw_only=True):
     keys: Mapping[bytes, bytes]
 
     def __repr__(self) -> str:
-        return discreet(self, "primary", "keys")
+        return redacted(self, "primary", "keys")
 
 
 def keyring(keys: Sequence[bytes]) -> Keyring:

@@ -39,7 +39,7 @@ from swarmd.gossip.outbox import Outbox, Send
 from swarmd.gossip.prober import Prober
 from swarmd.gossip.probing import some
 from swarmd.gossip.settings import DEFAULTS, GossipSettings
-from swarmd.gossip.stall_clock import Patience
+from swarmd.gossip.stall_clock import StallClock
 from swarmd.gossip.suspects import Suspects
 from swarmd.gossip.table import Table
 from swarmd.ports import Address, Random, Seconds
@@ -72,7 +72,7 @@ class GossipCore:
         self._settings = settings
         self._random = random
         self._table = Table(me)
-        self._patience = Patience()
+        self._patience = StallClock()
         self._awareness = Awareness()
         self._broadcasts = Broadcasts()
         self._suspects = Suspects(self._settings)

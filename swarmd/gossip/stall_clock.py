@@ -20,7 +20,7 @@ MOST_BREATHS = 3
 _ROUNDING_S: Seconds = 1e-6
 
 
-class Patience:
+class StallClock:
     """Converts clock time to own time, which excludes stalls of this process."""
 
     def __init__(self) -> None:

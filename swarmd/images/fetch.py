@@ -22,7 +22,7 @@ from swarmd.model.node import Node
 from swarmd.net.caller import RpcConnection
 from swarmd.peers import methods
 from swarmd.peers.identity import Identity
-from swarmd.peers.pool import Links, address_of
+from swarmd.peers.pool import ConnectionPool, address_of
 from swarmd.ports import Engine, Peer, Seconds
 from swarmd.wire.packed import pack, unpack
 
@@ -48,8 +48,8 @@ class Images:
         self,
         engine: Engine,
         identity: Callable[[], Identity],
-        managers: Links,
-        peers: Links,
+        managers: ConnectionPool,
+        peers: ConnectionPool,
         pruner: Pruner,
         copies: Copies,
     ) -> None:

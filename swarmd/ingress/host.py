@@ -15,16 +15,16 @@ from swarmd.ingress.hairpin import BridgePorts, read_ports
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
 from swarmd.ingress.port_reservations import Reservations
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
-from swarmd.ingress.recent_clients import Entrances
+from swarmd.ingress.recent_clients import RecentClients
 from swarmd.ingress.routes import moved_work, nobody_lines, own_routes, route_work
 from swarmd.ingress.rules import HostRules
 from swarmd.ingress.udp_flows import (
     Outlasting,
-    Ways,
+    Reachability,
     has_lost,
-    lead_silent,
     leading_rules,
     listed_backends,
+    move_idle_flows,
     moved_rules,
     next_zone,
     no_leading,
@@ -52,7 +52,7 @@ class _Rules(msgspec.Struct, frozen=True):
 
     tables: tuple[Table, ...] = ()
     #: where datagrams go; None = not known
-    ways: Ways | None = None
+    ways: Reachability | None = None
     #: conntrack zone for UDP flows whose backend was removed
     zone: int = 0
     #: becomes `HostMesh.guarded`
@@ -75,7 +75,7 @@ class HostMesh:
         self._routed: DataPlane | None = None
         #: None = the table of an earlier run has not been read yet
         self._tables: HostRules | None = None
-        self._entrances = Entrances()
+        self._entrances = RecentClients()
         self._outlasting = Outlasting()
         self._rules = _Rules()
         self._writer, self._ipv6_writer = TableWriter(kernel), TableWriter(kernel)
@@ -154,10 +154,10 @@ class HostMesh:
         """Enable hairpin mode on new ports of the ingress bridge (`hairpin`).  Raises OSError."""
         await self._kernel.bridge((await self._ingress_ports(plane)).lines)
 
-    async def lead_silent(self, backends: Collection[str]) -> None:
+    async def move_idle_flows(self, backends: Collection[str]) -> None:
         """Move idle UDP flows off these removed backends.  Raises OSError."""
         if self._rules.ways:
-            await lead_silent(self._kernel, backends, self._rules.zone)
+            await move_idle_flows(self._kernel, backends, self._rules.zone)
 
     async def forget_closed(self, backends: Collection[str], now: Seconds) -> None:
         """Delete the closed connections to these removed backends, if there may be any.

@@ -16,7 +16,7 @@ from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
 from swarmd.ingress.published import sources
 from swarmd.lib.bell import Bell
-from swarmd.lib.repairs import Pace, Upkeep
+from swarmd.lib.repairs import Pace, Repairs
 from swarmd.lib.settled import Settled
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.dataplane_diff import changed_services
@@ -42,10 +42,10 @@ class MeshLoop:
     """The routing mesh of one node."""
 
     def __init__(
-        self, kernel: Kernel, *, period_s: Seconds = PERIOD_S, upkeep: Upkeep | None = None
+        self, kernel: Kernel, *, period_s: Seconds = PERIOD_S, repairs: Repairs | None = None
     ) -> None:
         self._kernel, self._pace = kernel, Pace(period_s)
-        self._upkeep = upkeep or Upkeep()
+        self._repairs = repairs or Repairs()
         self._host = HostMesh(kernel)
         #: has a loop of its own
         self.relaying = RelayLoop(kernel)
@@ -71,7 +71,7 @@ class MeshLoop:
             self._settled.tell()
             self._bell.ring()
 
-    def look(self) -> None:
+    def resync(self) -> None:
         """Request a full check, such as after a new bridge or a restart of the engine."""
         self._is_look_due = True
         self._bell.ring()
@@ -104,10 +104,10 @@ class MeshLoop:
             if name.startswith(COUNTER_PREFIX)
         }
 
-    async def lead_silent(self, backends: Collection[str]) -> None:
+    async def move_idle_flows(self, backends: Collection[str]) -> None:
         """Move idle UDP flows off these removed backends.  Call after `settled`."""
         try:
-            await self._host.lead_silent(backends)
+            await self._host.move_idle_flows(backends)
         except OSError as error:
             log.warning("could not move UDP flows off stopped tasks", extra={"reason": str(error)})
 
@@ -186,12 +186,12 @@ class MeshLoop:
             log.warning(
                 "could not update the routing mesh, trying again", extra={"reason": str(error)}
             )
-            self._upkeep.ended(_WHO, f"{_WHO} could not be updated: {error}")
+            self._repairs.ended(_WHO, f"{_WHO} could not be updated: {error}")
             return False
         if is_look and is_known:
             now = asyncio.get_running_loop().time()
-            self._upkeep.repaired(dict.fromkeys(self._host.mended), now)
-        self._upkeep.ended(_WHO)
+            self._repairs.repaired(dict.fromkeys(self._host.mended), now)
+        self._repairs.ended(_WHO)
         self._kept = plane if is_whole else None
         return is_whole
 

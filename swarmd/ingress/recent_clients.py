@@ -13,7 +13,7 @@ from swarmd.ports import Seconds
 TIME_WAIT_S: Seconds = 120.0
 
 
-class Entrances:
+class RecentClients:
     """The last reading of each counter of new connections, and when it was seen to change."""
 
     def __init__(self) -> None:

@@ -5,7 +5,7 @@ connection.  Deleting its conntrack entry would lose replies in flight.  So the 
 still goes to the old backend, and moves the flow into a new conntrack *zone*.  That zone has no
 entries, so later datagrams get a new backend, while replies from the old one still arrive.  A
 backend is stopped half a second after its removal, so it can answer the late datagram.  Before
-that, `lead_silent` moves idle flows into the new zone as well.
+that, `move_idle_flows` moves idle flows into the new zone as well.
 
 Open TCP connections are left alone: they may finish while their task drains.
 """
@@ -22,7 +22,7 @@ from swarmd.ports import Kernel, Seconds
 
 #: What datagrams are sent to → the addresses of the backends that get them.  In the host that is a
 #: published port, in a container a virtual address.
-Ways = Mapping[str, Members[str]]
+Reachability = Mapping[str, Members[str]]
 _NOBODY = Members[str]()
 #: (virtual address, UDP port) → the backends' port, where the two differ.
 PortMap = Mapping[tuple[str, int], int]
@@ -52,13 +52,13 @@ _CONNECTION = re.compile(
 _ZONES_OPTIONS = f"flags dynamic,timeout; timeout {_SILENT}; size 1000000;"
 
 
-def has_lost(before: Ways, now: Ways) -> bool:
+def has_lost(before: Reachability, now: Reachability) -> bool:
     """Whether a backend has left."""
     goals = changed_keys(before, now)
     return any(before.get(goal, _NOBODY) - now.get(goal, _NOBODY) for goal in goals)
 
 
-def has_same_goals(before: Ways, now: Ways) -> bool:
+def has_same_goals(before: Reachability, now: Reachability) -> bool:
     """Whether only backends differ."""
     return all(goal in before and goal in now for goal in changed_keys(before, now))
 
@@ -70,11 +70,11 @@ class Outlasting:
     """
 
     def __init__(self) -> None:
-        self._last: Ways = {}
+        self._last: Reachability = {}
         #: None = they are still published
         self._until: Seconds | None = None
 
-    def ways(self, published: Ways, now: Seconds) -> Ways:
+    def ways(self, published: Reachability, now: Seconds) -> Reachability:
         """The ways for the table of flows."""
         if published:
             self._last, self._until = published, None
@@ -104,7 +104,12 @@ async def listed_backends(
 
 
 def leading_rules(
-    listed: frozenset[str] | None, ways: Ways, zone: int, family: Family = IPV4, *, are_ports: bool
+    listed: frozenset[str] | None,
+    ways: Reachability,
+    zone: int,
+    family: Family = IPV4,
+    *,
+    are_ports: bool,
 ) -> str:
     """The nft lines that move UDP flows into `zone` unless their backend is in `ways`.
 
@@ -131,7 +136,7 @@ def leading_rules(
 
 
 def moved_rules(
-    before: Ways, ways: Ways, zone: int, family: Family = IPV4, *, are_ports: bool
+    before: Reachability, ways: Reachability, zone: int, family: Family = IPV4, *, are_ports: bool
 ) -> str:
     """Like `leading_rules`, but only the differences from `before`, which the kernel has."""
     moved = changed_keys(before, ways)
@@ -162,7 +167,7 @@ def _socket(family: Family) -> str:
     )
 
 
-def _hooked(goal: str, ways: Ways, family: Family, *, are_ports: bool) -> Iterator[str]:
+def _hooked(goal: str, ways: Reachability, family: Family, *, are_ports: bool) -> Iterator[str]:
     table = flows_table(family)
     is_udp = "ip protocol udp" if family is IPV4 else "meta l4proto udp"
     zoning = f"ct original zone set {_socket(family)} map @zones"
@@ -208,11 +213,11 @@ def _moving(zone: int, family: Family) -> list[str]:
     ]
 
 
-def _pairs(ways: Ways) -> set[str]:
+def _pairs(ways: Reachability) -> set[str]:
     return {f"{goal} . {backend}" for goal, backends in ways.items() for backend in backends}
 
 
-async def lead_silent(
+async def move_idle_flows(
     kernel: Kernel, backends: Collection[str], zone: int, *, pid: int = 0
 ) -> None:
     """Move UDP flows that were idle since these backends left into `zone`.  Raises OSError."""

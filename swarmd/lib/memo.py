@@ -8,7 +8,7 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 
-class Remembered(Generic[K, V]):
+class Memo(Generic[K, V]):
     """Caches the results of a pure function by the identity of its argument.
 
     Records are shared, immutable and expensive to compare.  A result is kept as long as its

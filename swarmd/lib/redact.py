@@ -1,7 +1,7 @@
 """Hides secret fields in a record's repr, so that it is safe in logs and errors."""
 
 
-def discreet(record: object, *hidden: str) -> str:
+def redacted(record: object, *hidden: str) -> str:
     """The record's `repr`, which shows only whether each hidden field is set."""
     names: tuple[str, ...] = type(record).__struct_fields__  # type: ignore[attr-defined]
     parts = []

@@ -37,7 +37,7 @@ class Kept(msgspec.Struct, frozen=True):
     failures: tuple[str, ...] = ()
 
 
-class Upkeep:
+class Repairs:
     """Records one node's repairs and failures.  Times are on the event loop's clock."""
 
     def __init__(self) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Collection
 
 from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import SwarmError
-from swarmd.manager.recovery import Summoned, Summons
+from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement
 from swarmd.model.ids import NodeID
 from swarmd.net.addresses import ip_in
 from swarmd.ports import Seconds
@@ -26,14 +26,16 @@ AGAIN_S: Seconds = 2.0
 MOST_UNKNOWN = 16
 
 #: Tells the node at a host.  Raises SwarmError or ConnectionError.
-Summon = Callable[[str, Summons], Awaitable[Summoned]]
+Announce = Callable[[str, LeaderAnnouncement], Awaitable[AnnouncementReply]]
 
 
-class Summoning:
+class LeaderAnnouncer:
     """Contacts nodes that have no session, during one leadership term."""
 
-    def __init__(self, store: Store, has_session: Callable[[NodeID], bool], summon: Summon) -> None:
-        self._store, self._has_session, self._summon = store, has_session, summon
+    def __init__(
+        self, store: Store, has_session: Callable[[NodeID], bool], announce: Announce
+    ) -> None:
+        self._store, self._has_session, self._announce = store, has_session, announce
         #: hosts of managers that have no record, and have yet to be told
         self._unknown: set[str] = set()
 
@@ -44,17 +46,21 @@ class Summoning:
             view = self._store.glance()
             if view.cluster is None or not view.cluster.begun_at:
                 continue
-            summons = Summons(begun_at=view.cluster.begun_at, managers=managers_of(view))
+            announcement = LeaderAnnouncement(
+                begun_at=view.cluster.begun_at, managers=managers_of(view)
+            )
             nodes = view.nodes().values()
             absent = {node.status.addr for node in nodes if not self._has_session(node.id)}
             known = {node.status.addr for node in nodes}
             async with asyncio.TaskGroup() as group:
                 for host in sorted((absent | self._unknown) - {""}):
-                    group.create_task(self._tell(host, summons, known))
+                    group.create_task(self._tell(host, announcement, known))
 
-    async def _tell(self, host: str, summons: Summons, known: Collection[str]) -> None:
+    async def _tell(
+        self, host: str, announcement: LeaderAnnouncement, known: Collection[str]
+    ) -> None:
         try:
-            summoned = await self._summon(host, summons)
+            summoned = await self._announce(host, announcement)
         except (SwarmError, ConnectionError) as error:
             log.debug(
                 "could not send the managers' addresses to a node",
@@ -68,6 +74,6 @@ class Summoning:
                 self.hear_of(other)
 
     def hear_of(self, host: str) -> None:
-        """Also summon `host`, which is or was a leader in another life of the swarm."""
+        """Also summon `host`, which is or was a leader in another epoch of the swarm."""
         if len(self._unknown) < MOST_UNKNOWN:
             self._unknown.add(host)

@@ -30,7 +30,7 @@ AGAIN_S: Seconds = 1.0
 _replace = msgspec.structs.replace
 
 
-class Locking:
+class Autolock:
     """Keeps one manager's stored keys in line with the autolock setting."""
 
     def __init__(

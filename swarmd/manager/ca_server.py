@@ -19,8 +19,8 @@ from swarmd.errors import (
     NotPermittedError,
     UnavailableError,
 )
-from swarmd.lib.redact import discreet
-from swarmd.manager.signer import Issuing
+from swarmd.lib.redact import redacted
+from swarmd.manager.signer import Signer
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.cluster import Cluster, Lock
 from swarmd.model.ids import ClusterID, NodeID, RequestID, id_from
@@ -46,7 +46,7 @@ class JoinCall(msgspec.Struct, frozen=True, kw_only=True):
     availability: Availability = Availability.ACTIVE
 
     def __repr__(self) -> str:
-        return discreet(self, "token")
+        return redacted(self, "token")
 
 
 class RenewCall(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,7 +71,7 @@ class Issued(msgspec.Struct, frozen=True, kw_only=True):
     lock: Lock = Lock()
 
     def __repr__(self) -> str:
-        return discreet(self, "gossip_keys")
+        return redacted(self, "gossip_keys")
 
 
 class Authority:
@@ -81,7 +81,7 @@ class Authority:
         self,
         store: Store,
         crypto: Crypto,
-        issuing: Issuing,
+        issuing: Signer,
         to_leader: Callable[[str, bytes], Awaitable[bytes]],
         is_leader: Callable[[], bool],
     ) -> None:

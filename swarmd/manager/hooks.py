@@ -8,7 +8,7 @@ from swarmd.autoscale.loop import CollectUsage
 from swarmd.dispatcher.down_checks import Witness
 from swarmd.images.pre_pull import PullOn
 from swarmd.images.sources import OfferOn
-from swarmd.manager.announce_leader import Summon
+from swarmd.manager.announce_leader import Announce
 from swarmd.model.assignment import ManagerAddress
 from swarmd.net.serve import Handler
 from swarmd.ports import Credentials
@@ -35,14 +35,14 @@ class NodeHooks(msgspec.Struct, frozen=True, kw_only=True):
     on_change: Callable[[], None]
 
 
-class ManagingHooks(msgspec.Struct, frozen=True, kw_only=True):
-    """What `Managing` calls in its node."""
+class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
+    """What `RoleWatcher` calls in its node."""
 
     witness: Witness
     #: whether a node may speak for a Raft member
     believes: Believes
     #: tells a node where the managers are
-    summon: Summon
+    announce: Announce
     usage: CollectUsage
     pull_on: PullOn
     offer_on: OfferOn
@@ -53,9 +53,9 @@ class ManagingHooks(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ManagerHooks(msgspec.Struct, frozen=True, kw_only=True):
-    """What `Manager` calls in `Managing` and in its node."""
+    """What `Manager` calls in `RoleWatcher` and in its node."""
 
-    node: ManagingHooks
+    node: RoleWatcherHooks
     #: the node's current certificate and key
     credentials: Callable[[], Credentials]
     #: managers that the store may not show yet

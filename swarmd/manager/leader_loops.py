@@ -2,27 +2,27 @@
 
 import asyncio
 
-from swarmd.autoscale.loop import Autoscaling
+from swarmd.autoscale.loop import Autoscaler
 from swarmd.dispatcher.control.loop import ControlLoop
 from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
 from swarmd.images.pre_pull import PrePulls
-from swarmd.manager.announce_leader import Summoning
+from swarmd.manager.announce_leader import LeaderAnnouncer
 from swarmd.manager.atomic_deployments import AtomicDeployments
 from swarmd.manager.gossip_keys import GossipKeys
-from swarmd.manager.hooks import ManagingHooks
+from swarmd.manager.hooks import RoleWatcherHooks
 from swarmd.manager.raft_membership import Membership
-from swarmd.manager.root_rotation import Rotating
+from swarmd.manager.root_rotation import RootRotation
 from swarmd.manager.stack_cleanup import clean_up
 from swarmd.ports.bundle import Ports
 from swarmd.raft.member import RaftDriver
 from swarmd.store.store import Store
 
 
-class Leading:
+class LeaderLoops:
     """The loops that run during one term in which this manager is the leader."""
 
     def __init__(
-        self, store: Store, raft: RaftDriver, ports: Ports, term: int, node: ManagingHooks
+        self, store: Store, raft: RaftDriver, ports: Ports, term: int, node: RoleWatcherHooks
     ) -> None:
         self.term = term
         effects = DispatcherPorts(clock=ports.clock, random=ports.random, crypto=ports.crypto)
@@ -34,9 +34,9 @@ class Leading:
         self._store = store
         self._membership = Membership(store, raft)
         self._gossip_keys = GossipKeys(store, ports.random)
-        self._rotating = Rotating(store, ports.random, ports.crypto)
-        self.summoning = Summoning(store, self.dispatcher.has_session, node.summon)
-        self.autoscaling = Autoscaling(store, node.usage, ports.prometheus)
+        self._rotating = RootRotation(store, ports.random, ports.crypto)
+        self.announcer = LeaderAnnouncer(store, self.dispatcher.has_session, node.announce)
+        self.autoscaling = Autoscaler(store, node.usage, ports.prometheus)
         self.pre_pulls = PrePulls(store, node.pull_on)
         self._supervise = ports.supervise
 
@@ -52,7 +52,7 @@ class Leading:
                 ("root rotation", self._rotating.run),
                 ("stack cleanup", lambda: clean_up(self._store)),
                 ("atomic deployments", self._deployments.run),
-                ("summons", self.summoning.run),
+                ("summons", self.announcer.run),
                 ("autoscaling", self.autoscaling.run),
                 ("pre-pulls", self.pre_pulls.run),
             ):

@@ -1,6 +1,6 @@
 """What a manager adds to a node: the replicated store and, on the leader, the control loops.
 
-Each term of leadership gets a new `Leading`, which ends with the term.
+Each term of leadership gets a new `LeaderLoops`, which ends with the term.
 """
 
 import asyncio
@@ -19,12 +19,12 @@ from swarmd.images.pre_pull import planned_nodes
 from swarmd.images.sources import Search, answer_needed, find_source, send_image
 from swarmd.manager.ca_server import Authority
 from swarmd.manager.hooks import ManagerHooks
-from swarmd.manager.leader_loops import Leading
+from swarmd.manager.leader_loops import LeaderLoops
 from swarmd.manager.raft_join import EnlistCall, demand_level, enlisted_member
 from swarmd.manager.raft_membership import remembering
 from swarmd.manager.recovery import first_changes
 from swarmd.manager.secret_keys import SecretKeys
-from swarmd.manager.signer import Issuing
+from swarmd.manager.signer import Signer
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Role
@@ -32,7 +32,7 @@ from swarmd.net.serve import Handler
 from swarmd.peers import methods
 from swarmd.peers.identity import Identity
 from swarmd.peers.manager_picker import Directory
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Connection, Peer, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import NotLeaderError, RaftConfig, RaftID, RefusedError
@@ -86,7 +86,7 @@ class Manager:
         self,
         identity: Identity,
         ports: Ports,
-        links: Links,
+        links: ConnectionPool,
         hooks: ManagerHooks,
         config: RaftConfig,
     ) -> None:
@@ -105,12 +105,12 @@ class Manager:
             self.store,
             config,
         )
-        self.issuing = Issuing(ports, hooks.credentials)
+        self.issuing = Signer(ports, hooks.credentials)
         self.authority = Authority(
             self.store, ports.crypto, self.issuing, self.call_leader, self.is_leader
         )
         self.store.watch(self._follow_settings)
-        self.leading: Leading | None = None
+        self.leading: LeaderLoops | None = None
         self._changed = asyncio.Event()
         #: who led when that was last heard
         self._known_leader: RaftID | None = None
@@ -137,7 +137,7 @@ class Manager:
         while True:
             term = await self._until_leading()
             node = self._hooks.node
-            leading = Leading(self.store, self.raft, self._ports, term, node)
+            leading = LeaderLoops(self.store, self.raft, self._ports, term, node)
             log.info("this manager is now the leader", extra={"term": term})
             async with asyncio.TaskGroup() as group:
                 # Everything that earlier leaders acknowledged is here before anything is decided.

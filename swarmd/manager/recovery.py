@@ -2,7 +2,7 @@
 
 The records stay: services, networks, secrets, nodes, the root of trust.  The other managers become
 workers.  No node trusts them as managers any more, and they discard their Raft state when they
-learn of the recovery.  `Cluster.begun_at` identifies each life of a swarm, and the later life wins.
+learn of the recovery.  `Cluster.begun_at` identifies each epoch of a swarm, and the later epoch wins.
 """
 
 from collections.abc import Sequence
@@ -27,15 +27,15 @@ _replace = msgspec.structs.replace
 SETTLED: Timestamp = 30 * SECOND
 
 
-class Summons(Record, frozen=True, kw_only=True):
+class LeaderAnnouncement(Record, frozen=True, kw_only=True):
     """The managers' addresses, sent by the leader to a node that has not found it."""
 
     begun_at: Timestamp
     managers: tuple[ManagerAddress, ...]
 
 
-class Summoned(Record, frozen=True, kw_only=True):
-    """The reply to a `Summons`: the managers that the node used until then.
+class AnnouncementReply(Record, frozen=True, kw_only=True):
+    """The reply to a `LeaderAnnouncement`: the managers that the node used until then.
 
     The sender may have no record of these managers.  They may still lead the rest of the old swarm,
     or a swarm that was recovered later than the sender's.
@@ -57,7 +57,7 @@ def alone(identity: Identity, now: Timestamp) -> Identity:
 
 
 def _of_former_life(lock: Lock) -> Lock:
-    """Older than whatever the records of the new life have, which may have missed some changes."""
+    """Older than whatever the records of the new epoch have, which may have missed some changes."""
     return _replace(lock, number=-1)
 
 
@@ -87,15 +87,15 @@ def is_of_former_life(identity: Identity, certificate: CertificateFacts) -> bool
     return identity.role is Role.MANAGER and issued <= identity.begun_at
 
 
-def following(identity: Identity, summons: Summons, key: bytes) -> Identity:
+def following(identity: Identity, announcement: LeaderAnnouncement, key: bytes) -> Identity:
     """The identity of a node after it learns of a later recovery or restore.
 
     The node gives up its Raft membership.  `key` is the Raft key for a future one.
     """
     return _replace(
         identity,
-        managers=summons.managers or identity.managers,
-        begun_at=summons.begun_at,
+        managers=announcement.managers or identity.managers,
+        begun_at=announcement.begun_at,
         is_beginning_anew=False,
         lock=_of_former_life(identity.lock),
         raft_id="",

@@ -9,8 +9,8 @@ from functools import partial
 import msgspec
 
 from swarmd.errors import SwarmError
-from swarmd.manager.autolock import Locking
-from swarmd.manager.hooks import ManagerHooks, ManagingHooks
+from swarmd.manager.autolock import Autolock
+from swarmd.manager.hooks import ManagerHooks, RoleWatcherHooks
 from swarmd.manager.manager import Manager
 from swarmd.manager.raft_join import EnlistCall
 from swarmd.manager.recovery import first_term
@@ -18,7 +18,7 @@ from swarmd.model.assignment import ManagerAddress
 from swarmd.model.node import Role
 from swarmd.peers import methods
 from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports.bundle import Ports
 from swarmd.raft import identity as raft_identity
 from swarmd.raft.interface import CorruptError, RaftConfig, RaftID
@@ -37,7 +37,7 @@ ENLIST_CALL_S = 10.0
 KEEP_AGAIN_S = 1.0
 
 
-class Managing:
+class RoleWatcher:
     """Runs a `Manager` while the node has the manager role."""
 
     def __init__(
@@ -45,8 +45,8 @@ class Managing:
         identity: Callable[[], Identity],
         keep: Callable[[Identity], Awaitable[None]],
         ports: Ports,
-        links: Links,
-        hooks: ManagingHooks,
+        links: ConnectionPool,
+        hooks: RoleWatcherHooks,
         config: RaftConfig,
     ) -> None:
         self._identity, self._keep = identity, keep
@@ -77,7 +77,7 @@ class Managing:
                     tasks = [
                         group.create_task(manager.run()),
                         group.create_task(self._enlist(manager, identity)),
-                        group.create_task(self._locking(manager).run()),
+                        group.create_task(self._autolock(manager).run()),
                     ]
                     await self._until(partial(_is_over, identity.raft_id))
                     for task in tasks:
@@ -123,8 +123,8 @@ class Managing:
             else:
                 return
 
-    def _locking(self, manager: Manager) -> Locking:
-        return Locking(
+    def _autolock(self, manager: Manager) -> Autolock:
+        return Autolock(
             manager, self._identity, self._keep, self._ports, self._hooks.renew_certificate
         )
 

@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 PRINCIPAL = "root rotation"
 
 
-class Rotating:
+class RootRotation:
     """Completes root rotations during one leadership term."""
 
     def __init__(self, store: Store, random: Random, crypto: Crypto) -> None:

@@ -26,7 +26,7 @@ _NO_SIGNER = (
 )
 
 
-class Issuing:
+class Signer:
     """Gets node certificates signed for one manager, locally or by an external CA."""
 
     def __init__(self, ports: Ports, shown: Callable[[], Credentials]) -> None:

@@ -35,7 +35,7 @@ The other packages share these types.
     history       the stored events of the history
     network       a network's spec and allocation
     devices       names of swarmd's interfaces and bridges
-    plain         plain containers in cluster networks
+    plain         standalone containers in cluster networks
     payload       secrets and configs
     limits        their maximum sizes
     stack         revisions of stacks, and saved plans

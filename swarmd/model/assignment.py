@@ -10,7 +10,7 @@ asked for, one by one.
 
 from collections.abc import Mapping
 
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
 from swarmd.model.cluster import Demoted
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
@@ -66,7 +66,7 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     begun_at: Timestamp = 0
 
     def __repr__(self) -> str:
-        return discreet(self, "gossip_keys")
+        return redacted(self, "gossip_keys")
 
 
 class Heartbeat(Record, frozen=True, kw_only=True):
@@ -94,7 +94,7 @@ class Assignments(Record, frozen=True, kw_only=True):
     registries: Mapping[ServiceID, str] = {}
 
     def __repr__(self) -> str:
-        return discreet(self, "registry_auth")
+        return redacted(self, "registry_auth")
 
 
 class PayloadRequest(Record, frozen=True, kw_only=True):

@@ -13,7 +13,7 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds, size_bytes
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 from swarmd.model import settings
 from swarmd.model.mode import ModeKind, Replicated, ServiceMode
 from swarmd.model.names import PREDEFINED_NETWORKS
@@ -84,7 +84,7 @@ def _valid_policy(spec: ServiceSpec) -> Policy | None:
         return None  # written before the labels had a meaning
 
 
-_policies: Remembered[ServiceSpec, Policy | None] = Remembered(_valid_policy)
+_policies: Memo[ServiceSpec, Policy | None] = Memo(_valid_policy)
 
 
 def scaled(service: Service, spec: ServiceSpec) -> ServiceSpec:

@@ -3,7 +3,7 @@
 import msgspec
 
 from swarmd.defaults import VXLAN_PORT
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.meta import Meta
@@ -92,7 +92,7 @@ class JoinSecrets(Record, frozen=True, kw_only=True):
     manager: str
 
     def __repr__(self) -> str:
-        return discreet(self, "worker", "manager")
+        return redacted(self, "worker", "manager")
 
 
 class Lock(Record, frozen=True, kw_only=True):
@@ -103,7 +103,7 @@ class Lock(Record, frozen=True, kw_only=True):
     number: int = 0
 
     def __repr__(self) -> str:
-        return discreet(self, "key")
+        return redacted(self, "key")
 
 
 class Removed(Record, frozen=True, kw_only=True):
@@ -132,7 +132,7 @@ class RootRotation(Record, frozen=True, kw_only=True):
     cross_signed: str
 
     def __repr__(self) -> str:
-        return discreet(self, "key")
+        return redacted(self, "key")
 
 
 class Cluster(Record, frozen=True, kw_only=True):
@@ -166,7 +166,7 @@ class Cluster(Record, frozen=True, kw_only=True):
     users: tuple[User, ...] = ()
 
     def __repr__(self) -> str:
-        return discreet(self, "root_key", "gossip_keys")
+        return redacted(self, "root_key", "gossip_keys")
 
     def with_expired_gossip_keys(self, now: Timestamp) -> "Cluster":
         """The record with so many rotations overdue that the leader replaces every gossip key."""

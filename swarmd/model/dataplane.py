@@ -10,7 +10,7 @@ Addresses are text without prefix length, in tuples with at most one per family.
 from collections.abc import Mapping
 
 from swarmd.defaults import TUNNEL_PORT, VXLAN_PORT
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 from swarmd.model.base import Record
 from swarmd.model.devices import tunnel_address
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
@@ -59,7 +59,7 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
     endpoints: tuple[Endpoint, ...]
     is_internal: bool = False
     is_ingress: bool = False
-    #: plain containers may join
+    #: standalone containers may join
     is_attachable: bool = False
     #: 0 = derived from the network between the nodes
     mtu: int = 0
@@ -109,7 +109,7 @@ class Backend(Record, frozen=True, kw_only=True, gc=False):
     task_id: TaskID
     #: names it answers to in this network: the container's, its hostname
     names: tuple[str, ...] = ()
-    #: not a task but a plain container
+    #: not a task but a standalone container
     is_plain: bool = False
 
 
@@ -149,7 +149,7 @@ class PlanePort(Record, frozen=True, kw_only=True, gc=False):
 class PlaneService(Record, frozen=True, kw_only=True):
     """A service in those of its networks in which this node takes part.
 
-    A plain container that runs is a service as well: called by its id, with itself as the backend.
+    A standalone container that runs is a service as well: called by its id, with itself as the backend.
     """
 
     id: ServiceID
@@ -201,7 +201,7 @@ class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
         return _direct_paths(self)
 
 
-@Remembered
+@Memo
 def _direct_paths(plane: DataPlane) -> Mapping[NodeID, str]:
     paths = plane.data_paths()
     is_ipv6 = ":" in paths.get(plane.node_id, "")
@@ -209,7 +209,7 @@ def _direct_paths(plane: DataPlane) -> Mapping[NodeID, str]:
 
 
 class LocalTask(Record, frozen=True, kw_only=True, gc=False):
-    """A task whose container runs on this node, or a plain container."""
+    """A task whose container runs on this node, or a standalone container."""
 
     task_id: TaskID
     service_id: ServiceID
@@ -220,5 +220,5 @@ class LocalTask(Record, frozen=True, kw_only=True, gc=False):
     addresses: Mapping[NetworkID, tuple[str, ...]]
     #: (protocol, port of the container) of what its engine publishes (mode=host)
     host_ports: tuple[tuple[str, int], ...] = ()
-    #: our resolver, for a plain container whose engine was not told of it; else empty
+    #: our resolver, for a standalone container whose engine was not told of it; else empty
     resolver: str = ""

@@ -28,8 +28,8 @@ NAMED_UNITS_LEVEL = 2
 LOCK_LEVEL = 3
 #: Adds root rotation: a node renews its certificate when another root signs.
 ROTATION_LEVEL = 3
-#: Adds records of plain containers.
-PLAIN_CONTAINERS_LEVEL = 3
+#: Adds records of standalone containers.
+STANDALONE_CONTAINERS_LEVEL = 3
 #: Adds node-local networks.
 NODE_LOCAL_LEVEL = 4
 #: Adds encrypted networks.
@@ -93,7 +93,7 @@ ATTEMPTS_LEVEL = 8
 ACCESS_LEVEL = 8
 #: Adds atomic deployments, and messages of revisions.
 DEPLOYMENTS_LEVEL = 8
-#: A node creates a plain container with an address that another one of its containers has.
+#: A node creates a standalone container with an address that another one of its containers has.
 SHARED_ADDRESSES_LEVEL = 8
 #: Adds the IPAM options of networks.
 IPAM_OPTIONS_LEVEL = 8

@@ -12,7 +12,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 from swarmd.model.settings import PUBLISH_ON
 
 if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
@@ -220,7 +220,7 @@ def addresses_of(ports: Mapping[Key, Addresses], port: "PortConfig | HostPort") 
     return ports.get(Key.of(port.protocol, port.published_port, port.target_port), unnumbered)
 
 
-@Remembered
+@Memo
 def host_bindings(spec: "ServiceSpec") -> Mapping[Key, Addresses]:
     """The ports of mode host that have addresses.  The engine binds them for a container's life."""
     if PUBLISH_ON not in spec.labels:

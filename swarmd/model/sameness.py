@@ -10,7 +10,7 @@ from typing import TypeVar
 
 import msgspec
 
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.spec import (
     ContainerSpec,
@@ -43,11 +43,11 @@ def _without_revisions(spec: ServiceSpec) -> ServiceSpec:
     return in_one_order(with_ids(spec, dict.fromkeys(payload_ids(spec), "")))
 
 
-@Remembered
+@Memo
 def in_one_order(spec: ServiceSpec) -> ServiceSpec:
     """The spec with all lists sorted whose order does not affect the container.
 
-    Remembered, because each round of an update compares its specs several times.
+    Memo, because each round of an update compares its specs several times.
     """
     endpoint = spec.endpoint_spec
     return msgspec.structs.replace(

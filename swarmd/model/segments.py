@@ -10,7 +10,7 @@ from functools import lru_cache, partial
 
 from msgspec.structs import replace
 
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 from swarmd.model.dataplane import DataPlane, Endpoint, LocalTask, PlaneNetwork
 from swarmd.model.devices import engine_name, mac_of
 from swarmd.model.ids import NetworkID, NodeID
@@ -78,7 +78,7 @@ def _parts(network: PlaneNetwork, node_id: NodeID) -> Iterator[PlaneNetwork]:
 
 
 # A network stays the same object while only services or other networks change.
-@Remembered
+@Memo
 def _grouped(network: PlaneNetwork) -> list[list[Endpoint]]:
     """The endpoints of each segment."""
     inside: list[list[Endpoint]] = [[] for _ in network.segments]

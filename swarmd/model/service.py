@@ -5,7 +5,7 @@ from enum import StrEnum
 
 import msgspec
 
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.meta import Meta
@@ -146,7 +146,7 @@ class Service(Record, frozen=True, kw_only=True):
     other_logins: Mapping[str, str] = {}
 
     def __repr__(self) -> str:
-        return discreet(self, "registry_auth", "previous_registry_auth", "other_logins")
+        return redacted(self, "registry_auth", "previous_registry_auth", "other_logins")
 
     @property
     def was_rolled_back(self) -> bool:

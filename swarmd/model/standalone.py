@@ -1,4 +1,4 @@
-"""Plain containers in cluster networks, as `docker run --network` creates them.
+"""Standalone containers in cluster networks, as `docker run --network` creates them.
 
 The engine keeps such a container and its addresses across restarts.  The managers record it, so
 that its addresses stay reserved and every node can reach it.
@@ -12,7 +12,7 @@ from swarmd.model.network import NetworkSpec
 from swarmd.model.task import Attachment
 
 
-class PlainContainer(Record, frozen=True, kw_only=True):
+class StandaloneContainer(Record, frozen=True, kw_only=True):
     """One container and its attachments."""
 
     #: takes the place of a task id in the data plane; empty in a node's reports
@@ -33,7 +33,7 @@ class PlainContainer(Record, frozen=True, kw_only=True):
 
 
 class AttachRequest(Record, frozen=True, kw_only=True):
-    """A node asks for addresses: its engine is about to attach a plain container to a network.
+    """A node asks for addresses: its engine is about to attach a standalone container to a network.
 
     Asked again with the same id it gets the same answer.
     """
@@ -66,11 +66,11 @@ class Reserved(Record, frozen=True, kw_only=True):
     network_id: NetworkID
 
 
-class PlainContainers(Record, frozen=True, kw_only=True):
-    """A node's full report of its plain containers; any that is not listed is gone."""
+class StandaloneContainers(Record, frozen=True, kw_only=True):
+    """A node's full report of its standalone containers; any that is not listed is gone."""
 
     session_id: str
-    containers: tuple[PlainContainer, ...] = ()
+    containers: tuple[StandaloneContainer, ...] = ()
     reserved: tuple[Reserved, ...] = ()
 
 

@@ -2,7 +2,7 @@
 
 import enum
 
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
 
 
@@ -29,4 +29,4 @@ class User(Record, frozen=True, kw_only=True):
     version: int = 0
 
     def __repr__(self) -> str:
-        return discreet(self, "password_hash")
+        return redacted(self, "password_hash")

@@ -21,7 +21,7 @@ import msgspec
 from swarmd import errors
 from swarmd.errors import InvalidArgumentError, SwarmError, WireError
 from swarmd.lib.decoding import UNREADABLE
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.net.frames import MAX_FRAME_BYTES
 
 #: How far a stream may be ahead of its reader.
@@ -41,7 +41,7 @@ class Call(msgspec.Struct, frozen=True, array_like=True, tag=1):
     is_stream: bool
 
     def __repr__(self) -> str:
-        return discreet(self, "payload")
+        return redacted(self, "payload")
 
 
 class Reply(msgspec.Struct, frozen=True, array_like=True, tag=2):
@@ -51,7 +51,7 @@ class Reply(msgspec.Struct, frozen=True, array_like=True, tag=2):
     payload: bytes
 
     def __repr__(self) -> str:
-        return discreet(self, "payload")
+        return redacted(self, "payload")
 
 
 class Error(msgspec.Struct, frozen=True, array_like=True, tag=3):
@@ -72,7 +72,7 @@ class Item(msgspec.Struct, frozen=True, array_like=True, tag=4):
     payload: bytes
 
     def __repr__(self) -> str:
-        return discreet(self, "payload")
+        return redacted(self, "payload")
 
 
 class End(msgspec.Struct, frozen=True, array_like=True, tag=5):

@@ -16,7 +16,7 @@ from swarmd.model.cluster import Lock
 from swarmd.model.node import Role
 from swarmd.peers import methods
 from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import CertificateFacts, Peer, Seconds, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.wire.packed import pack, unpack
@@ -43,7 +43,7 @@ class Leader(Protocol):
         ...
 
 
-class Renewing:
+class CertificateRenewal:
     """Renews one node's certificate."""
 
     def __init__(
@@ -51,7 +51,7 @@ class Renewing:
         identity: Callable[[], Identity],
         keep: Callable[[Identity], None],
         ports: Ports,
-        links: Links,
+        links: ConnectionPool,
         leader: Callable[[], str],
         manager: Callable[[], Leader | None],
     ) -> None:
@@ -61,7 +61,7 @@ class Renewing:
         self._leader, self._manager = leader, manager
         #: the certificate expired before it was renewed, so the node must join again
         self.has_expired = False
-        #: the life of the swarm in which this process has renewed it
+        #: the epoch of the swarm in which this process has renewed it
         self._renewed_in: Timestamp = 0
         #: when it did so last, by the wall clock; until when no date is a reason to do it again
         self._renewed_at: Timestamp = 0

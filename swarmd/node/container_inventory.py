@@ -1,4 +1,4 @@
-"""Keeps a manager informed of the other nodes' plain containers, so that a lookup asks no node.
+"""Keeps a manager informed of the other nodes' standalone containers, so that a lookup asks no node.
 
 From its first lookup on, a manager long-polls every node.  It sends the digest of the list that it
 has, and the node answers when its list differs.  The lists are only in memory.
@@ -21,7 +21,7 @@ from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.node import NodeState
 from swarmd.peers import methods
 from swarmd.peers.identity import Identity
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Engine, Peer, Seconds
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
@@ -85,7 +85,10 @@ class InventoryCache:
     """A manager's copy of the lists.  A lost node's list stays, so no other node gets its names."""
 
     def __init__(
-        self, identity: Callable[[], Identity], view: Callable[[], View | None], peers: Links
+        self,
+        identity: Callable[[], Identity],
+        view: Callable[[], View | None],
+        peers: ConnectionPool,
     ) -> None:
         #: `view` gives None while this node is not a manager
         self._identity, self._view, self._peers = identity, view, peers

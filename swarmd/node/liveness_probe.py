@@ -13,7 +13,7 @@ from swarmd.peers.identity import Identity
 from swarmd.ports import Network
 
 
-class NodeWitness:
+class LivenessProbe:
     """`dispatcher.down_checks.Witness` of a manager."""
 
     def __init__(

@@ -12,7 +12,7 @@ from swarmd.lib.bell import Bell
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.ids import NodeID
 from swarmd.peers.address_change import elsewhere
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Seconds
 
 #: The pause before an address that did not answer is tried again.
@@ -25,7 +25,7 @@ class Relocations:
     def __init__(
         self,
         managers: Callable[[], Sequence[ManagerAddress]],
-        peers: Links,
+        peers: ConnectionPool,
         learn: Callable[[Sequence[ManagerAddress]], None],
     ) -> None:
         self._managers, self._peers, self._learn = managers, peers, learn

@@ -14,7 +14,7 @@ from swarmd.ca.rotate import needs_renewal
 from swarmd.dataplane.loop import DataPlanes
 from swarmd.dataplane.withdrawal_delivery import Delivery
 from swarmd.dataplane.withdrawals import TOLD_S
-from swarmd.doctor.checks import Examiner
+from swarmd.doctor.checks import Checker
 from swarmd.errors import UnavailableError
 from swarmd.gossip.keyring import keyring
 from swarmd.gossip.loop import Gossip, GossipPorts
@@ -23,9 +23,9 @@ from swarmd.images.copies import Copies
 from swarmd.images.fetch import Images
 from swarmd.images.prune import Pruner
 from swarmd.lib.bell import Bell
-from swarmd.manager.hooks import ManagingHooks, NodeHooks
-from swarmd.manager.recovery import Summoned, Summons, following
-from swarmd.manager.role_watcher import Managing
+from swarmd.manager.hooks import NodeHooks, RoleWatcherHooks
+from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement, following
+from swarmd.manager.role_watcher import RoleWatcher
 from swarmd.model.assignment import ManagerAddress, SessionMessage
 from swarmd.model.dataplane import PlaneNode
 from swarmd.model.devices import GOSSIP_PORT
@@ -34,19 +34,19 @@ from swarmd.model.node import Node as NodeRecord
 from swarmd.model.node import TLSInfo
 from swarmd.net.addresses import join_address, split_address
 from swarmd.net.serve import Handler, serve
-from swarmd.node.certificate_renewal import Renewing
+from swarmd.node.certificate_renewal import CertificateRenewal
 from swarmd.node.container_inventory import InventoryCache, InventorySource
 from swarmd.node.gossip_verdicts import Liveness
-from swarmd.node.liveness_probe import NodeWitness
+from swarmd.node.liveness_probe import LivenessProbe
 from swarmd.node.manager_addresses import Relocations
 from swarmd.node.settings import NodeSettings
 from swarmd.peers import api_tunnel, methods
 from swarmd.peers.address_change import placed
 from swarmd.peers.addresses import gossip_address, port_of
 from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
-from swarmd.peers.listener import Incoming
-from swarmd.peers.manager_picker import Following
-from swarmd.peers.pool import Links
+from swarmd.peers.listener import PeerListener
+from swarmd.peers.manager_picker import ManagerPicker
+from swarmd.peers.pool import ConnectionPool
 from swarmd.peers.sealed_keys import save
 from swarmd.peers.trust import Trust
 from swarmd.ports import Address, Connection, Peer, Seconds
@@ -77,44 +77,46 @@ class Node:
         self._written = identity
         self._ports, self._settings, self._hooks = ports, settings, hooks
         self.trust = Trust(lambda: self.identity, self._records, ports.clock, ports.crypto)
-        self.links = Links(
+        self.links = ConnectionPool(
             ports.network, lambda: self.identity.credentials, self.trust.judge_manager
         )
-        self.following = Following(
-            self.links, lambda: self.identity, lambda: self.managing.manager, self._learn
+        self.manager_picker = ManagerPicker(
+            self.links, lambda: self.identity, lambda: self.role_watcher.manager, self._learn
         )
-        self.renewing = Renewing(
+        self.renewal = CertificateRenewal(
             lambda: self.identity,
             self.keep,
             ports,
             self.links,
-            lambda: self.following.leader,
-            lambda: self.managing.manager,
+            lambda: self.manager_picker.leader,
+            lambda: self.role_watcher.manager,
         )
-        self.managing: Managing = Managing(
+        self.role_watcher: RoleWatcher = RoleWatcher(
             lambda: self.identity,
             self.keep_for_good,
             ports,
             self.links,
-            ManagingHooks(
-                witness=NodeWitness(ports.network, lambda: self.identity, self._dead),
+            RoleWatcherHooks(
+                witness=LivenessProbe(ports.network, lambda: self.identity, self._dead),
                 believes=self.trust.believes_member,
-                summon=self._summon,
+                announce=self._announce,
                 usage=lambda view: self.collector.current(view),  # noqa: PLW0108 - made below
                 pull_on=lambda node, pull: self.images.pull_on(node, pull),  # noqa: PLW0108
                 offer_on=lambda node, offer: self.images.offer_on(node, offer),  # noqa: PLW0108
-                renew_certificate=self.renewing.renew_now,
+                renew_certificate=self.renewal.renew_now,
                 on_store=hooks.api.on_store,
                 on_change=hooks.on_change,
             ),
             settings.raft,
         )
         #: to every node, not to managers alone
-        self.peers = Links(ports.network, lambda: self.identity.credentials, self.trust.judge_node)
+        self.peers = ConnectionPool(
+            ports.network, lambda: self.identity.credentials, self.trust.judge_node
+        )
         delivery = Delivery(
             managers=self.links,
             peers=self.peers,
-            leader=lambda: self.following.leader,
+            leader=lambda: self.manager_picker.leader,
             member=lambda node_id: self.gossip.member(node_id),  # noqa: PLW0108 - made below
             address_of=self._address_of,
         )
@@ -139,18 +141,18 @@ class Node:
                 memory_files=ports.memory_files,
             ),
             AgentHooks(
-                connect=self.following.connect,
+                connect=self.manager_picker.connect,
                 facts=self._facts,
                 networks=NodeNetworks(
                     ready=self.planes.networks_ready,
-                    led_away=self.planes.led_away,
+                    drained=self.planes.drained,
                     local=self.planes.local,
                 ),
                 fetch_image=self.images.fetch,
                 on_session=self._on_session,
                 on_local=self._on_local,
                 on_engine=self._on_engine,
-                on_plain=self._on_plain,
+                on_standalone=self._on_standalone,
             ),
             settings.agent,
             node_id=identity.node_id,
@@ -159,7 +161,7 @@ class Node:
         self._liveness = Liveness(self._on_liveness, self._answers)
         self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
         self.gossip: Gossip = self._new_gossip()
-        self.examiner = Examiner(
+        self.checker = Checker(
             ports,
             lambda: self.identity,
             self.peers,
@@ -173,7 +175,7 @@ class Node:
         self._unsaved = Bell()
         if self.identity != identity:
             self._unsaved.ring()
-        self._incoming = Incoming(
+        self._listener = PeerListener(
             ports, lambda: self.identity.credentials, self._serve, self.trust.is_over
         )
 
@@ -181,10 +183,10 @@ class Node:
 
     async def run(self) -> None:
         """Run until cancelled.  Raises OSError if binding the port fails, or Raft's errors."""
-        await self._incoming.listen(Address(self.identity.listen_address))
+        await self._listener.listen(Address(self.identity.listen_address))
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self.managing.run())
+                group.create_task(self.role_watcher.run())
                 for name, run in (
                     ("links", self.links.run),
                     ("peers", self.peers.run),
@@ -192,8 +194,8 @@ class Node:
                     ("liveness", self._liveness.run),
                     ("relocations", self._relocations.run),
                     ("agent", self.agent.run),
-                    ("certificate", self.renewing.run),
-                    ("connections", self._incoming.run),
+                    ("certificate", self.renewal.run),
+                    ("connections", self._listener.run),
                     ("identity", self._save),
                     ("address", self._stay_found),
                     ("data plane", self.planes.run),
@@ -203,7 +205,7 @@ class Node:
                 ):
                     group.create_task(self._ports.supervise(name, run))
         finally:
-            self._incoming.close()
+            self._listener.close()
 
     async def goodbye(self) -> None:
         """Announce a graceful stop, so that other nodes need not detect it."""
@@ -216,11 +218,11 @@ class Node:
         self.sampler.on_local(containers)
 
     def _on_engine(self) -> None:
-        self.planes.look()
+        self.planes.resync()
         self._listing.on_change()
 
-    def _on_plain(self) -> None:
-        self.planes.on_plain()
+    def _on_standalone(self) -> None:
+        self.planes.on_standalone()
         self._listing.on_change()
 
     def _host_changed(self) -> None:
@@ -250,7 +252,7 @@ class Node:
         A full disk does not end a session, because the node works from memory.
         """
         before, self.identity = self.identity, identity
-        self.managing.changed.set()
+        self.role_watcher.changed.set()
         self._unsaved.ring()
         if identity.certificate != before.certificate:
             self.links.forget()
@@ -312,7 +314,7 @@ class Node:
         old, new = self.identity, identity
         log.warning("the host's address changed", extra={"old": old.host, "new": new.host})
         if new.listen_address != old.listen_address:
-            await self._incoming.listen(Address(new.listen_address))
+            await self._listener.listen(Address(new.listen_address))
         self.keep(new)
         self.gossip.move(
             join_address(new.host, GOSSIP_PORT), gossip_address(Address(new.listen_address))
@@ -321,20 +323,20 @@ class Node:
 
     def _reconnect(self) -> None:
         """End all connections: nothing comes back over those of an old address, or they are a thief's."""
-        self._incoming.hang_up()
+        self._listener.hang_up()
         self.links.drop_all()
         self.peers.drop_all()
-        if self.managing.manager is not None:
-            self.managing.manager.raft.hang_up()
+        if self.role_watcher.manager is not None:
+            self.role_watcher.manager.raft.hang_up()
 
     async def _serve(self, connection: Connection) -> None:
         purpose = await connection.receive()
         if purpose == methods.RPC:
             await serve(connection, self._handler, self.trust.permit)
-        elif purpose == methods.RAFT and self.managing.manager is not None:
+        elif purpose == methods.RAFT and self.role_watcher.manager is not None:
             self.trust.permit(methods.STEP, connection.peer)
             claimed = (await connection.receive()).decode("ascii", "replace")
-            await self.managing.manager.attach(connection, claimed)
+            await self.role_watcher.manager.attach(connection, claimed)
         elif purpose == methods.API:
             await api_tunnel.admit(connection, self._settings.api_socket, self.trust.permit)
 
@@ -342,21 +344,21 @@ class Node:
         own: dict[str, Handler] = {
             methods.FORWARD: self._hooks.api.forward,
             methods.WITHDRAWN: self.planes.withdrawn,
-            methods.EXAMINE: self.examiner.answer,
+            methods.EXAMINE: self.checker.answer,
             methods.USAGE: self.sampler.answer,
             methods.INVENTORY: self._listing.answer,
             methods.PRE_PULL: self.images.answer,
             methods.OFFER_IMAGE: self.images.copies.answer_offer,
             methods.SEND_IMAGE: self.images.copies.send,
-            methods.SUMMON: self._summoned,
+            methods.SUMMON: self._on_announcement,
         }
         if method in own:
             return own[method]
-        manager = self.managing.manager
+        manager = self.role_watcher.manager
         return None if manager is None else manager.handlers.get(method)
 
     async def _needed_images(self, names: bytes) -> bytes:
-        leader, timeout_s = self.following.leader, self._settings.agent.manager_call_s
+        leader, timeout_s = self.manager_picker.leader, self._settings.agent.manager_call_s
         if not leader:
             raise UnavailableError("this node knows no leader")
         return await self.links.call(leader, methods.NEEDED_IMAGES, names, timeout_s=timeout_s)
@@ -369,35 +371,38 @@ class Node:
         except UnavailableError as error:
             raise UnavailableError(f"{node.hostname} is not reached: {error}") from error
 
-    async def _summon(self, host: str, summons: Summons) -> Summoned:
+    async def _announce(self, host: str, announcement: LeaderAnnouncement) -> AnnouncementReply:
         view = self._records()
         there = (n for n in (view.nodes().values() if view else ()) if n.status.addr == host)
         answer = await self.peers.call(
-            self._door_of(host, next(there, None)), methods.SUMMON, pack(summons), timeout_s=TOLD_S
+            self._door_of(host, next(there, None)),
+            methods.SUMMON,
+            pack(announcement),
+            timeout_s=TOLD_S,
         )
         # An older swarmd says nothing.
-        return unpack(answer, Summoned) if answer else Summoned()
+        return unpack(answer, AnnouncementReply) if answer else AnnouncementReply()
 
-    async def _summoned(self, peer: Peer, payload: bytes) -> bytes:
-        """Summons → Summoned."""
-        summons, before = unpack(payload, Summons), self.identity
-        manager = self.managing.manager
-        if summons.begun_at > before.begun_at:
-            self._follow(summons)
-            # Whoever leads this node now is a manager of that former life.
+    async def _on_announcement(self, peer: Peer, payload: bytes) -> bytes:
+        """LeaderAnnouncement → AnnouncementReply."""
+        announcement, before = unpack(payload, LeaderAnnouncement), self.identity
+        manager = self.role_watcher.manager
+        if announcement.begun_at > before.begun_at:
+            self._follow(announcement)
+            # Whoever leads this node now is a manager of that former epoch.
             self.links.drop_all()
-        elif summons.begun_at < before.begun_at and manager is not None and manager.leading:
-            manager.leading.summoning.hear_of(peer.host)
-        return pack(Summoned(managers=before.managers))
+        elif announcement.begun_at < before.begun_at and manager is not None and manager.leading:
+            manager.leading.announcer.hear_of(peer.host)
+        return pack(AnnouncementReply(managers=before.managers))
 
-    def _follow(self, summons: Summons) -> None:
-        """The swarm was begun anew: what this node has of its former life counts no more."""
+    def _follow(self, announcement: LeaderAnnouncement) -> None:
+        """The swarm was begun anew: what this node has of its former epoch counts no more."""
         log.warning(
             "another manager recovered the swarm: this node follows it",
-            extra={"managers": ",".join(manager.address for manager in summons.managers)},
+            extra={"managers": ",".join(manager.address for manager in announcement.managers)},
         )
         key = self._ports.random.token(RAFT_KEY_BYTES)
-        self.keep(following(self.identity, summons, key))
+        self.keep(following(self.identity, announcement, key))
 
     def _door_of(self, host: str, node: NodeRecord | None) -> Address:
         return join_address(host, port_of(node, self.identity.advertise_address))
@@ -412,7 +417,7 @@ class Node:
         return node is not None and await self.peers.answers(self._address_of(node), node_id)
 
     def _records(self) -> View | None:
-        manager = self.managing.manager
+        manager = self.role_watcher.manager
         return None if manager is None else manager.store.glance()
 
     # ---- the agent's session
@@ -421,14 +426,14 @@ class Node:
         if message.begun_at < self.identity.begun_at:
             log.warning(
                 "disconnecting from a manager that does not know that the swarm was recovered",
-                extra={"at": self.following.leader},
+                extra={"at": self.manager_picker.leader},
             )
-            self.links.drop(self.following.leader)
+            self.links.drop(self.manager_picker.leader)
             return
         if message.begun_at > self.identity.begun_at:
-            self._follow(Summons(begun_at=message.begun_at, managers=message.managers))
+            self._follow(LeaderAnnouncement(begun_at=message.begun_at, managers=message.managers))
         self.session = message
-        self.planes.on_session(self.following.leader, message)
+        self.planes.on_session(self.manager_picker.leader, message)
         identity = msgspec.structs.replace(
             self.identity,
             managers=message.managers or self.identity.managers,
@@ -442,9 +447,9 @@ class Node:
             self.gossip.use_keys(keyring(identity.gossip_keys))
             self.gossip.join(self._seeds())
         if message.role is not identity.role:
-            self.renewing.renew_now()
+            self.renewal.renew_now()
         elif needs_renewal(identity.certificate, identity.trusted, self._ports.crypto):
-            self.renewing.renew_soon()
+            self.renewal.renew_soon()
         self._hooks.on_session()
 
     def _learn(self, managers: Sequence[ManagerAddress]) -> None:
@@ -485,13 +490,13 @@ class Node:
         self._relocations.hear(member)
         self.planes.on_left(node_id, has_left=has_left)
         self._liveness.hear(node_id, is_alive=member.is_live)
-        manager = self.managing.manager
+        manager = self.role_watcher.manager
         if not member.is_live and manager is not None and manager.leading is not None:
             manager.leading.dispatcher.suspect(node_id, has_left=has_left)
 
     def _on_liveness(self, node_id: NodeID, is_alive: bool) -> None:
         self.planes.on_liveness(node_id, is_alive=is_alive)
-        if self.following.on_liveness(node_id, is_alive=is_alive):
+        if self.manager_picker.on_liveness(node_id, is_alive=is_alive):
             self.agent.manager_heard()
 
     def _dead(self) -> list[NodeID]:

@@ -9,7 +9,7 @@ quirks    differences between engines (pure)
 ends      reattaches containers whose bridge was deleted (pure)
 plan      the changes from the observed to the desired state (pure)
 attach    network settings for a task's container (pure)
-plain     plain containers (pure)
+plain     standalone containers (pure)
 tunnel    the WireGuard link for encrypted networks
 peers     changes to that link's peers, which may be behind NAT (pure)
 routing   rules and routes between the segments of an overlay

@@ -115,7 +115,7 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
 async def leave(engine: Engine, kernel: Kernel) -> None:
     """Remove every overlay from this node: what carries our label or name, and nothing else.
 
-    Plain containers run on without them.  Raises EngineError if others are still attached or the
+    Standalone containers run on without them.  Raises EngineError if others are still attached or the
     engine does not answer, OSError if the kernel refuses.
     """
     # A bridge that was made anew is left when its network goes, so there is another time.
@@ -125,7 +125,7 @@ async def leave(engine: Engine, kernel: Kernel) -> None:
         if (await carry_out(engine, kernel, plan(DataPlane(), observed))).is_tidy:
             return
         for network in observed.networks:
-            await _disconnect_plain(engine, network.name)
+            await _disconnect_standalone(engine, network.name)
     raise EngineError(_FORBIDDEN, "containers are still attached to networks of the swarm")
 
 
@@ -134,7 +134,7 @@ async def _remove_unwanted(engine: Engine, kernel: Kernel, work: Work) -> list[R
     lines, left = list(work.orphans), []
     for removal in work.removals:
         if removal.is_replaced:
-            await _disconnect_plain(engine, removal.name)
+            await _disconnect_standalone(engine, removal.name)
         is_removed = await _remove(engine, removal.engine_id)
         if is_removed:
             lines.extend(removal.links)
@@ -144,8 +144,8 @@ async def _remove_unwanted(engine: Engine, kernel: Kernel, work: Work) -> list[R
     return left
 
 
-async def _disconnect_plain(engine: Engine, name: str) -> None:
-    """Disconnect a network's plain containers.  Unlike tasks, nothing else would remove them."""
+async def _disconnect_standalone(engine: Engine, name: str) -> None:
+    """Disconnect a network's standalone containers.  Unlike tasks, nothing else would remove them."""
     for container_id in await engine.list_members([name], TASK_ID_LABEL):
         extra = {"container": container_id, "network": name}
         try:

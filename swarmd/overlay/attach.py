@@ -55,7 +55,7 @@ def _service_names(plane: DataPlane, network_ids: Container[NetworkID]) -> tuple
         for service in plane.services
         for part in service.networks
         if part.network_id in network_ids
-        # Not those of plain containers: their engines answer for them.
+        # Not those of standalone containers: their engines answer for them.
         if service.name != service.id
         for name in (service.name, *part.aliases)
     )

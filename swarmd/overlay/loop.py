@@ -14,7 +14,7 @@ import msgspec
 
 from swarmd.errors import EngineError
 from swarmd.lib.bell import Bell, Broadcast
-from swarmd.lib.repairs import Pace, Upkeep
+from swarmd.lib.repairs import Pace, Repairs
 from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.segments import by_segment, without_segment
@@ -53,11 +53,11 @@ class OverlayLoop:
         on_made: Callable[[], None],
         on_host: Callable[[], None] = lambda: None,
         name_servers: Callable[[], Sequence[str]] = tuple,
-        upkeep: Upkeep | None = None,
+        repairs: Repairs | None = None,
         guarded: Callable[[], Awaitable[Container[int]]] | None = None,
     ) -> None:
         self._engine, self._kernel = engine, kernel
-        self._upkeep = upkeep or Upkeep()
+        self._repairs = repairs or Repairs()
         self._pace = Pace(PERIOD_S)
         #: called after a round that made or mended bridges: what stands on them can be mended too
         self._on_made = on_made
@@ -99,7 +99,7 @@ class OverlayLoop:
         if before is None or _concern(plane) != _concern(before):
             self._bell.ring()
 
-    def look(self) -> None:
+    def resync(self) -> None:
         """Request a full check, such as after a restart of the engine or a network's removal."""
         self._quirks = None
         self._ring()
@@ -225,12 +225,12 @@ class OverlayLoop:
             log.warning(
                 "could not update the overlay networks, trying again", extra={"reason": str(error)}
             )
-            self._upkeep.ended(_WHO, f"{_WHO} could not be updated: {error}")
+            self._repairs.ended(_WHO, f"{_WHO} could not be updated: {error}")
         else:
             self._say(outcome.refused)
             now = asyncio.get_running_loop().time()
-            self._upkeep.repaired(self._repaired(plane, work, outcome), now)
-            self._upkeep.ended(_WHO, "; ".join(_missing(plane.networks, outcome.refused)))
+            self._repairs.repaired(self._repaired(plane, work, outcome), now)
+            self._repairs.ended(_WHO, "; ".join(_missing(plane.networks, outcome.refused)))
             self._kept = plane
             self._refused, self._standing = outcome.refused, outcome.standing
             self._is_tidy = outcome.is_tidy

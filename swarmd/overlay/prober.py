@@ -9,7 +9,7 @@ from swarmd.lib.bell import Bell
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.dataplane_diff import is_same_but_tasks
 from swarmd.model.ids import NodeID
-from swarmd.overlay.reachability import Ways, addresses_of
+from swarmd.overlay.reachability import Reachability, addresses_of
 
 log = logging.getLogger(__name__)
 
@@ -27,7 +27,7 @@ _OTHER_FAMILY = (
 )
 
 
-class WayLoop:
+class Prober:
     """Probes the network paths from this node to the others."""
 
     def __init__(
@@ -43,7 +43,7 @@ class WayLoop:
         self._kind = "encrypted" if is_encrypted else "overlay"
         #: called with the nodes that are to be spared, whenever they are others than before
         self._on_change = on_change
-        self._ways = Ways()
+        self._ways = Reachability()
         self._plane = DataPlane()
         #: nodes that gossip calls dead: nobody asks them
         self._dead: set[NodeID] = set()
@@ -95,7 +95,7 @@ class WayLoop:
     async def run(self) -> None:
         """Send probes until cancelled."""
         loop = asyncio.get_running_loop()
-        self._ways = Ways()
+        self._ways = Reachability()
         self._follow()
         async with asyncio.TaskGroup() as group:
             while True:

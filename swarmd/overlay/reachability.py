@@ -46,7 +46,7 @@ class _Way(msgspec.Struct):
     ask_at: Seconds = math.inf
 
 
-class Ways:
+class Reachability:
     """The state of the paths from this node to all others.  Times are on the clock of `now`."""
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""The plain containers of a node that are in cluster networks, as its engine has them.  Pure.
+"""The standalone containers of a node that are in cluster networks, as its engine has them.  Pure.
 
 swarmd stores nothing about them on the node.  The engine keeps each container's address and aliases
 across restarts.
@@ -11,7 +11,7 @@ from swarmd.model.dataplane import NO_TASK, DataPlane, LocalTask
 from swarmd.model.devices import VXLAN_PREFIX, mac_of
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.segments import engine_names, gateways
-from swarmd.model.standalone import PlainContainer
+from swarmd.model.standalone import StandaloneContainer
 from swarmd.model.task import Attachment
 from swarmd.ports import Container, ContainerEnd
 from swarmd.wire.standalone import OWN_SERVERS_LABEL
@@ -22,21 +22,21 @@ _TABLE = "swarmd_macs"
 
 
 def attachable(plane: DataPlane) -> tuple[NetworkID, ...]:
-    """Networks of this node that plain containers may join."""
+    """Networks of this node that standalone containers may join."""
     return tuple(network.id for network in plane.networks if network.is_attachable)
 
 
-def told(plane: DataPlane, containers: Iterable[Container]) -> tuple[PlainContainer, ...]:
+def told(plane: DataPlane, containers: Iterable[Container]) -> tuple[StandaloneContainer, ...]:
     """The records of these containers that the node reports to the managers."""
     return tuple(filter(None, (_told(plane, container) for container in containers)))
 
 
-def _told(plane: DataPlane, container: Container) -> PlainContainer | None:
+def _told(plane: DataPlane, container: Container) -> StandaloneContainer | None:
     ends = dict(_ends(plane, container))
     if not ends:
         return None
     names = (container.name, container.id[:_SHORT_ID], container.hostname)
-    return PlainContainer(
+    return StandaloneContainer(
         container_id=container.id,
         is_running=_is_running(container),
         names=tuple(dict.fromkeys(filter(None, names))),
@@ -61,7 +61,7 @@ def _is_running(container: Container) -> bool:
 
 
 def local_tasks(plane: DataPlane, containers: Sequence[Container]) -> tuple[LocalTask, ...]:
-    """The running plain containers as `LocalTask`s, so that the node's loops treat them as tasks."""
+    """The running standalone containers as `LocalTask`s, so that the node's loops treat them as tasks."""
     if not containers:
         return ()
     ids = {

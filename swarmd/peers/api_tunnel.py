@@ -32,7 +32,7 @@ _ANSWER_BYTES = len("HTTP/1.1 200 ")
 _NO_ANSWER = "the node of this container answered with a redirect, or not in HTTP: run the command on that node"
 
 
-class Visits:
+class ApiTunnels:
     """Unix sockets that proxy to other nodes' APIs, until `close`."""
 
     def __init__(self, dial: Callable[[NodeID], Awaitable[Connection]], folder: Path) -> None:

@@ -19,7 +19,7 @@ from swarmd.model.assignment import (
 )
 from swarmd.model.node import NodeDescription
 from swarmd.peers import methods
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds
 from swarmd.wire.packed import pack, unpack
 
@@ -31,7 +31,7 @@ SLOW_CALL_S: Seconds = 20.0
 class RpcDispatcher:
     """`agent.dispatcher.DispatcherClient` at one address."""
 
-    def __init__(self, links: Links, address: str) -> None:
+    def __init__(self, links: ConnectionPool, address: str) -> None:
         self._links, self.address = links, address
         self._is_given_up = False
         #: it has answered that it does not lead

@@ -11,7 +11,7 @@ import msgspec
 
 from swarmd.errors import StateError
 from swarmd.lib.decoding import UNREADABLE
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.cluster import Demoted, Lock
 from swarmd.model.ids import ClusterID, NodeID
@@ -63,7 +63,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     availability: Availability = Availability.ACTIVE
     #: as the leader last said
     demoted: tuple[Demoted, ...] = ()
-    #: the life of the swarm that this node takes part in (`Cluster.begun_at`)
+    #: the epoch of the swarm that this node takes part in (`Cluster.begun_at`)
     begun_at: Timestamp = 0
     #: this manager's recovery or restore has not finished; the next start resumes it
     is_beginning_anew: bool = False
@@ -75,7 +75,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     sealed: bytes = b""
 
     def __repr__(self) -> str:
-        return discreet(self, "key", "gossip_keys", "raft_key", "former_raft_key")
+        return redacted(self, "key", "gossip_keys", "raft_key", "former_raft_key")
 
     @property
     def is_locked(self) -> bool:

@@ -16,7 +16,7 @@ JUDGE_S = 1.0
 STRANGER_S: Seconds = 30.0
 
 
-class Incoming:
+class PeerListener:
     """Accepts connections, and closes those whose peer is no longer authorized."""
 
     def __init__(

@@ -21,7 +21,7 @@ from swarmd.model.ids import NodeID
 from swarmd.peers import methods
 from swarmd.peers.dispatcher_client import RpcDispatcher
 from swarmd.peers.identity import Identity
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds
 from swarmd.wire.packed import unpack
 
@@ -57,12 +57,12 @@ class Leaders(Protocol):
         ...
 
 
-class Following:
+class ManagerPicker:
     """Finds the manager for each session of the agent."""
 
     def __init__(
         self,
-        links: Links,
+        links: ConnectionPool,
         identity: Callable[[], Identity],
         manager: Callable[[], Leaders | None],
         learn: Callable[[Sequence[ManagerAddress]], None],

@@ -29,7 +29,7 @@ def address_of(node: Node, own_address: str) -> str:
     return join_address(node.status.addr, port_of(node, own_address))
 
 
-class Links:
+class ConnectionPool:
     """A node's pool of outgoing connections, which `run` serves."""
 
     def __init__(

@@ -10,7 +10,7 @@ import msgspec
 
 from swarmd.ca.locks import KEY_BYTES
 from swarmd.errors import WireError, WrongKeyError
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.cluster import Lock
 from swarmd.peers.identity import OPEN_FORMAT, SEALED_FORMAT, Identity, write
 from swarmd.ports import Crypto
@@ -32,7 +32,7 @@ class _Keys(msgspec.Struct, frozen=True, array_like=True):
     gossip_keys: tuple[bytes, ...]
 
     def __repr__(self) -> str:
-        return discreet(self, "key", "raft_key", "former_raft_key", "gossip_keys")
+        return redacted(self, "key", "raft_key", "former_raft_key", "gossip_keys")
 
 
 async def save(identity: Identity, ports: Ports) -> None:

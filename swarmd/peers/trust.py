@@ -52,7 +52,7 @@ class Trust:
         Raises NotPermittedError, or NotManagerError for an API request that a demoted manager
         forwards.
         """
-        # The records of a former life of the swarm do not know who leads it now.
+        # The records of a former epoch of the swarm do not know who leads it now.
         standing = None if method == methods.SUMMON else self._standing(peer)
         known = self._known()
         if method == methods.FORWARD and _was_manager(peer, known, standing):

@@ -5,7 +5,7 @@ from typing import NewType, Protocol
 
 import msgspec
 
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.ports.clock import Timestamp
 
 #: "10.0.0.1:2377", "[fd00::1]:2377".
@@ -67,7 +67,7 @@ class Credentials(msgspec.Struct, frozen=True, kw_only=True):
     trusted: str = ""
 
     def __repr__(self) -> str:
-        return discreet(self, "key")
+        return redacted(self, "key")
 
 
 class Listener(Protocol):

@@ -14,7 +14,7 @@ the errors), `identity` (bootstrap, join, wipe) and `member` (the one real `Raft
     questions      pre-votes and reads
     catchup        when a learner may vote
     membership     who votes, as a function of snapshot and log
-    kernel         the one importer of pysyncobj
+    pysyncobj         the one importer of pysyncobj
     translate      converts its dictionaries to typed calls and back
     pinned         refuses any other version of its source
     messages       what members say to each other

@@ -1,10 +1,10 @@
-"""One member without I/O: kernel, guard, log and snapshots put together.
+"""One member without I/O: pysyncobj, guard, log and snapshots put together.
 
 Driven by hand, one turn after the other: `receive` what has come, `tick`, send `take_early`, make
 `log.take` durable, send `take_late`.  The same core runs under asyncio (`member.py`) and in the
 seeded simulator (`tests/sim/raft`).  Nothing may touch it between `tick` and the durable log.
 
-In the tick in which a lone voter elects itself, the kernel counts its first entry before the sync.
+In the tick in which a lone voter elects itself, pysyncobj counts its first entry before the sync.
 That entry is empty, everything before it was read from the disk, and no message or result leaves
 before the sync; every other entry of a leader is counted in a later tick than it was appended (D23).
 """
@@ -35,7 +35,7 @@ from swarmd.raft.interface import (
 from swarmd.raft.membership import REGULAR, Change, Configuration
 from swarmd.raft.records import Log
 from swarmd.raft.snapshot import FORMAT, Head, slices
-from swarmd.raft.syncobj import Done, Kernel, Peer
+from swarmd.raft.syncobj import Done, Peer, SyncObjAdapter
 from swarmd.raft.transfers import Transfers
 from swarmd.raft.translate import Translator
 
@@ -71,7 +71,7 @@ class Core:
         self.transfers = Transfers(config, head, self._takes_bulk)
         self.guard = Guard(me, log, self.transfers, config, hooks.unsent_bytes)
         self._catch_up = CatchUp(config.election_min_s)
-        #: connected peers and what the kernel takes each for: "voter", "learner", "" (a stranger)
+        #: connected peers and what pysyncobj takes each for: "voter", "learner", "" (a stranger)
         self._links: dict[RaftID, str] = {}
         self._seen: Configuration | None = None
 
@@ -80,10 +80,12 @@ class Core:
         self._enter(now)
         translator = Translator(self.guard, cache(Peer))
         self.guard.translator = translator
-        self.kernel = Kernel(self.me, self.log, translator, self.transfers, self, self._config)
-        self.guard.kernel = self.kernel
+        self.syncobj = SyncObjAdapter(
+            self.me, self.log, translator, self.transfers, self, self._config
+        )
+        self.guard.syncobj = self.syncobj
         if image is not None:
-            self.kernel.start_at(self.transfers.index)
+            self.syncobj.start_at(self.transfers.index)
             self._machine.install(self.transfers.index, slices(image))
 
     def _takes_bulk(self, peer: RaftID) -> bool:
@@ -91,7 +93,7 @@ class Core:
 
     def _enter(self, now: Seconds) -> None:
         self.guard.now = now
-        Kernel.enter(now, self._uniform)
+        SyncObjAdapter.enter(now, self._uniform)
 
     @property
     def configuration(self) -> Configuration:
@@ -123,13 +125,13 @@ class Core:
     def tick(self, now: Seconds) -> None:
         """Advance the timers and process the queued proposals."""
         self._enter(now)
-        self.kernel.tick()
+        self.syncobj.tick()
         self._reclassify()
         self.guard.restore_withheld()
-        if self.kernel.leads:
+        if self.syncobj.leads:
             self.guard.ask_again()
             for learner in self.configuration.learners:
-                match = self.kernel.match_index(learner)
+                match = self.syncobj.match_index(learner)
                 self._catch_up.observe(learner, match=match, last=self.log.last_index, now=now)
 
     def take_early(self) -> list[Post]:
@@ -145,7 +147,7 @@ class Core:
             self._classify()
 
     def _classify(self) -> None:
-        """Bring the kernel's view of who is connected in line with links and configuration."""
+        """Bring pysyncobj's view of who is connected in line with links and configuration."""
         self._seen = configuration = self.configuration
         for peer, kind in list(self._links.items()):
             if peer in configuration.voters:
@@ -157,15 +159,15 @@ class Core:
             self._take_down(peer, kind)
             self._links[peer] = wanted
             if wanted == "voter":
-                self.kernel.voter_up(peer)
+                self.syncobj.voter_up(peer)
             elif wanted == "learner":
-                self.kernel.learner_up(peer)
+                self.syncobj.learner_up(peer)
 
     def _take_down(self, peer: RaftID, kind: str) -> None:
         if kind == "voter":
-            self.kernel.voter_down(peer)
+            self.syncobj.voter_down(peer)
         elif kind == "learner":
-            self.kernel.learner_down(peer)
+            self.syncobj.learner_down(peer)
 
     # ---- proposals --------------------------------------------------------------------------------
 
@@ -175,7 +177,7 @@ class Core:
         if len(command) > self._config.max_command_bytes:
             most = self._config.max_command_bytes
             raise TooLargeError(f"a command of {len(command)} bytes; the limit is {most}")
-        self.kernel.propose(_REGULAR + command, done)
+        self.syncobj.propose(_REGULAR + command, done)
 
     def change(self, change: Change, done: Done) -> None:
         """Queue a membership change for the next tick.
@@ -190,11 +192,11 @@ class Core:
             self._demand_removable(change.member)
         if change.verb in ("add", "rem") and not self.may_change():
             raise ChangeInProgressError("another membership change is not finished yet")
-        self.kernel.propose(change.command(), done)
+        self.syncobj.propose(change.command(), done)
 
     def _demand_lead(self) -> None:
-        if not self.kernel.leads:
-            raise NotLeaderError(self.kernel.leader)
+        if not self.syncobj.leads:
+            raise NotLeaderError(self.syncobj.leader)
 
     def _demand_removable(self, member: RaftID) -> None:
         if member == self.me:
@@ -220,13 +222,13 @@ class Core:
         linked = [voter for voter in others if voter in self._links]
         if not linked:
             raise PreconditionError("no other voter is reachable")
-        return max(linked, key=self.kernel.match_index)
+        return max(linked, key=self.syncobj.match_index)
 
     def hand_over(self, to: RaftID) -> bool:
         """Ask `to` to take over if it holds the whole log; False: not yet."""
-        if self.kernel.match_index(to) != self.log.last_index:
+        if self.syncobj.match_index(to) != self.log.last_index:
             return False
-        self.kernel.hand_over(to)
+        self.syncobj.hand_over(to)
         return True
 
     # ---- reads: also between the steps of a turn -----------------------------------------------------
@@ -243,8 +245,8 @@ class Core:
         """True: read the state machine now.  False: leadership was lost.  None: ask again."""
         return self.guard.reads.take(
             read,
-            term=self.kernel.term if self.kernel.leads else 0,
-            applied=self.kernel.applied,
+            term=self.syncobj.term if self.syncobj.leads else 0,
+            applied=self.syncobj.applied,
             configuration=self.configuration,
         )
 
@@ -253,11 +255,11 @@ class Core:
 
         Both were in our term after the read began, so no later leader had been elected by then.
         """
-        kernel, (member, term) = self.kernel, witness
+        syncobj, (member, term) = self.syncobj, witness
         return (
-            kernel.leads
-            and term == kernel.term
-            and kernel.applied >= kernel.commit >= kernel.first_own_index()
+            syncobj.leads
+            and term == syncobj.term
+            and syncobj.applied >= syncobj.commit >= syncobj.first_own_index()
             and self.configuration.is_majority((self.me, member))
         )
 
@@ -269,7 +271,7 @@ class Core:
 
     def unapplied(self) -> dict[int, bytes]:
         """The state machine's commands that follow the applied ones in the log, by index."""
-        applied = self.kernel.applied
+        applied = self.syncobj.applied
         return {
             index: command[1:]
             for command, index, _ in self.log.entries
@@ -278,7 +280,7 @@ class Core:
 
     def begin_snapshot(self) -> tuple[Head, Iterable[bytes]] | None:
         """Head and slices of the state as it is now; None if there is nothing new to keep."""
-        index = self.kernel.applied
+        index = self.syncobj.applied
         if index <= self.transfers.index or self.log.term_at(index - 1) is None:
             return None
         configuration = self.log.membership.at(index)
@@ -297,7 +299,7 @@ class Core:
         # Two entries stay at least: pysyncobj looks at both ends of the log (D16).
         self.log.deleteEntriesTo(max(0, head.index - self.log.first_index - 1 - keep_entries))
 
-    # ---- what the kernel asks -----------------------------------------------------------------------
+    # ---- what pysyncobj asks -----------------------------------------------------------------------
 
     def apply(self, index: int, command: bytes) -> object:
         """Apply a committed command.  Raises only StateError, which stops the member.
@@ -330,9 +332,9 @@ class Core:
 
         The latter is the correction of 2015 to single-server changes (Ongaro on raft-dev).
         """
-        kernel = self.kernel
+        syncobj = self.syncobj
         last_change = self.log.membership.last_voter_change()
-        return kernel.applied >= max(kernel.first_own_index(), last_change)
+        return syncobj.applied >= max(syncobj.first_own_index(), last_change)
 
     def install(self) -> int:
         """Replace log, configuration and state with the received snapshot; return its index."""
@@ -350,12 +352,12 @@ class Core:
 
     def check(self) -> None:
         """Assert the invariants; for tests and the simulator."""
-        kernel, entries = self.kernel, self.log.entries
+        syncobj, entries = self.syncobj, self.log.entries
         assert [entry[1] for entry in entries] == list(
             range(entries[0][1], entries[0][1] + len(entries))
         )
-        assert kernel.applied <= kernel.commit <= self.log.last_index
-        assert self.transfers.index <= kernel.applied
+        assert syncobj.applied <= syncobj.commit <= self.log.last_index
+        assert self.transfers.index <= syncobj.applied
         others = [voter for voter in self.configuration.voters if voter != self.me]
-        assert kernel.voters_but_me() == others
-        assert kernel.term >= self.log.last_term
+        assert syncobj.voters_but_me() == others
+        assert syncobj.term >= self.log.last_term

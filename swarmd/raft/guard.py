@@ -22,7 +22,7 @@ from swarmd.raft.interface import ContradictionError, RaftConfig, RaftID
 from swarmd.raft.membership import Entry
 from swarmd.raft.prevote_readindex import Canvass, Reads
 from swarmd.raft.records import Log
-from swarmd.raft.syncobj import Kernel
+from swarmd.raft.syncobj import SyncObjAdapter
 from swarmd.raft.transfers import Transfers
 from swarmd.raft.translate import Translator
 
@@ -45,9 +45,9 @@ class _PeerState:
 
 
 class Guard:
-    """Filters messages between kernel and network.  Set `kernel` and `translator` before use."""
+    """Filters messages between pysyncobj and network.  Set `pysyncobj` and `translator` before use."""
 
-    kernel: Kernel
+    syncobj: SyncObjAdapter
     translator: Translator
 
     def __init__(
@@ -77,7 +77,7 @@ class Guard:
         self._sent: dict[RaftID, int] = {}
         #: (term, voter) counted since the last campaign
         self._counted: dict[tuple[int, RaftID], None] = {}
-        #: bytes handed to the connection of a peer and not yet taken by the kernel
+        #: bytes handed to the connection of a peer and not yet taken by pysyncobj
         self.unsent_bytes = unsent_bytes
         #: bulk in `early`, by peer
         self._bulk_bytes: dict[RaftID, int] = {}
@@ -149,14 +149,14 @@ class Guard:
     def _hold_back(self, to: RaftID, first: int) -> None:
         """Let pysyncobj believe that everything is sent, or its loop would not end, until restored."""
         self._withheld[to] = min(first, self._withheld.get(to, first))
-        self.kernel.set_next_index(to, self._log.last_index + 1)
+        self.syncobj.set_next_index(to, self._log.last_index + 1)
 
     def restore_withheld(self) -> None:
         """Rewind pysyncobj's next indexes to the entries held back, which it counts as sent."""
         for peer, first in self._withheld.items():
-            following = self.kernel.next_index(peer)
+            following = self.syncobj.next_index(peer)
             if following is not None and following > first:
-                self.kernel.set_next_index(peer, first)
+                self.syncobj.set_next_index(peer, first)
         self._withheld.clear()
 
     def send_piece(self, to: RaftID, term: int, piece: m.Piece | None, commit: int) -> None:
@@ -166,18 +166,18 @@ class Guard:
         if piece is not None:
             self._bulk_bytes[to] = self._bulk_bytes.get(to, 0) + len(piece.data)
             return
-        following = self.kernel.next_index(to)
+        following = self.syncobj.next_index(to)
         assert following is not None
         self._hold_back(to, following)
 
     def send_ack(self, to: RaftID, next_index: int, *, success: bool, reset: bool) -> None:
         """Queue an acknowledgement with the term added: else a stale one would count (D4)."""
-        kernel = self.kernel
+        syncobj = self.syncobj
         if reset:
             # Back to what is certainly equal, the committed, not one entry per round trip (D7).
-            next_index = min(next_index, kernel.commit + 1)
+            next_index = min(next_index, syncobj.commit + 1)
         number = self._peer(to).answered
-        self.late.append((to, m.Ack(kernel.term, number, next_index, success, reset)))
+        self.late.append((to, m.Ack(syncobj.term, number, next_index, success, reset)))
 
     def send_request_vote(self, to: RaftID, term: int, last: tuple[int, int]) -> None:
         """Queue the vote request unchanged."""
@@ -193,7 +193,7 @@ class Guard:
 
     def refuse_forwarded(self, request_id: int | None) -> None:
         """Refuse to forward a command: the daemon's RPC does that, and knows the outcome (D22)."""
-        self.kernel.refuse_forwarded(request_id)
+        self.syncobj.refuse_forwarded(request_id)
 
     def voters_changed(self) -> None:
         """Do nothing: `core.Core` compares the voters after every call."""
@@ -202,13 +202,13 @@ class Guard:
 
     def may_campaign(self) -> bool:
         """True once a majority said that it would vote for us.  Asked at every tick (D10)."""
-        kernel, configuration = self.kernel, self._log.membership.current
+        syncobj, configuration = self.syncobj, self._log.membership.current
         if self._me not in configuration.voters:
             return False  # D13: a joiner, or one that was removed
-        others = kernel.voters_but_me()
+        others = syncobj.voters_but_me()
         if not others:
             return True
-        term = kernel.term + 1
+        term = syncobj.term + 1
         if self.canvass.is_open(term, self.now):
             return self.canvass.take(configuration)
         self.canvass.ask(term, self.now)
@@ -218,22 +218,22 @@ class Guard:
 
     def start_read(self) -> int | None:
         """Begin a linearizable read; None until we lead and have applied our first entry (D9)."""
-        kernel = self.kernel
-        if not kernel.leads or kernel.commit < kernel.first_own_index():
+        syncobj = self.syncobj
+        if not syncobj.leads or syncobj.commit < syncobj.first_own_index():
             return None
-        read = self.reads.ask(kernel.term, kernel.commit)
+        read = self.reads.ask(syncobj.term, syncobj.commit)
         self._ask_voters(read)
         return read
 
     def _ask_voters(self, read: int) -> None:
         """Ask all voters once a heartbeat, and in between only the majority that answered first."""
-        peers, quickest = self.kernel.voters_but_me(), self.reads.quickest
+        peers, quickest = self.syncobj.voters_but_me(), self.reads.quickest
         if self._are_all_due or not self._log.membership.current.is_majority(quickest):
             self._asked_at = self.now
         else:
             peers = [peer for peer in peers if peer in quickest]
         for peer in peers:
-            self.early.append((peer, m.Read(self.kernel.term, read)))
+            self.early.append((peer, m.Read(self.syncobj.term, read)))
 
     @property
     def _are_all_due(self) -> bool:
@@ -272,10 +272,10 @@ class Guard:
         Returns False if we do not follow the sender, or not yet.
         """
         if isinstance(message, m.ReadOk):
-            if message.term == self.kernel.term:
+            if message.term == self.syncobj.term:
                 self.reads.heard(message.id, message.term, peer)
             return True
-        if message.term != self.kernel.term or self.kernel.leader != peer:
+        if message.term != self.syncobj.term or self.syncobj.leader != peer:
             return False
         self.early.append((peer, m.ReadOk(message.term, message.id)))
         return True
@@ -288,15 +288,15 @@ class Guard:
         self.translator.deliver_request_vote(peer, term, (-1, -1))
 
     def _on_prevote(self, peer: RaftID, message: m.PreVote | m.PreVoteYes | m.Behind) -> None:
-        kernel = self.kernel
+        syncobj = self.syncobj
         if isinstance(message, m.PreVoteYes):
             self.canvass.heard(message.term, peer)
         elif isinstance(message, m.Behind):
-            if message.term > kernel.term:
+            if message.term > syncobj.term:
                 self._adopt_term(peer, message.term)
-        elif message.term <= kernel.term:
-            self.post(peer, m.Behind(kernel.term))
-        elif not kernel.leads and self.now - self.leader_heard_at >= self._config.election_min_s:
+        elif message.term <= syncobj.term:
+            self.post(peer, m.Behind(syncobj.term))
+        elif not syncobj.leads and self.now - self.leader_heard_at >= self._config.election_min_s:
             last = (self._log.last_term, self._log.last_index)
             if (message.last_term, message.last_index) >= last:
                 self.post(peer, m.PreVoteYes(message.term))
@@ -306,8 +306,8 @@ class Guard:
             self.translator.deliver_timeout_now(peer, message.term)
         elif isinstance(message, m.Vote):
             self._on_vote(peer, message)
-        elif message.term < self.kernel.term:
-            self.post(peer, m.Behind(self.kernel.term))
+        elif message.term < self.syncobj.term:
+            self.post(peer, m.Behind(self.syncobj.term))
         else:
             last = (message.last_index, message.last_term)
             self.translator.deliver_request_vote(peer, message.term, last)
@@ -317,7 +317,7 @@ class Guard:
         vote = (message.term, peer)
         if vote in self._counted or peer not in self._log.membership.current.voters:
             return
-        current = self.kernel.term
+        current = self.syncobj.term
         self._counted = {old: None for old in self._counted if old[0] >= current}
         self._counted[vote] = None
         self.translator.deliver_vote(peer, message.term)
@@ -325,7 +325,7 @@ class Guard:
     def _hear_leader(self, peer: RaftID, term: int, number: int) -> bool:
         """Is this append of a present leader?  An earlier one is told that its term is over."""
         self._peer(peer).answered = number
-        if term < self.kernel.term:
+        if term < self.syncobj.term:
             self.send_ack(peer, 0, success=False, reset=False)
             return False
         self.leader_heard_at = self.now
@@ -355,7 +355,7 @@ class Guard:
             self.translator.deliver_heartbeat(peer, message.term, commit)
             self.send_ack(peer, matched + 1, success=True, reset=False)
             return
-        if log.last_index > matched and matched + 1 <= self.kernel.commit:
+        if log.last_index > matched and matched + 1 <= self.syncobj.commit:
             raise ContradictionError(f"leader {peer} contradicts committed entry {matched + 1}")
         matched_term = log.term_at(matched)
         assert matched_term is not None
@@ -366,7 +366,7 @@ class Guard:
     def _on_chunk(self, peer: RaftID, message: m.Chunk) -> None:
         if not self._hear_leader(peer, message.term, message.number):
             return
-        piece, commit = message.piece, self.kernel.commit
+        piece, commit = message.piece, self.syncobj.commit
         if piece is not None and self._holds(piece):
             # Keep the log behind it: it may have been acknowledged (D6).
             known = max(commit, piece.index)
@@ -378,17 +378,17 @@ class Guard:
 
     def _holds(self, piece: m.Piece) -> bool:
         """Is all that this snapshot tells in our log, or applied?"""
-        return piece.index <= self.kernel.commit or self._log.term_at(piece.index) == piece.term
+        return piece.index <= self.syncobj.commit or self._log.term_at(piece.index) == piece.term
 
     def _on_ack(self, peer: RaftID, message: m.Ack) -> None:
-        kernel = self.kernel
-        if message.term > kernel.term:
+        syncobj = self.syncobj
+        if message.term > syncobj.term:
             self._adopt_term(peer, message.term)
             return
-        if message.term < kernel.term:
+        if message.term < syncobj.term:
             return
-        before = kernel.next_index(peer)
-        if not kernel.leads or before is None or message.next_index > self._log.last_index + 1:
+        before = syncobj.next_index(peer)
+        if not syncobj.leads or before is None or message.next_index > self._log.last_index + 1:
             return
         following = message.next_index
         if message.reset:
@@ -410,7 +410,7 @@ class Guard:
         then refuses what follows it has lost it: its disk was set back, by a virtual machine's snapshot
         say.  It gets everything again, and counts for nothing that it does not acknowledge anew.
         """
-        held = self.kernel.match_index(peer)
+        held = self.syncobj.match_index(peer)
         if following > held:
             return following
         if state.insisted != held:
@@ -421,17 +421,17 @@ class Guard:
             extra={"member": peer, "had": held, "asks_for": following},
         )
         state.insisted = 0
-        self.kernel.forget_match(peer)
+        self.syncobj.forget_match(peer)
         return following
 
     def _acknowledged(self, peer: RaftID, before: int) -> None:
         """Pysyncobj sets the next index back at each one, and sends again what is in flight (D7)."""
-        kernel = self.kernel
-        following = kernel.next_index(peer)
+        syncobj = self.syncobj
+        following = syncobj.next_index(peer)
         assert following is not None
         if before > following:
-            kernel.set_next_index(peer, before)
-        if kernel.match_index(peer) >= self._transfers.index:
+            syncobj.set_next_index(peer, before)
+        if syncobj.match_index(peer) >= self._transfers.index:
             self._transfers.cancel(peer)
 
 

@@ -156,7 +156,7 @@ class RaftDriver:
         self._core = core
         log.info(
             "Raft started",
-            extra={"raft_id": self._me, "term": core.kernel.term, "last": core.log.last_index},
+            extra={"raft_id": self._me, "term": core.syncobj.term, "last": core.log.last_index},
         )
         return core
 
@@ -166,11 +166,11 @@ class RaftDriver:
             await self._turn(core)
             if self._told(core) != before:
                 self._tell()
-            if core.kernel.is_behind:
+            if core.syncobj.is_behind:
                 await asyncio.sleep(_BREATH_S)
             elif not self._awake.is_set():
                 # A turn is due without news too: heartbeats, elections.
-                pause_s = self._config.commit_s if core.kernel.owes_commit else self._config.turn_s
+                pause_s = self._config.commit_s if core.syncobj.owes_commit else self._config.turn_s
                 timer = asyncio.get_running_loop().call_later(pause_s, self._awake.set)
                 await self._awake.wait()
                 timer.cancel()
@@ -179,8 +179,8 @@ class RaftDriver:
     @staticmethod
     def _told(core: Core) -> tuple[RaftID | None, bool, int, int, Configuration]:
         """What subscribers are told of when it changes."""
-        kernel = core.kernel
-        return kernel.leader, kernel.leads, kernel.term, kernel.applied, core.configuration
+        syncobj = core.syncobj
+        return syncobj.leader, syncobj.leads, syncobj.term, syncobj.applied, core.configuration
 
     def _tell(self) -> None:
         for callback in list(self._subscribers.values()):
@@ -244,7 +244,7 @@ class RaftDriver:
         if core.log.is_dirty or image is not None or is_due:
             await self._write(core.log.take(), image)
             self._written_at = now
-            if core.kernel.leads and len(core.configuration.voters) == 1:
+            if core.syncobj.leads and len(core.configuration.voters) == 1:
                 self._awake.set()  # no acknowledgement will start the turn that commits
         core.transfers.saved()
         if journal.is_short and now - self._looked_at_disk >= _DISK_S:
@@ -277,14 +277,14 @@ class RaftDriver:
     def _make_way(self, core: Core, now: Seconds) -> None:
         """The disk is nearly full: whoever has room should lead."""
         self._proposals.refuse_queued(DiskFullError(_NO_ROOM))
-        if core.kernel.leads and now - self._looked_at_disk >= _DISK_S:
+        if core.syncobj.leads and now - self._looked_at_disk >= _DISK_S:
             try:
                 core.hand_over(core.successor(None))
             except SwarmError:
                 log.debug("the disk is nearly full, but no other manager can lead")
 
     def _hand_over(self, core: Core, now: Seconds) -> None:
-        if self._successor is None or not core.kernel.leads:
+        if self._successor is None or not core.syncobj.leads:
             return
         if now - self._asked_at >= self._config.election_min_s and core.hand_over(self._successor):
             self._asked_at = now
@@ -293,7 +293,7 @@ class RaftDriver:
         core = self._core
         if core is None or self._is_full:
             return {}
-        return to_dial(self._me, core.configuration, leads=core.kernel.leads)
+        return to_dial(self._me, core.configuration, leads=core.syncobj.leads)
 
     def configure(self, *, snapshot_interval: int, keep_entries: int, old_snapshots: int) -> None:
         """Change the snapshot settings from the next turn on; they may differ between members."""
@@ -329,18 +329,18 @@ class RaftDriver:
         except TimeoutError as error:
             self._proposals.forget(future)
             raise OutcomeUnknownError(
-                f"no majority confirmed the command in time (term {core.kernel.term})"
+                f"no majority confirmed the command in time (term {core.syncobj.term})"
             ) from error
 
     def announce_commit(self) -> None:
         """Tell the followers of the last commit now, because one of them waits for it."""
-        if self._core is not None and self._core.kernel.owes_commit:
-            self._core.kernel.announce_commit()
+        if self._core is not None and self._core.syncobj.owes_commit:
+            self._core.syncobj.announce_commit()
             self._awake.set()
 
     def _leading(self) -> Core:
         core = self._core
-        if core is None or self._is_hung or not core.kernel.leads:
+        if core is None or self._is_hung or not core.syncobj.leads:
             raise NotLeaderError(self.leader)
         return core
 
@@ -349,7 +349,7 @@ class RaftDriver:
         core = self._core
         if core is None:
             raise UnavailableError("the raft member does not run")
-        applied = core.kernel.applied
+        applied = core.syncobj.applied
         ahead = (entry[0] for entry in core.log.entries if entry[1] > applied)
         self._needed_keys = names, applied
         await self._storage.retain_keys({*names, *names_in(ahead, start=1)})
@@ -373,7 +373,7 @@ class RaftDriver:
 
     def witness(self) -> Witness | None:
         """What this member adds to a read that it forwards; None while it does not run."""
-        return None if self._core is None else (self._me, self._core.kernel.term)
+        return None if self._core is None else (self._me, self._core.syncobj.term)
 
     def is_confirmed_by(self, witness: Witness) -> bool:
         """See `Core.is_confirmed_by`; if so, the read needs no `barrier`."""
@@ -404,7 +404,7 @@ class RaftDriver:
         self._successor, self._asked_at = core.successor(to), float("-inf")
         self._awake.set()
         lost = asyncio.Event()
-        end = self.subscribe(lambda: None if core.kernel.leads else lost.set())
+        end = self.subscribe(lambda: None if core.syncobj.leads else lost.set())
         try:
             async with asyncio.timeout(3 * self._config.election_max_s):
                 await lost.wait()
@@ -418,7 +418,7 @@ class RaftDriver:
     def leader(self) -> RaftID | None:
         """The leader as known to this member; cheaper than `status`."""
         core = self._core
-        return None if core is None or self._is_stuck else core.kernel.leader
+        return None if core is None or self._is_stuck else core.syncobj.leader
 
     @property
     def hears_leader(self) -> bool:
@@ -430,7 +430,7 @@ class RaftDriver:
         if core is None or self._is_stuck:
             return False
         silence = self._ports.clock.monotonic() - core.guard.leader_heard_at
-        return core.kernel.leads or silence < self._config.election_max_s
+        return core.syncobj.leads or silence < self._config.election_max_s
 
     @property
     def has_room(self) -> bool:
@@ -453,9 +453,9 @@ class RaftDriver:
     def leading_term(self) -> int | None:
         """The term in which this member leads, or None; as in `status`."""
         core = self._core
-        if core is None or self._is_stuck or not core.kernel.leads:
+        if core is None or self._is_stuck or not core.syncobj.leads:
             return None
-        return core.kernel.term
+        return core.syncobj.term
 
     def status(self) -> Status:
         """See `interface.Raft`.  Zeros while the member does not run."""

@@ -13,7 +13,7 @@ from swarmd.errors import StateError
 
 VERSION = "0.3.17"
 
-#: Private methods that `Kernel` replaces.
+#: Private methods that `SyncObjAdapter` replaces.
 OVERRIDDEN = (
     "_SyncObj__doApplyCommand",
     "_SyncObj__applyLogEntries",
@@ -48,7 +48,7 @@ RELIED_ON = (
     "_checkCommandsToApply",
     "transferLeadership",
 )
-#: Attributes that `Kernel` reads or writes by name.
+#: Attributes that `SyncObjAdapter` reads or writes by name.
 ATTRIBUTES = (
     "_SyncObj__raftLog",
     "_SyncObj__raftNextIndex",

@@ -62,7 +62,7 @@ class Snapshotter:
             self._is_due.set()
 
     def _has_grown(self) -> bool:
-        grown = self._core.kernel.applied - self._core.transfers.index
+        grown = self._core.syncobj.applied - self._core.transfers.index
         return grown >= self.config.snapshot_interval and self._finished is None
 
     async def run(self) -> None:

@@ -23,28 +23,28 @@ def status_of(me: RaftID, core: Core | None, links: RaftLinks, *, is_stuck: bool
             snapshot_index=0,
             members=(),
         )
-    kernel, configuration = core.kernel, core.configuration
+    syncobj, configuration = core.syncobj, core.configuration
     return Status(
         id=me,
-        leader=None if is_stuck else kernel.leader,
-        is_leader=kernel.leads and not is_stuck,
+        leader=None if is_stuck else syncobj.leader,
+        is_leader=syncobj.leads and not is_stuck,
         is_voter=me in configuration.voters,
-        term=kernel.term,
-        commit=kernel.commit,
-        applied=kernel.applied,
+        term=syncobj.term,
+        commit=syncobj.commit,
+        applied=syncobj.applied,
         last_index=core.log.last_index,
         snapshot_index=core.transfers.index,
         members=tuple(
             _member_status(me, core, links, member)
             for member in sorted(configuration.voters + configuration.learners)
         ),
-        is_changing=core.log.membership.last_voter_change() > kernel.commit,
+        is_changing=core.log.membership.last_voter_change() > syncobj.commit,
     )
 
 
 def _member_status(me: RaftID, core: Core, links: RaftLinks, member: RaftID) -> MemberStatus:
     is_me = member == me
-    match = core.kernel.match_index(member) if core.kernel.leads else 0
+    match = core.syncobj.match_index(member) if core.syncobj.leads else 0
     return MemberStatus(
         id=member,
         is_voter=member in core.configuration.voters,

@@ -1,11 +1,11 @@
 """The one module that imports pysyncobj, and the one place for its private names.
 
-`Kernel` is its `SyncObj` without journal, dumps, sockets, threads, clock and chance: eight private
+`SyncObjAdapter` is its `SyncObj` without journal, dumps, sockets, threads, clock and chance: eight private
 methods are replaced (`pinned.py` lists them and refuses any other text of the package), the rest
-is driven by hand.  Decisions are not made here but in `KernelHooks` (implemented by `core.Core`).
+is driven by hand.  Decisions are not made here but in `SyncObjHooks` (implemented by `core.Core`).
 
 pysyncobj looks `monotonicTime` and `random` up in its module at each call.  Both are replaced once,
-by the moment of the kernel that is being driven: `enter` before every call that may read them.  So
+by the moment of pysyncobj that is being driven: `enter` before every call that may read them.  So
 several members in one process each have their own clock, and time stands still during a call.
 
 Traps: `SyncObj.__init__` evaluates every attribute of the instance, properties too; it keeps nodes
@@ -64,7 +64,7 @@ _OUTCOMES = {
 
 
 class _Moment:
-    """Time and chance of the kernel that is driven now."""
+    """Time and chance of pysyncobj that is driven now."""
 
     def __init__(self) -> None:
         self.now: Seconds = 0.0
@@ -98,8 +98,8 @@ class Peer(Node):  # type: ignore[misc]  # pysyncobj has no types
         return self._hash
 
 
-class KernelHooks(Protocol):
-    """What the kernel asks of its owner."""
+class SyncObjHooks(Protocol):
+    """What pysyncobj asks of its owner."""
 
     def apply(self, index: int, command: bytes) -> object:
         """Apply a committed command of any type; the result goes to its proposer."""
@@ -123,7 +123,7 @@ class KernelHooks(Protocol):
 
 
 class SnapshotPort(Protocol):
-    """What the kernel calls of its snapshots, under pysyncobj's names; `transfers.Transfers`."""
+    """What pysyncobj calls of its snapshots, under pysyncobj's names; `transfers.Transfers`."""
 
     def getTransmissionData(self, node: Node) -> tuple[object, bool, bool] | None:
         """The next (piece, is first, is last) for a peer; None if it has to wait."""
@@ -138,7 +138,7 @@ class SnapshotPort(Protocol):
         ...
 
 
-class Kernel(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
+class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
     """pysyncobj's state machine of Raft: elections, the log, commits.  Unsafe without its guard."""
 
     def __init__(
@@ -147,7 +147,7 @@ class Kernel(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         log: Log,
         translator: Translator,
         snapshots: SnapshotPort,
-        hooks: KernelHooks,
+        hooks: SyncObjHooks,
         config: RaftConfig,
     ) -> None:
         # Before super(), which evaluates every attribute of the instance.

@@ -97,9 +97,9 @@ class Proposals:
 
 
 def _refusal(core: Core, command: bytes | Change) -> SwarmError:
-    if isinstance(command, Change) and core.kernel.leads:
+    if isinstance(command, Change) and core.syncobj.leads:
         return ChangeInProgressError("another membership change is not finished yet")
-    return NotLeaderError(None if core.kernel.leads else core.kernel.leader)
+    return NotLeaderError(None if core.syncobj.leads else core.syncobj.leader)
 
 
 class Barriers:
@@ -136,15 +136,15 @@ class Barriers:
             return
         for future in self._asked:
             if not ready:
-                _fail(future, NotLeaderError(core.kernel.leader))
+                _fail(future, NotLeaderError(core.syncobj.leader))
             elif not future.done():
-                future.set_result(core.kernel.applied)
+                future.set_result(core.syncobj.applied)
         self._read, self._asked = None, []
 
     def _ask(self, core: Core) -> None:
-        if not core.kernel.leads:
+        if not core.syncobj.leads:
             for future in self._new:
-                _fail(future, NotLeaderError(core.kernel.leader))
+                _fail(future, NotLeaderError(core.syncobj.leader))
             self._new = []
             return
         self._read = core.start_read()

@@ -22,7 +22,7 @@ from swarmd.model.payload import Config, Secret
 from swarmd.model.reason import Reason
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
-from swarmd.model.standalone import PlainContainer
+from swarmd.model.standalone import StandaloneContainer
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys
@@ -115,9 +115,9 @@ class PutConfig(_Change, frozen=True, kw_only=True, tag="f"):
 
 
 class PutContainer(_Change, frozen=True, kw_only=True, tag="k"):
-    """A plain container.  From `model.features.PLAIN_CONTAINERS_LEVEL` on."""
+    """A standalone container.  From `model.features.STANDALONE_CONTAINERS_LEVEL` on."""
 
-    record: PlainContainer
+    record: StandaloneContainer
 
 
 class PutStackRevision(_Change, frozen=True, kw_only=True, tag="sr"):

@@ -26,7 +26,7 @@ from swarmd.model.node import Node
 from swarmd.model.payload import Config, Payload, Secret, payload_ids
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision, stack_in
-from swarmd.model.standalone import PlainContainer
+from swarmd.model.standalone import StandaloneContainer
 from swarmd.model.task import Task
 from swarmd.store.stacks import with_content
 from swarmd.store.usage import UNUSED, reservations
@@ -273,7 +273,7 @@ class Tables(View):
         self._take("_plans")
         self._plans.pop(identity, None)
 
-    def put_container(self, container: PlainContainer) -> None:
+    def put_container(self, container: StandaloneContainer) -> None:
         """Add or replace."""
         self.delete_container(container.id)
         self._take("_containers")
@@ -282,7 +282,7 @@ class Tables(View):
             self._hold(attachment.network_id, attachment.addresses, container.id)
 
     def delete_container(self, container_id: TaskID) -> None:
-        """Delete a plain container and free its addresses."""
+        """Delete a standalone container and free its addresses."""
         self._take("_containers")
         container = self._containers.pop(container_id, None)
         for attachment in container.attachments if container else ():

@@ -27,7 +27,7 @@ from swarmd.model.payload import Config, Payload, Secret
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
-from swarmd.model.standalone import PlainContainer
+from swarmd.model.standalone import StandaloneContainer
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.history import NO_OBJECT_HISTORY, NO_TASK_HISTORY
@@ -77,7 +77,7 @@ class View:
         self._networks: MutableMapping[NetworkID, Network] = {}
         self._secrets: dict[SecretID, Secret] = {}
         self._configs: dict[ConfigID, Config] = {}
-        self._containers: MutableMapping[TaskID, PlainContainer] = {}
+        self._containers: MutableMapping[TaskID, StandaloneContainer] = {}
         #: (kind, lower-cased name) → revisions of a secret or config
         self._revisions: dict[tuple[str, str], dict[str, Payload]] = {}
         #: secret or config → versions of specs that name it
@@ -95,7 +95,7 @@ class View:
         #: first characters of the id → id → service
         self._service_of: MutableMapping[str, dict[TaskID, ServiceID]] = {}
         self._usage: dict[NodeID, NodeUsage] = {}
-        #: network → address → id of the task, service, node or plain container that holds it
+        #: network → address → id of the task, service, node or standalone container that holds it
         self._holders: MutableMapping[NetworkID, dict[str, str]] = {}
         #: (kind, lower-cased name) → id
         self._names: MutableMapping[tuple[str, str], str] = {}
@@ -273,17 +273,17 @@ class View:
         return self._usage.get(node_id, UNUSED)
 
     def holders(self, network_id: NetworkID) -> Mapping[str, str]:
-        """Address → id of the task, service, node or plain container that holds it."""
+        """Address → id of the task, service, node or standalone container that holds it."""
         return self._holders.get(network_id, {})
 
-    # ---- plain containers
+    # ---- standalone containers
 
-    def container(self, container_id: str) -> PlainContainer | None:
-        """The plain container with this swarmd id (not the engine's id), or None."""
+    def container(self, container_id: str) -> StandaloneContainer | None:
+        """The standalone container with this swarmd id (not the engine's id), or None."""
         return self._containers.get(TaskID(container_id))
 
-    def containers(self) -> Mapping[TaskID, PlainContainer]:
-        """All plain containers that were reported to a manager."""
+    def containers(self) -> Mapping[TaskID, StandaloneContainer]:
+        """All standalone containers that were reported to a manager."""
         return self._containers
 
     # ---- requests

@@ -15,7 +15,7 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.usage import Current, Series
 from swarmd.peers import methods
 from swarmd.peers.identity import Identity
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import DiskSpace, Peer, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.store.view import View
@@ -120,7 +120,9 @@ class Sampler:
 class Collector:
     """Asks all nodes for their usage.  Nodes that do not answer are left out."""
 
-    def __init__(self, identity: Callable[[], Identity], peers: Links, own: Sampler) -> None:
+    def __init__(
+        self, identity: Callable[[], Identity], peers: ConnectionPool, own: Sampler
+    ) -> None:
         self._identity, self._peers, self._own = identity, peers, own
         self._current: Mapping[NodeID, Current] = {}
         self._fresh_until: Seconds = float("-inf")

@@ -25,5 +25,5 @@ Requests to the engine:
     mounts          options that older engines do not support
     bridge          creates the bridge of an overlay network
     node_local      creates a node-local network
-    plain           connects a plain container to a network
+    plain           connects a standalone container to a network
 """

@@ -9,7 +9,7 @@ import re
 import msgspec
 
 from swarmd.errors import BadRequestError
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.payload import Config, Payload, PayloadSpec
 from swarmd.model.spec import Driver
@@ -42,7 +42,7 @@ class _Body(Record, frozen=True, kw_only=True):
     templating: Driver | None = None
 
     def __repr__(self) -> str:
-        return discreet(self, "data")
+        return redacted(self, "data")
 
 
 def decode_spec(body: bytes) -> Asked:

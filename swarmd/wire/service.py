@@ -11,7 +11,7 @@ import msgspec
 
 from swarmd.defaults import RESTART_DELAY, STOP_GRACE, UPDATE_MONITOR, UPDATE_PARALLELISM
 from swarmd.errors import BadRequestError, UnsupportedError
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 from swarmd.model.container_options import MEMORY_SWAP
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import Network
@@ -68,7 +68,7 @@ _SWAP = {
 #: The endpoint spec that Docker shows of a service without one.
 _BY_VIP = encoded(EndpointSpec(mode="vip"))
 #: Specs in JSON: lists ask for the same ones again and again.
-_spec: Remembered[ServiceSpec, msgspec.Raw] = Remembered(encoded)
+_spec: Memo[ServiceSpec, msgspec.Raw] = Memo(encoded)
 
 
 def decode_spec(body: bytes, version: tuple[int, int]) -> ServiceSpec:
@@ -299,7 +299,7 @@ def _with_defaults(spec: ServiceSpec) -> ServiceSpec:
 
 
 #: A spec with its defaults filled in.
-with_defaults: Remembered[ServiceSpec, ServiceSpec] = Remembered(_with_defaults)
+with_defaults: Memo[ServiceSpec, ServiceSpec] = Memo(_with_defaults)
 
 
 def _with_monitor(config: UpdateConfig | None) -> UpdateConfig:

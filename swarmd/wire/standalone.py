@@ -1,4 +1,4 @@
-"""Parses requests that put a plain container in a cluster network; rewrites them for the engine.
+"""Parses requests that put a standalone container in a cluster network; rewrites them for the engine.
 
 The request passes through unchanged, except for the network's name (replaced by the local
 bridge's), the address and the DNS settings.

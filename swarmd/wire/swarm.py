@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from swarmd.errors import BadRequestError
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.base import Record
 from swarmd.model.cluster import CFSSL, Cluster, ClusterSpec, EncryptionConfig, Lock
@@ -51,7 +51,7 @@ class InitRequest(Record, frozen=True, kw_only=True):
     root_key: str = ""
 
     def __repr__(self) -> str:
-        return discreet(self, "root_key")
+        return redacted(self, "root_key")
 
 
 class JoinRequest(Record, frozen=True, kw_only=True):
@@ -65,7 +65,7 @@ class JoinRequest(Record, frozen=True, kw_only=True):
     availability: Availability = Availability.ACTIVE
 
     def __repr__(self) -> str:
-        return discreet(self, "join_token")
+        return redacted(self, "join_token")
 
 
 class UnlockRequest(Record, frozen=True, kw_only=True):
@@ -74,7 +74,7 @@ class UnlockRequest(Record, frozen=True, kw_only=True):
     unlock_key: str = ""
 
     def __repr__(self) -> str:
-        return discreet(self, "unlock_key")
+        return redacted(self, "unlock_key")
 
 
 class SpecChange(msgspec.Struct, frozen=True):
@@ -86,7 +86,7 @@ class SpecChange(msgspec.Struct, frozen=True):
     signing_key: str = ""
 
     def __repr__(self) -> str:
-        return discreet(self, "signing_key")
+        return redacted(self, "signing_key")
 
     def over(self, spec: ClusterSpec) -> ClusterSpec:
         """Apply the change to `spec` as Docker does: most zero values are ignored, autolock never."""

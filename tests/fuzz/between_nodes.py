@@ -18,7 +18,7 @@ from swarmd.images.copies import Offer
 from swarmd.images.sources import Search, Source
 from swarmd.manager.ca_server import Issued, JoinCall, RenewCall
 from swarmd.manager.raft_join import EnlistCall
-from swarmd.manager.recovery import Summoned, Summons
+from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement
 from swarmd.model import assignment, standalone
 from swarmd.model.cluster import Lock
 from swarmd.model.dataplane_delta import PlaneChange
@@ -57,7 +57,17 @@ from tests.unit.store import records
 #: What is sent within calls: the payloads.
 PAYLOADS: tuple[Any, ...] = (
     *(ForwardedRequest, ForwardedResponse, Directory, EnlistCall, JoinCall, RenewCall, Issued),
-    *(Withdrawn, Summons, Summoned, PlaneChange, Asked, Examined, Current, Series, Lock),
+    *(
+        Withdrawn,
+        LeaderAnnouncement,
+        AnnouncementReply,
+        PlaneChange,
+        Asked,
+        Examined,
+        Current,
+        Series,
+        Lock,
+    ),
     *(PutPlan, PutStackObject, PutStackRevision, NodeDescription),
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
     *(Notice, list[Notice], frozenset[Notice]),
@@ -65,7 +75,7 @@ PAYLOADS: tuple[Any, ...] = (
     *(
         standalone.AttachRequest,
         standalone.Attached,
-        standalone.PlainContainers,
+        standalone.StandaloneContainers,
         standalone.Misplaced,
     ),
     *(assignment.SessionRequest, assignment.SessionMessage, assignment.Heartbeat),

@@ -65,7 +65,7 @@ class PlaneNode:
         self.engine, self.kernel = engine, LinuxKernel()
         self.mesh = MeshLoop(self.kernel)
         self.overlay = OverlayLoop(
-            engine, self.kernel, on_made=self.mesh.look, guarded=self.mesh.guarded
+            engine, self.kernel, on_made=self.mesh.resync, guarded=self.mesh.guarded
         )
         self.vips = VipLoop(self.kernel)
         self.resolver = Resolver(self.vips.written)
@@ -75,12 +75,12 @@ class PlaneNode:
             case Follow(plane=plane):
                 for loop in (self.overlay, self.mesh, self.vips, self.resolver):
                     loop.follow(plane)
-                self.overlay.look()
-                self.mesh.look()
+                self.overlay.resync()
+                self.mesh.resync()
             case Tasks(tasks=tasks):
                 self.vips.follow_tasks(tasks)
                 self.overlay.follow_tasks(tasks)
-                self.mesh.look()
+                self.mesh.resync()
                 for task in tasks:
                     await self.vips.written(task.task_id)
             case Attach(task_id=task_id, network_ids=network_ids):

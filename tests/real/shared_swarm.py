@@ -70,10 +70,10 @@ def _state(hosts: RealSwarm) -> object:
         },
         _networks(hosts),
         [hosts.get(1, f"/{kind}") for kind in ("services", "secrets", "configs")],
-        [_plain_containers(hosts, number) for number in hosts.numbers],
+        [_standalone_containers(hosts, number) for number in hosts.numbers],
     )
 
 
-def _plain_containers(hosts: RealSwarm, number: int) -> list[str]:
+def _standalone_containers(hosts: RealSwarm, number: int) -> list[str]:
     listed: list[Any] = hosts.get(number, "/containers/json?all=1")
     return [one["Id"] for one in listed if "com.docker.swarm.task.id" not in one["Labels"]]

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.ingress.balance import IPV6, to_addresses
-from swarmd.ingress.udp_flows import lead_silent, leading_rules
+from swarmd.ingress.udp_flows import leading_rules, move_idle_flows
 from swarmd.ingress.virtual_ips.loop import VipLoop
 from swarmd.linux.ruleset import Chain, Table, changes, hook
 from tests.beside import beside
@@ -45,7 +45,7 @@ async def test_the_first_datagram_after_each_move_reaches_the_new_backend():
             table = Table("ip6 t").having([output, to_addresses("vip", [backend])])
             flows = leading_rules(None, {VIP: frozenset([backend])}, zone, IPV6, are_ports=False)
             run("nft -f -", changes(before, table) + flows)
-            await lead_silent(ThisNamespace(), removed, zone)
+            await move_idle_flows(ThisNamespace(), removed, zone)
             with udp() as server:
                 server.bind((backend, 53))
                 client.send(b"echo")

@@ -231,7 +231,7 @@ def test_flags_in_a_unit_of_ones_own_outlast_the_package_and_other_installations
 
 
 class Docker:
-    """The docker command of a host, where swarmd is installed and a plain container runs."""
+    """The docker command of a host, where swarmd is installed and a standalone container runs."""
 
     def __init__(self, host: Booted) -> None:
         self._host = host

@@ -41,7 +41,7 @@ class Containers:
         """The steps of `docker run --network`."""
         assert machine.daemon is not None
         assert machine.daemon.node is not None
-        plain = machine.daemon.node.planes.plain
+        plain = machine.daemon.node.planes.standalone
         attached = await plain.attach(self.network.id)
         try:
             self._start(machine, name, await plain.endpoints(attached.id, [self.network.id]))

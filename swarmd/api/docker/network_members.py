@@ -19,27 +19,27 @@ _NAME_CHARS = 12
 def members(view: View, network_id: NetworkID, *, is_verbose: bool) -> dict[str, Any]:
     """A network's `Peers` (nodes with containers in it) and, if verbose, its `Services`.
 
-    Empty fields are omitted.  Plain containers appear as tasks of an unnamed service, as in Docker.
+    Empty fields are omitted.  Standalone containers appear as tasks of an unnamed service, as in Docker.
     """
     services = {
         service.name: shown
         for service in view.services().values()
         if (shown := _service(view, service, network_id))
     }
-    plain = [
+    standalone = [
         (container, attachment.addresses[0])
         for container in view.containers().values()
         if container.is_running and (attachment := container.in_network(network_id))
     ]
-    if plain:
+    if standalone:
         tasks = [
             _member(container.names[0], address, node)
-            for container, address in plain
+            for container, address in standalone
             if container.names and (node := view.node(container.node_id))
         ]
         services[""] = _shown("", tasks)
     here = {task.node_id for task in view.tasks() if _address(task, network_id)}
-    here |= {container.node_id for container, _ in plain}
+    here |= {container.node_id for container, _ in standalone}
     nodes = sorted(filter(None, map(view.node, here)), key=lambda node: node.id)
     peers = [{"Name": node.id[:_NAME_CHARS], "IP": node.status.addr} for node in nodes]
     shown = {"Peers": peers, "Services": services if is_verbose else None}

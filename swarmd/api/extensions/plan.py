@@ -16,7 +16,7 @@ from swarmd.api.read import read_json
 from swarmd.api.writes.transaction import releasing_ports
 from swarmd.errors import BadRequestError, SwarmError
 from swarmd.explain.differences import Difference, beyond, differences
-from swarmd.explain.fast_forward import hastened
+from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast
 from swarmd.model.ids import RequestID, id_from
 from swarmd.ports import Timestamp
@@ -185,7 +185,7 @@ async def _outcome(
 
 async def _run(before: View, forecast: Forecast) -> tuple[Sequence[Difference], bool]:
     asked = forecast.view()
-    shorter, is_exact = hastened(asked, HORIZON)
+    shorter, is_exact = fast_forwarded(asked, HORIZON)
     if shorter:
         forecast.change(*shorter)
     for _ in forecast.run():

@@ -14,7 +14,7 @@ from swarmd.api.message import Response
 from swarmd.api.writes import service as decide_service
 from swarmd.errors import BadRequestError
 from swarmd.explain.differences import is_local_volume
-from swarmd.explain.fast_forward import hastened
+from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast, Move, compared
 from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, NodeStatus
@@ -49,7 +49,7 @@ class Forecasting:
         for changes in _changes(forecast, call.request.query, now):
             forecast.change(*changes)
             await asyncio.sleep(0)  # the leader has a cluster to lead
-        shorter, is_exact = hastened(forecast.view(), HORIZON)
+        shorter, is_exact = fast_forwarded(forecast.view(), HORIZON)
         if shorter:
             forecast.change(*shorter)
         for _ in forecast.run():

@@ -27,7 +27,7 @@ _MAX_NAMED = 5
 
 
 class Inventory(NamedTuple):
-    """The plain containers of the other nodes."""
+    """The standalone containers of the other nodes."""
 
     #: node → name → id, as last reported
     containers: Mapping[NodeID, Mapping[str, str]]

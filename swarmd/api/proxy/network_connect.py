@@ -1,4 +1,4 @@
-"""Plain containers that join and leave networks: `docker run --network`, `docker network connect`.
+"""Standalone containers that join and leave networks: `docker run --network`, `docker network connect`.
 
 The engine handles its own networks.  For a cluster network, the node first gets an address from a
 manager.  It then asks the engine to connect the container to that network's local bridge.
@@ -45,7 +45,7 @@ _BRIDGE = re.compile(re.escape(engine_name(NetworkID(""))) + r"([a-z0-9]+)(\.\d+
 
 
 class PlainNode(Protocol):
-    """What the node does for a plain container."""
+    """What the node does for a standalone container."""
 
     async def attach(
         self, network: str, *, identity: str = "", container_id: str = "", address: str = ""
@@ -66,7 +66,7 @@ class PlainNode(Protocol):
         ...
 
     async def settle(self) -> None:
-        """Report this node's plain containers to the managers now, if they are reachable."""
+        """Report this node's standalone containers to the managers now, if they are reachable."""
         ...
 
     @property

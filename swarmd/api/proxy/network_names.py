@@ -85,7 +85,7 @@ class KnownNetworks:
 
 
 def _as_wished(container: msgspec.Raw, is_resolver: Callable[[str], bool]) -> Document:
-    """A plain container without the name servers and the MAC address that swarmd gave it.
+    """A standalone container without the name servers and the MAC address that swarmd gave it.
 
     Tools that recreate a container would send them back as the user's own.
     """
@@ -129,7 +129,7 @@ def _end(bridge: str, end: Document, known: Known | None) -> tuple[str, Document
     links = read(end.get("Links"), list[str])
     if links:
         own = [link for link in links if not link.startswith(f"{NOBODY}:")]
-        end = merged(end, Links=own or None)
+        end = merged(end, ConnectionPool=own or None)
     return known.name, merged(end, NetworkID=known.id)
 
 

@@ -284,7 +284,7 @@ class MergedNetworks:
             return []
 
     async def _of_cluster(self, request: Request) -> Sequence[Listed]:
-        """All networks of the cluster; none while it cannot tell, as plain containers go on."""
+        """All networks of the cluster; none while it cannot tell, as standalone containers go on."""
         try:
             return listed(await self._cluster.list(request))
         except UnavailableError:

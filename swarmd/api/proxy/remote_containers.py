@@ -48,7 +48,7 @@ class _Made(msgspec.Struct, frozen=True):
 
 
 class Swarm(Protocol):
-    """What `Elsewhere` needs from the daemon."""
+    """What `RemoteContainers` needs from the daemon."""
 
     def view(self) -> View:
         """Committed state.  Raises NotManagerError."""
@@ -59,11 +59,11 @@ class Swarm(Protocol):
         ...
 
     async def inventory(self) -> lookup.Inventory:
-        """The plain containers of the other nodes.  Raises NotManagerError."""
+        """The standalone containers of the other nodes.  Raises NotManagerError."""
         ...
 
 
-class There(msgspec.Struct, frozen=True, kw_only=True):
+class Target(msgspec.Struct, frozen=True, kw_only=True):
     """Where to send a request about a container."""
 
     #: without version and query; the container is named by its id
@@ -76,7 +76,7 @@ class There(msgspec.Struct, frozen=True, kw_only=True):
     task_id: str = ""
 
 
-class Elsewhere:
+class RemoteContainers:
     """Routes requests to the node that has a container, until `close`."""
 
     def __init__(
@@ -90,7 +90,7 @@ class Elsewhere:
         #: commands in containers of other nodes
         self._commands: dict[str, NodeID] = {}
 
-    async def find(self, path: str) -> There | None:
+    async def find(self, path: str) -> Target | None:
         """Where to send a request; None if it needs no rerouting.
 
         `path` is percent-encoded, without version and query.
@@ -101,12 +101,12 @@ class Elsewhere:
         reference = unquote(rest[0])
         if noun == "exec":
             node_id = self._commands.get(reference)
-            return None if node_id is None else There(path=path, upstream=await self._at(node_id))
+            return None if node_id is None else Target(path=path, upstream=await self._at(node_id))
         if rest[1] not in _ASKED or not reference:
             return None
         return await self._find(reference, rest[1:])
 
-    async def _find(self, reference: str, asked: Sequence[str]) -> There | None:
+    async def _find(self, reference: str, asked: Sequence[str]) -> Target | None:
         try:
             view = self._swarm.view()
         except SwarmError:
@@ -125,13 +125,13 @@ class Elsewhere:
             return None
         path = "/".join(("", "containers", quote(found.container_id, safe=""), *asked))
         if found.node_id == self._swarm.own_id():
-            return There(path=path)
+            return Target(path=path)
         command_at = found.node_id if asked[0] == "exec" else None
         task = find_container(view, reference) if command_at and found.is_task else None
         node = view.nodes().get(found.node_id)
         release = node.description.engine.engine_version if node and node.description else ""
         upstream, task_id = await self._at(found.node_id, release), task.id if task else ""
-        return There(path=path, upstream=upstream, command_at=command_at, task_id=task_id)
+        return Target(path=path, upstream=upstream, command_at=command_at, task_id=task_id)
 
     async def _resolve(self, view: View, reference: str) -> lookup.Match | None:
         if lookup.is_task_name(view, reference):
@@ -177,7 +177,7 @@ class Elsewhere:
             await upstream.refresh(_GLANCE_S)
         return upstream
 
-    def remember(self, there: There, answer: Response) -> None:
+    def remember(self, there: Target, answer: Response) -> None:
         """Record the node of a new exec instance, because later requests give only its id."""
         if there.command_at is not None and answer.status == HTTPStatus.CREATED:
             made = answered(answer, _Made)

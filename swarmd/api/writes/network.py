@@ -315,7 +315,7 @@ def _check_unused(view: View, network: Network) -> None:
 
 
 def _left(view: View, network: Network) -> Iterator[Change]:
-    """Plain containers that do not run keep no address there; as in Docker they start no more."""
+    """Standalone containers that do not run keep no address there; as in Docker they start no more."""
     for container in view.containers().values():
         if container.in_network(network.id) is not None:
             others = tuple(a for a in container.attachments if a.network_id != network.id)

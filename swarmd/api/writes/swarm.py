@@ -16,7 +16,7 @@ from swarmd.errors import (
     InvalidArgumentError,
     UnavailableError,
 )
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.model.cluster import HOUR, Cluster, ClusterSpec, JoinSecrets
 from swarmd.model.features import LOCK_LEVEL, ROTATION_LEVEL
 from swarmd.model.settings import check_swarm_settings
@@ -61,7 +61,7 @@ class Renewal(msgspec.Struct, frozen=True, kw_only=True):
     rotates_unlock_key: bool = False
 
     def __repr__(self) -> str:
-        return discreet(self, "worker", "manager", "unlock_key")
+        return redacted(self, "worker", "manager", "unlock_key")
 
 
 def wish_of(change: SpecChange, cluster: Cluster) -> Wish:

@@ -1,4 +1,4 @@
-"""`swarmd network connect` and `disconnect`, for plain containers."""
+"""`swarmd network connect` and `disconnect`, for standalone containers."""
 
 from typing import Any
 

@@ -9,7 +9,7 @@ import msgspec
 from swarmd.ca.issue import facts_of_node
 from swarmd.ca.locks import KEY_BYTES, next_lock
 from swarmd.ca.tokens import SECRET_BYTES, new_secret
-from swarmd.daemon.node_runner import READY_S, Life
+from swarmd.daemon.node_runner import READY_S, NodeRunner
 from swarmd.defaults import VXLAN_PORT
 from swarmd.dispatcher.control.ipv6_pools import by_family
 from swarmd.dispatcher.control.pools import ingress_subnet, network_length
@@ -140,7 +140,7 @@ def genesis(
     return [PutCluster(record=cluster), PutNode(record=node), PutNetwork(record=ingress)]
 
 
-async def begin(request: InitRequest, addresses: Addresses, life: Life) -> NodeID:
+async def begin(request: InitRequest, addresses: Addresses, runner: NodeRunner) -> NodeID:
     """Start the first node of a new swarm, and return once it is the leader.
 
     Raises InvalidArgumentError or UnavailableError, with no node and no files left.
@@ -158,64 +158,64 @@ async def begin(request: InitRequest, addresses: Addresses, life: Life) -> NodeI
         subnet_size=network_length(pools, request.subnet_size or 24),
     )
     own_root = (request.root_certificate, request.root_key) if request.root_certificate else None
-    identity, cluster = found(founding, life.ports, own_root)
-    name_servers = life.settings.upstreams().needed
-    subnets = host_subnets(await look_at_host(life.ports.kernel, name_servers))
-    with life.on_trial():
+    identity, cluster = found(founding, runner.ports, own_root)
+    name_servers = runner.settings.upstreams().needed
+    subnets = host_subnets(await look_at_host(runner.ports.kernel, name_servers))
+    with runner.on_trial():
         try:
-            identity = await _keep(identity, life)
-            node = life.begin(identity)
+            identity = await _keep(identity, runner)
+            node = runner.begin(identity)
             async with asyncio.timeout(READY_S):
                 await _write_genesis(
-                    node, lambda now: genesis(identity, cluster, subnets, now), life
+                    node, lambda now: genesis(identity, cluster, subnets, now), runner
                 )
             await node.keep_for_good(msgspec.structs.replace(node.identity, is_founding=False))
         except (TimeoutError, SwarmError, OSError) as error:
-            await life.undo()
+            await runner.undo()
             raise UnavailableError(f"the swarm could not be created: {error}") from error
         except asyncio.CancelledError:
-            await life.undo()  # the client went away, and was told of no swarm
+            await runner.undo()  # the client went away, and was told of no swarm
             raise
     return identity.node_id
 
 
-async def _keep(identity: Identity, life: Life) -> Identity:
+async def _keep(identity: Identity, runner: NodeRunner) -> Identity:
     """On the disk, with an empty log; the identity has the log's id from then on."""
-    disk, random = life.ports.disk, life.ports.random
-    await save(identity, life.ports)
-    sealer, raft = KeySealer(life.ports.crypto, identity.raft_key), life.settings.raft
+    disk, random = runner.ports.disk, runner.ports.random
+    await save(identity, runner.ports)
+    sealer, raft = KeySealer(runner.ports.crypto, identity.raft_key), runner.settings.raft
     raft_id = await disk.run(lambda: raft_identity.bootstrap(disk, sealer, random, raft))
     return msgspec.structs.replace(identity, raft_id=raft_id)
 
 
 async def _write_genesis(
-    node: Node, first: Callable[[Timestamp], Sequence[Change]], life: Life
+    node: Node, first: Callable[[Timestamp], Sequence[Change]], runner: NodeRunner
 ) -> None:
-    manager = await _leading(node, life)
+    manager = await _leading(node, runner)
     await manager.store.write(
         Write(
-            request_id=RequestID(id_of(life.ports.random.token(16))),
+            request_id=RequestID(id_of(runner.ports.random.token(16))),
             principal="init",
             decide=lambda view, now: () if view.cluster else first(now),
         )
     )
 
 
-async def _leading(node: Node, life: Life) -> Manager:
+async def _leading(node: Node, runner: NodeRunner) -> Manager:
     def leads() -> bool:
-        life.check_running()
-        manager = node.managing.manager
+        runner.check_running()
+        manager = node.role_watcher.manager
         return manager is not None and manager.is_leader()
 
-    await life.until(leads)
-    assert node.managing.manager is not None
-    return node.managing.manager
+    await runner.until(leads)
+    assert node.role_watcher.manager is not None
+    return node.role_watcher.manager
 
 
-async def await_session(life: Life) -> None:
+async def await_session(runner: NodeRunner) -> None:
     """Wait a limited time for the first node's session, so that it is usable after `init`."""
     try:
         async with asyncio.timeout(READY_S):
-            await life.until(life.has_session)
+            await runner.until(runner.has_session)
     except TimeoutError:
         log.warning("swarm created, but this node is not ready yet")

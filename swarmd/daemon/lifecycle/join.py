@@ -6,21 +6,21 @@ import msgspec
 
 from swarmd.ca.authorize import AccessPolicy, authorize_server
 from swarmd.ca.tokens import JoinToken, check_root, parse_token
-from swarmd.daemon.node_runner import READY_S, Life
+from swarmd.daemon.node_runner import READY_S, NodeRunner
 from swarmd.errors import (
     BadRequestError,
     NoLeaderError,
     OutcomeUnknownError,
     UnavailableError,
 )
-from swarmd.lib.redact import discreet
+from swarmd.lib.redact import redacted
 from swarmd.manager.ca_server import Issued, JoinCall
 from swarmd.model.node import Availability, Role
 from swarmd.node.node import Node
 from swarmd.peers import methods
 from swarmd.peers.addresses import Addresses, manager_address
 from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.peers.sealed_keys import save
 from swarmd.ports import Address, Credentials, Peer
 from swarmd.ports.bundle import Ports
@@ -47,10 +47,10 @@ class Joining(msgspec.Struct, frozen=True, kw_only=True):
     availability: Availability = Availability.ACTIVE
 
     def __repr__(self) -> str:
-        return discreet(self, "token")
+        return redacted(self, "token")
 
 
-async def begin(request: JoinRequest, addresses: Addresses, life: Life) -> Node:
+async def begin(request: JoinRequest, addresses: Addresses, runner: NodeRunner) -> Node:
     """Join the swarm and start the node.  Raises SwarmError, leaving no node and no files."""
     asked = Joining(
         remote_addresses=tuple(map(manager_address, request.remote_addrs)),
@@ -60,35 +60,35 @@ async def begin(request: JoinRequest, addresses: Addresses, life: Life) -> Node:
         data_path_address=addresses.data_path,
         availability=request.availability,
     )
-    identity = await join(asked, life.ports)
+    identity = await join(asked, runner.ports)
     try:
-        await save(identity, life.ports)
+        await save(identity, runner.ports)
     except OSError as error:
-        await life.undo()
+        await runner.undo()
         raise UnavailableError(f"this node could not join the swarm: {error}") from error
-    return life.begin(identity)
+    return runner.begin(identity)
 
 
-async def await_joined(node: Node, life: Life) -> None:
+async def await_joined(node: Node, runner: NodeRunner) -> None:
     """Wait until the new node is active in the swarm.
 
     Raises UnavailableError.  The join is undone if the node stopped, but not on a timeout.
     """
-    with life.on_trial():
+    with runner.on_trial():
         try:
             async with asyncio.timeout(READY_S):
-                await life.until(lambda: _has_joined(node, life))
+                await runner.until(lambda: _has_joined(node, runner))
         except TimeoutError:
             raise UnavailableError(STILL_JOINING) from None
         except UnavailableError:
-            async with life.changing:
-                if life.node is node:
-                    await life.undo()
+            async with runner.changing:
+                if runner.node is node:
+                    await runner.undo()
             raise
 
 
-def _has_joined(node: Node, life: Life) -> bool:
-    return life.has_session() and (node.identity.role is Role.WORKER or life.is_manager)
+def _has_joined(node: Node, runner: NodeRunner) -> bool:
+    return runner.has_session() and (node.identity.role is Role.WORKER or runner.is_manager)
 
 
 async def join(joining: Joining, ports: Ports) -> Identity:
@@ -121,7 +121,7 @@ async def join(joining: Joining, ports: Ports) -> Identity:
 
 
 async def _ask(address: str, asked: JoinCall, token: JoinToken, ports: Ports) -> Issued:
-    anybody = Links(ports.network, Credentials, _take_anybody)
+    anybody = ConnectionPool(ports.network, Credentials, _take_anybody)
     answer = await anybody.call_once(address, methods.ROOT, b"", timeout_s=JOIN_CALL_S)
     root = answer.decode("ascii", "replace")
     check_root(token, root)
@@ -136,7 +136,7 @@ def _take_anybody(_peer: Peer, _address: str, _node_id: str) -> None:
     """The root is compared with the token, whoever hands it out."""
 
 
-def _links_to_manager(root: str, ports: Ports) -> Links:
+def _links_to_manager(root: str, ports: Ports) -> ConnectionPool:
     """To a manager of the swarm that has this root: nobody else is shown the token."""
 
     def judge(peer: Peer, _address: str, node_id: str) -> None:
@@ -144,7 +144,7 @@ def _links_to_manager(root: str, ports: Ports) -> Links:
         known = AccessPolicy(rules=methods.RULES, cluster_id=peer.cluster_id)
         authorize_server(peer, known, ports.clock.wall(), node_id=node_id)
 
-    return Links(ports.network, lambda: Credentials(trusted=root), judge)
+    return ConnectionPool(ports.network, lambda: Credentials(trusted=root), judge)
 
 
 def _identity(joining: Joining, issued: Issued, key: str, ports: Ports) -> Identity:

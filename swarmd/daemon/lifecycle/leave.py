@@ -7,7 +7,7 @@ import msgspec
 
 from swarmd.agent.loop import leave as agent_leave
 from swarmd.daemon.lifecycle.transfer_leadership import hand_over
-from swarmd.daemon.node_runner import Life
+from swarmd.daemon.node_runner import NodeRunner
 from swarmd.errors import EngineError, SwarmError, UnavailableError
 from swarmd.gossip.keyring import KEY_BYTES
 from swarmd.node.node import Node
@@ -20,9 +20,9 @@ log = logging.getLogger(__name__)
 RETIRE_CALL_S: Seconds = 5.0
 
 
-async def leave(life: Life) -> None:
+async def leave(runner: NodeRunner) -> None:
     """End the node and remove what it made.  Raises UnavailableError if the engine does not answer."""
-    node, ports = life.node or _locked_node(life), life.ports
+    node, ports = runner.node or _locked_node(runner), runner.ports
     if node is None:
         return
     try:
@@ -31,23 +31,23 @@ async def leave(life: Life) -> None:
         raise UnavailableError(
             f"the node's containers cannot be removed: {error}; fix that, then leave again"
         ) from error
-    if life.locked is None:
-        leader = await _goodbye(node, life)
-        await life.end()
+    if runner.locked is None:
+        leader = await _goodbye(node, runner)
+        await runner.end()
         await _retire(node, leader)
     # From here on there is no way back: a node that is half gone would be of no use.
     try:
         await _clear_away(node, ports)
     finally:
-        await life.forget()
+        await runner.forget()
 
 
-def _locked_node(life: Life) -> Node | None:
+def _locked_node(runner: NodeRunner) -> Node | None:
     """Never run: it knows what the swarm has made on this machine, and nobody lets it in."""
-    if life.locked is None:
+    if runner.locked is None:
         return None
-    stand_in = msgspec.structs.replace(life.locked, gossip_keys=(bytes(KEY_BYTES),))
-    return Node(stand_in, life.ports, life.settings, life.hooks)
+    stand_in = msgspec.structs.replace(runner.locked, gossip_keys=(bytes(KEY_BYTES),))
+    return Node(stand_in, runner.ports, runner.settings, runner.hooks)
 
 
 async def _clear_away(node: Node, ports: Ports) -> None:
@@ -63,17 +63,17 @@ async def _clear_away(node: Node, ports: Ports) -> None:
     await node.planes.remove()
 
 
-async def _goodbye(node: Node, life: Life) -> str:
+async def _goodbye(node: Node, runner: NodeRunner) -> str:
     """Let others lead and know; the address of the leader, empty if none is known."""
     try:
         async with asyncio.timeout(RETIRE_CALL_S):
-            manager = node.managing.manager
+            manager = node.role_watcher.manager
             if manager is not None and manager.is_leader():
                 if len(manager.raft.status().members) < 2:
                     return ""
-                await hand_over(life)
+                await hand_over(runner)
             await node.goodbye()
-            return manager.leader_address() if manager is not None else node.following.leader
+            return manager.leader_address() if manager is not None else node.manager_picker.leader
     except (TimeoutError, SwarmError, ConnectionError) as error:
         log.info(
             "leaving although the other nodes could not be notified first",

@@ -6,7 +6,7 @@ disk, the recovery cannot be undone: a daemon that stops midway resumes it (`man
 
 import asyncio
 
-from swarmd.daemon.node_runner import READY_S, Life
+from swarmd.daemon.node_runner import READY_S, NodeRunner
 from swarmd.defaults import LISTEN_ADDRESS
 from swarmd.errors import BadRequestError, NotManagerError, SwarmError, UnavailableError
 from swarmd.manager.manager import Manager
@@ -37,27 +37,27 @@ _GOES_ON = (
 )
 
 
-async def begin(request: InitRequest, life: Life) -> NodeID:
+async def begin(request: InitRequest, runner: NodeRunner) -> NodeID:
     """Recover the swarm, and return once this node is its leader and only manager.
 
     Raises NotManagerError, BadRequestError or UnavailableError without changing the swarm.  Also
     raises UnavailableError if the recovery times out.
     """
-    node = life.node
+    node = runner.node
     assert node is not None
     manager = _manager_of(node)
     await _check_lost(manager)
     if node.agent.is_removed:
         # It hears no leader, but the swarm has one.  The workers would follow its older state.
         raise BadRequestError(IS_REMOVED)
-    before = await _placed(node.identity, request, life.ports)
+    before = await _placed(node.identity, request, runner.ports)
     # A host without a battery may have yet to learn the time: what its records say was before.
-    identity = alone(before, max(life.ports.clock.wall(), manager.store.now()))
-    with life.on_trial():
-        await _start(before, identity, life)
+    identity = alone(before, max(runner.ports.clock.wall(), manager.store.now()))
+    with runner.on_trial():
+        await _start(before, identity, runner)
         try:
             async with asyncio.timeout(READY_S):
-                await life.until(lambda: has_begun(life))
+                await runner.until(lambda: has_begun(runner))
         except TimeoutError:
             raise UnavailableError(_GOES_ON) from None
     return identity.node_id
@@ -66,9 +66,9 @@ async def begin(request: InitRequest, life: Life) -> NodeID:
 def _manager_of(node: Node) -> Manager:
     if node.identity.role is Role.WORKER:
         raise NotManagerError(IS_WORKER)
-    if node.managing.manager is None:
+    if node.role_watcher.manager is None:
         raise NotManagerError(IS_STARTING)
-    return node.managing.manager
+    return node.role_watcher.manager
 
 
 async def _check_lost(manager: Manager) -> None:
@@ -105,30 +105,30 @@ async def _placed(identity: Identity, request: InitRequest, ports: Ports) -> Ide
     return identity.at(listen, advertise)
 
 
-async def _start(before: Identity, identity: Identity, life: Life) -> None:
+async def _start(before: Identity, identity: Identity, runner: NodeRunner) -> None:
     """End the node, and run it as the only manager.  Raises UnavailableError with all as it was."""
     try:
-        await life.end()
-        await save(identity, life.ports)
-        await go_on_alone(identity, life.ports, life.settings.raft)
+        await runner.end()
+        await save(identity, runner.ports)
+        await go_on_alone(identity, runner.ports, runner.settings.raft)
     except (SwarmError, OSError) as error:
-        life.begin(before).keep(before)
+        runner.begin(before).keep(before)
         raise UnavailableError(f"the swarm could not be recovered: {error}") from error
     except asyncio.CancelledError:
         # The client went away.  How far it came is not known, so it goes on.
-        life.begin(identity).keep(identity)
+        runner.begin(identity).keep(identity)
         raise
-    life.begin(identity)
+    runner.begin(identity)
 
 
-def has_begun(life: Life) -> bool:
+def has_begun(runner: NodeRunner) -> bool:
     """Whether this manager is the leader and the recovery is recorded.
 
     Raises UnavailableError if the node has stopped.
     """
-    life.check_running()
-    node = life.node
+    runner.check_running()
+    node = runner.node
     assert node is not None
-    manager = node.managing.manager
+    manager = node.role_watcher.manager
     is_leader = manager is not None and manager.is_leader()
     return is_leader and not node.identity.is_beginning_anew

@@ -11,10 +11,10 @@ import msgspec
 
 from swarmd.ca.issue import facts_of_node
 from swarmd.daemon.lifecycle.recover import has_begun
-from swarmd.daemon.node_runner import READY_S, Life
+from swarmd.daemon.node_runner import READY_S, NodeRunner
 from swarmd.errors import BadRequestError, SwarmError, UnavailableError, WireError
 from swarmd.manager.recovery import alone, first_term, own_address
-from swarmd.manager.signer import Issuing
+from swarmd.manager.signer import Signer
 from swarmd.model.cluster import Cluster
 from swarmd.model.ids import NodeID, id_of
 from swarmd.model.labels import NODE_ID_LABEL
@@ -34,7 +34,7 @@ from swarmd.wire.backup import State
 from swarmd.wire.container import CLUSTER_LABEL
 
 
-async def begin(state: State, addresses: Addresses, life: Life) -> NodeID:
+async def begin(state: State, addresses: Addresses, runner: NodeRunner) -> NodeID:
     """Restore the backup, and return once this node is the leader and only manager.
 
     Raises BadRequestError for a state that this version cannot read, and UnavailableError, with no
@@ -46,25 +46,25 @@ async def begin(state: State, addresses: Addresses, life: Life) -> NodeID:
         raise BadRequestError(f"this backup cannot be read: {error}") from error
     if view.cluster is None:
         raise BadRequestError("this backup holds no swarm")
-    node_id = await _node_here(life.ports.engine, view.cluster, view)
-    node_id = node_id or _new_id(life.ports)
+    node_id = await _node_here(runner.ports.engine, view.cluster, view)
+    node_id = node_id or _new_id(runner.ports)
     # A host without a battery may have yet to learn the time: what the backup says was before.
-    now = max(life.ports.clock.wall(), view.time)
-    identity = await _identity(node_id, view.cluster, addresses, life.ports, now)
-    with life.on_trial():
+    now = max(runner.ports.clock.wall(), view.time)
+    identity = await _identity(node_id, view.cluster, addresses, runner.ports, now)
+    with runner.on_trial():
         try:
-            life.begin(await _keep(identity, state, life))
+            runner.begin(await _keep(identity, state, runner))
             async with asyncio.timeout(READY_S):
-                await life.until(lambda: has_begun(life))
-            node = life.node
+                await runner.until(lambda: has_begun(runner))
+            node = runner.node
             assert node is not None
             await node.keep_for_good(msgspec.structs.replace(node.identity, is_founding=False))
         except (TimeoutError, SwarmError, OSError, NoSpaceError) as error:
-            await life.undo()
+            await runner.undo()
             reason = str(error) or "it took too long"
             raise UnavailableError(f"the swarm could not be restored: {reason}") from error
         except asyncio.CancelledError:
-            await life.undo()  # the client went away, and was told of no swarm
+            await runner.undo()  # the client went away, and was told of no swarm
             raise
     return identity.node_id
 
@@ -91,7 +91,7 @@ async def _identity(
         node_id=node_id,
         cluster_id=cluster.id,
         role=Role.MANAGER,
-        certificate=await Issuing(ports, Credentials).issue(
+        certificate=await Signer(ports, Credentials).issue(
             request, facts_of_node(node_id, Role.MANAGER, cluster, now), cluster
         ),
         key=key,
@@ -108,12 +108,12 @@ async def _identity(
     return alone(identity, now)
 
 
-async def _keep(identity: Identity, state: State, life: Life) -> Identity:
+async def _keep(identity: Identity, state: State, runner: NodeRunner) -> Identity:
     """On the disk, with the state; the identity has the log's id from then on."""
-    ports = life.ports
+    ports = runner.ports
     await save(identity, ports)
     sealer = KeySealer(ports.crypto, identity.raft_key)
-    storage = Storage(ports.disk, sealer, ports.random, life.settings.raft)
+    storage = Storage(ports.disk, sealer, ports.random, runner.settings.raft)
     raft_id = await begin_with(
         state.slices, state.index, first_term(identity), ports.disk, storage, ports.random
     )

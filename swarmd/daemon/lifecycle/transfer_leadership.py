@@ -8,7 +8,7 @@ election round.  Meanwhile writes fail with "no leader", and the forwarding mana
 import asyncio
 import logging
 
-from swarmd.daemon.node_runner import Life
+from swarmd.daemon.node_runner import NodeRunner
 from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import (
     ConflictError,
@@ -31,13 +31,13 @@ KNOWN_S: Seconds = 2.0
 STOPPING_S: Seconds = 1.5
 
 
-async def hand_over(life: Life, to: NodeID | None = None) -> NodeID:
+async def hand_over(runner: NodeRunner, to: NodeID | None = None) -> NodeID:
     """Transfer leadership to `to`, or to the most up-to-date manager; return the new leader.
 
     Raises NoLeaderError if this node is not the leader, or if there is none afterwards.  Raises
     ConflictError with the reason if this node remains the leader.
     """
-    manager = _manager(life)
+    manager = _manager(runner)
     places = managers_of(manager.store.view())
     target = next((RaftID(place.raft_id) for place in places if place.node_id == to), None)
     if to is not None and target is None:
@@ -54,7 +54,7 @@ async def hand_over(life: Life, to: NodeID | None = None) -> NodeID:
         raise ConflictError("it did not take over in time") from error
     try:
         async with asyncio.timeout(KNOWN_S):
-            await life.until(lambda: _leader_of(manager) is not None)
+            await runner.until(lambda: _leader_of(manager) is not None)
     except TimeoutError as error:
         raise NoLeaderError from error
     leader = _leader_of(manager)
@@ -62,13 +62,13 @@ async def hand_over(life: Life, to: NodeID | None = None) -> NodeID:
     return leader or NodeID("")
 
 
-async def hand_over_before_the_end(life: Life) -> None:
+async def hand_over_before_the_end(runner: NodeRunner) -> None:
     """Try to transfer leadership before the daemon stops, if another manager can take it.
 
     Waits until the agent has a session with the new leader, which must receive its goodbye.
     """
-    node = life.node
-    manager = node.managing.manager if node is not None else None
+    node = runner.node
+    manager = node.role_watcher.manager if node is not None else None
     if node is None or manager is None or not manager.is_leader():
         return
     if len(manager.raft.status().members) < 2:
@@ -76,14 +76,14 @@ async def hand_over_before_the_end(life: Life) -> None:
     term = manager.raft.status().term
     try:
         async with asyncio.timeout(STOPPING_S):
-            await hand_over(life)
-            await life.until(lambda: node.session is not None and node.session.term > term)
+            await hand_over(runner)
+            await runner.until(lambda: node.session is not None and node.session.term > term)
     except (TimeoutError, SwarmError) as error:
         log.info("stopping without handing leadership over first", extra={"reason": str(error)})
 
 
-def _manager(life: Life) -> Manager:
-    manager = life.node.managing.manager if life.node is not None else None
+def _manager(runner: NodeRunner) -> Manager:
+    manager = runner.node.role_watcher.manager if runner.node is not None else None
     if manager is None or not manager.is_leader():
         raise NoLeaderError
     return manager

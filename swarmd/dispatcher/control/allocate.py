@@ -22,7 +22,7 @@ from swarmd.dispatcher.control.ipv6_pools import by_family, ipv6_subnet
 from swarmd.dispatcher.control.pools import subnet_beside
 from swarmd.dispatcher.control.published import own_ports
 from swarmd.dispatcher.control.step import CHANGE_TASKS
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.network import VNIS, IPAMConfig, Network
 from swarmd.model.node import Node, NodeAddress
@@ -103,9 +103,9 @@ def allocate_service(view: View, service: Service, now: Timestamp) -> list[Chang
     return _Allocation(view, service, now).changes()
 
 
-@Remembered
+@Memo
 def _is_in_mesh(spec: ServiceSpec) -> bool:
-    """Remembered, because each task asks, and there may be thousands of ports."""
+    """Memo, because each task asks, and there may be thousands of ports."""
     return any(port.is_ingress for port in spec.ports)
 
 

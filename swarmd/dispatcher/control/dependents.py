@@ -1,4 +1,4 @@
-"""The agenda's index from a service to the services whose placement depends on it."""
+"""The work queue's index from a service to the services whose placement depends on it."""
 
 from collections.abc import Iterable
 

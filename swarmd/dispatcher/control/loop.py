@@ -8,7 +8,7 @@ import msgspec
 
 from swarmd.autoscale.demand import Usage
 from swarmd.dispatcher.control.passes import Plan, control
-from swarmd.dispatcher.control.work_queue import Agenda
+from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.errors import SwarmError
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.spec import SECOND
@@ -35,7 +35,7 @@ class ControlLoop:
         self._store = store
         self._contact = Contact(store.now(), is_silent)
         self._has_heard = False
-        self._agenda = Agenda()
+        self._work_queue = WorkQueue()
         self._changed = asyncio.Event()
         self._needs_usage = asyncio.Event()
         self._usage: Usage = {}
@@ -45,7 +45,7 @@ class ControlLoop:
         """Run control rounds whenever there is work, until cancelled."""
         unwatch = self._store.watch(self._on_change)
         try:
-            self._agenda.everything(self._store.glance())
+            self._work_queue.everything(self._store.glance())
             while True:
                 while self._is_due():
                     await self._round()
@@ -61,8 +61,8 @@ class ControlLoop:
     def _is_due(self) -> bool:
         if self._has_heard:  # not at once: a round that is under way may add to those that wait
             self._has_heard = False
-            self._agenda.release_waiting()
-        return self._agenda.is_due(self._store.now())
+            self._work_queue.release_waiting()
+        return self._work_queue.is_due(self._store.now())
 
     async def measure(self, collect: Callable[[View], Awaitable[Usage]]) -> None:
         """Collect usage when a round needs it.  Runs beside `run`, so no round waits for a node."""
@@ -71,19 +71,19 @@ class ControlLoop:
             self._usage = await collect(self._store.view())
             self._usage_until = self._store.now() + USAGE_LIFETIME
             self._needs_usage.clear()
-            self._agenda.release_waiting()
+            self._work_queue.release_waiting()
             self._changed.set()
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
         if touched is None:
-            self._agenda.everything(view)
+            self._work_queue.everything(view)
         else:
-            self._agenda.touched(view, touched)
+            self._work_queue.touched(view, touched)
         self._changed.set()
 
     async def _wait(self) -> None:
-        wake = self._agenda.next_wake()
+        wake = self._work_queue.next_wake()
         delay = None if wake is None else max(0.0, (wake - self._store.now()) / 1e9)
         try:
             async with asyncio.timeout(delay):
@@ -93,7 +93,7 @@ class ControlLoop:
         self._changed.clear()
 
     async def _round(self) -> None:
-        taken = self._agenda.take(self._store.glance(), self._store.now())
+        taken = self._work_queue.take(self._store.glance(), self._store.now())
         usage = self._usage if self._store.now() < self._usage_until else None
         taken = msgspec.structs.replace(taken, usage=usage, contact=self._contact)
         plans: list[Plan] = []
@@ -113,9 +113,9 @@ class ControlLoop:
                 "could not commit the leader's decisions, deciding again",
                 extra={"reason": str(error)},
             )
-            self._agenda.failed(taken)
+            self._work_queue.failed(taken)
             await asyncio.sleep(RETRY_S)
             return
-        self._agenda.planned(plans[-1])
+        self._work_queue.planned(plans[-1])
         if plans[-1].needs_usage:
             self._needs_usage.set()

@@ -63,11 +63,11 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     waiting: frozenset[ServiceID]
     #: services that could not be finished in one round
     unfinished: frozenset[ServiceID]
-    #: some of the waiting services are placed only in a round that has `Docket.usage`
+    #: some of the waiting services are placed only in a round that has `DirtySet.usage`
     needs_usage: bool = False
 
 
-class Docket(msgspec.Struct, frozen=True, kw_only=True):
+class DirtySet(msgspec.Struct, frozen=True, kw_only=True):
     """The work of one round: which services to process, and whether nodes too."""
 
     services: tuple[ServiceID, ...]
@@ -80,20 +80,20 @@ class Docket(msgspec.Struct, frozen=True, kw_only=True):
     contact: Contact = Contact()
 
 
-def control(view: View, docket: Docket, now: Timestamp) -> Plan:
-    """One round over the services of the docket, in their order."""
-    dirty = docket.services
+def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
+    """One round over the services of the dirty set, in their order."""
+    dirty = dirty_set.services
     draft = Draft(view, now)
-    draft.after.contact = docket.contact
+    draft.after.contact = dirty_set.contact
     if view.cluster is None:
         return Plan(changes=(), wakes={}, waiting=frozenset(), unfinished=frozenset())
-    if docket.has_nodes:
+    if dirty_set.has_nodes:
         draft.add(allocate_networks(draft.after))
-    steps = {service_id: _reconcile(draft, docket, service_id, now) for service_id in dirty}
+    steps = {service_id: _reconcile(draft, dirty_set, service_id, now) for service_id in dirty}
     by_priority = sorted(dirty, key=lambda i: -priority_of(draft.after, i))
-    placed = {i: _allocate_and_place(draft, i, now, docket.usage) for i in by_priority}
+    placed = {i: _allocate_and_place(draft, i, now, dirty_set.usage) for i in by_priority}
     services = filter(None, map(draft.after.service, dirty))
-    if docket.has_nodes:
+    if dirty_set.has_nodes:
         # Every node takes part in the ingress network: the mesh answers on all of them.
         draft.add(allocate_nodes(draft.after))
     draft.add(unused(view, draft.after, draft.deletes))
@@ -102,11 +102,11 @@ def control(view: View, docket: Docket, now: Timestamp) -> Plan:
         wakes={i: step.wake_at for i, step in steps.items() if step.wake_at is not None},
         waiting=frozenset(i for i in dirty if steps[i].is_waiting or _has_waiting(draft.after, i)),
         unfinished=frozenset(i for i in dirty if steps[i].is_unfinished or not placed[i]),
-        needs_usage=docket.usage is None and any(needs_usage(draft.after, s) for s in services),
+        needs_usage=dirty_set.usage is None and any(needs_usage(draft.after, s) for s in services),
     )
 
 
-def _reconcile(draft: Draft, docket: Docket, service_id: ServiceID, now: Timestamp) -> Step:
+def _reconcile(draft: Draft, dirty_set: DirtySet, service_id: ServiceID, now: Timestamp) -> Step:
     """Run the row of one service; the combined verdict, its changes made."""
     step = orphan(draft.after, draft.after.tasks_of(service_id).values(), now)
     draft.add(step.changes)
@@ -120,7 +120,7 @@ def _reconcile(draft: Draft, docket: Docket, service_id: ServiceID, now: Timesta
     for one in (enforce_options, *_row(draft.after, service)):
         if step.is_unfinished:
             break  # the next pass would see a service that is half done
-        if one is schedule and not docket.starts_runs:
+        if one is schedule and not dirty_set.starts_runs:
             continue
         step = one(draft.after, service, now)
         if step.changes:

@@ -1,4 +1,4 @@
-"""The agenda: which services the leader must process, and when.
+"""The work queue: which services the leader must process, and when.
 
 The core between the store's changes and the passes.  A change marks services dirty, and a plan sets
 wake-up times.  A service with unplaced tasks is processed again when any node changes or any task
@@ -10,7 +10,7 @@ from collections.abc import Collection, Sequence
 from typing import assert_never
 
 from swarmd.dispatcher.control.dependents import Dependents
-from swarmd.dispatcher.control.passes import Docket, Plan
+from swarmd.dispatcher.control.passes import DirtySet, Plan
 from swarmd.dispatcher.scheduler.filters import priority_of
 from swarmd.model.ids import ServiceID
 from swarmd.model.settings import MIN_RUNNING, REBALANCE
@@ -28,7 +28,7 @@ LOOK_TASKS = 400
 _UNREAD = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
 
 
-class Agenda:
+class WorkQueue:
     """Tracks which services the leader has to process, and when."""
 
     def __init__(self) -> None:
@@ -121,7 +121,7 @@ class Agenda:
         self._wake(now)
         return bool(self._dirty) or self._is_due
 
-    def take(self, view: View, now: Timestamp) -> Docket:
+    def take(self, view: View, now: Timestamp) -> DirtySet:
         """Take the work for the next round: oldest first, up to the limit of one round."""
         self._wake(now)
         has_nodes, self._is_due = self._is_due, False
@@ -138,7 +138,7 @@ class Agenda:
             self._waiting.discard(service_id)
             self._dependents.subscribe(view, service_id)
         self._preemptors.update(i for i in taken if priority_of(view, i))
-        return Docket(services=tuple(taken), has_nodes=has_nodes)
+        return DirtySet(services=tuple(taken), has_nodes=has_nodes)
 
     def planned(self, plan: Plan) -> None:
         """Record the remaining work and the wake-up times of a committed plan."""
@@ -149,10 +149,10 @@ class Agenda:
             self._wakes[service_id] = at
             heapq.heappush(self._queue, (at, service_id))
 
-    def failed(self, docket: Docket) -> None:
-        """Mark the docket dirty again, because its round was not committed."""
-        self._dirty.update(dict.fromkeys(docket.services))
-        self._is_due = self._is_due or docket.has_nodes
+    def failed(self, dirty_set: DirtySet) -> None:
+        """Mark the dirty set dirty again, because its round was not committed."""
+        self._dirty.update(dict.fromkeys(dirty_set.services))
+        self._is_due = self._is_due or dirty_set.has_nodes
 
     def next_wake(self) -> Timestamp | None:
         """When the next round is due if nothing changes."""

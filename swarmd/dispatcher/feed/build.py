@@ -35,7 +35,7 @@ from swarmd.model.node import Node, NodeDescription, NodeState
 from swarmd.model.port_addresses import addresses_of, port_addresses
 from swarmd.model.service import Service
 from swarmd.model.settings import has_ipv6_vip, is_stateful, port_map
-from swarmd.model.standalone import PlainContainer
+from swarmd.model.standalone import StandaloneContainer
 from swarmd.model.task import Attachment, Task, task_name
 from swarmd.store.view import View
 from swarmd.wire.container import hostname_of
@@ -62,7 +62,7 @@ def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
                 yield part
                 yield from _backends(view, service, network_id)
     for container in view.containers().values():
-        yield from (p for p in plain_parts(view, container) if p.network_id == network_id)
+        yield from (p for p in standalone_parts(view, container) if p.network_id == network_id)
 
 
 def all_parts(view: View) -> Iterator[Part]:
@@ -80,7 +80,7 @@ def all_parts(view: View) -> Iterator[Part]:
     for service in view.services().values():
         yield from service_parts(view, service)
     for container in view.containers().values():
-        yield from plain_parts(view, container)
+        yield from standalone_parts(view, container)
 
 
 def _task_parts(view: View, service_id: ServiceID) -> Iterator[Part]:
@@ -96,11 +96,11 @@ def _task_parts(view: View, service_id: ServiceID) -> Iterator[Part]:
                     yield backend_part(view, task, network_id)
 
 
-PlainPart = EndpointPart | ServicePart | BackendPart
+StandalonePart = EndpointPart | ServicePart | BackendPart
 
 
-def plain_parts(view: View, container: PlainContainer) -> Iterator[PlainPart]:
-    """A plain container in each of its networks; it has names there while it runs."""
+def standalone_parts(view: View, container: StandaloneContainer) -> Iterator[StandalonePart]:
+    """A standalone container in each of its networks; it has names there while it runs."""
     node = view.node(container.node_id)
     is_serving = container.is_running and node is not None and node.status.state != NodeState.DOWN
     for attachment in container.attachments:
@@ -115,8 +115,8 @@ def plain_parts(view: View, container: PlainContainer) -> Iterator[PlainPart]:
 
 
 def _named(
-    container: PlainContainer, network_id: NetworkID, addresses: tuple[str, ...]
-) -> Iterator[PlainPart]:
+    container: StandaloneContainer, network_id: NetworkID, addresses: tuple[str, ...]
+) -> Iterator[StandalonePart]:
     service_id = ServiceID(container.id)
     aliases = container.aliases.get(network_id, ())
     yield ServicePart(
@@ -139,7 +139,7 @@ def _named(
     )
 
 
-def gone(part: PlainPart) -> PlainPart:
+def gone(part: StandalonePart) -> StandalonePart:
     """The part that announces the removal of `part`."""
     match part:
         case EndpointPart():

@@ -14,7 +14,7 @@ import msgspec
 
 from swarmd.defaults import VXLAN_PORT
 from swarmd.dispatcher.feed.build import (
-    PlainPart,
+    StandalonePart,
     backend,
     endpoint_part,
     gone,
@@ -23,10 +23,10 @@ from swarmd.dispatcher.feed.build import (
     network_part,
     node_part,
     parts_of,
-    plain_parts,
     plane_node,
     service_parts,
     stack_of,
+    standalone_parts,
 )
 from swarmd.model.dataplane import PlaneNode
 from swarmd.model.dataplane_delta import (
@@ -78,8 +78,10 @@ class PlaneLog:
         self._standing: dict[NodeID, tuple[Mapping[NetworkID, str], bool]] = {}
         self._networks: dict[NetworkID, NetworkPart] = {}
         self._services: dict[ServiceID, Mapping[NetworkID, ServicePart]] = {}
-        #: the parts of each plain container, by network and kind
-        self._containers: dict[str, dict[tuple[NetworkID, type[PlainPart]], PlainPart]] = {}
+        #: the parts of each standalone container, by network and kind
+        self._containers: dict[
+            str, dict[tuple[NetworkID, type[StandalonePart]], StandalonePart]
+        ] = {}
         #: tasks that are anywhere in it
         self._tasks: dict[TaskID, _Shown] = {}
         self._wholes: dict[NetworkID, _Whole] = {}
@@ -223,7 +225,7 @@ class PlaneLog:
 
     def _container(self, view: View, container_id: str) -> None:
         container = view.container(container_id)
-        found = plain_parts(view, container) if container else ()
+        found = standalone_parts(view, container) if container else ()
         parts = {(part.network_id, type(part)): part for part in found}
         before = self._containers.pop(container_id, {})
         if parts:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import TypeAlias
 
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 from swarmd.model.constraints import MAX_TERMS, NUMBER, Term, parse, placement_excess
 from swarmd.model.node import Node
 from swarmd.model.patterns import is_like
@@ -31,7 +31,7 @@ _FIELDS: dict[str, _Read] = {
 }
 #: A round asks about each node many times.  From so many characters on, the last answer is kept.
 _LONG = 200
-_latest: Remembered[Node, dict[NodeTest, bool]] = Remembered(lambda _: {})
+_latest: Memo[Node, dict[NodeTest, bool]] = Memo(lambda _: {})
 
 
 def matches(expressions: Sequence[str], node: Node) -> bool:

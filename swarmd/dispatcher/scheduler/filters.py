@@ -16,7 +16,7 @@ from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.dispatcher.scheduler.topology import Tally
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 from swarmd.model.constraints import Term, placement_excess, spread_keys, topology_terms
 from swarmd.model.container_options import options_of
 from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL, feature_level_needed
@@ -175,9 +175,9 @@ def priority_of(view: View, service_id: ServiceID) -> int:
     return priority(view.spec(service).labels) if service else 0
 
 
-@Remembered
+@Memo
 def host_ports(spec: ServiceSpec) -> frozenset[tuple[str, int]]:
-    """(protocol, port) of fixed host-mode ports.  Remembered, because there may be thousands."""
+    """(protocol, port) of fixed host-mode ports.  Memo, because there may be thousands."""
     return frozenset(
         (port.protocol, port.published_port)
         for port in spec.ports

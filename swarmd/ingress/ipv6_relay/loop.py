@@ -30,7 +30,7 @@ class RelayLoop:
         self._is_look_due = True
         #: this swarmd has started a relay, which is of its version
         self._has_started = False
-        self._rules = rules.SixRules()
+        self._rules = rules.RelayRules()
         self._writer = TableWriter(kernel)
         #: whether rules, route and relay are there; None = not known
         self._is_up: bool | None = None
@@ -111,7 +111,7 @@ class RelayLoop:
             if await self._is_listening():
                 await self._kernel.output(*own_command("relay", "--end"))
             await self._kernel.run(*rules.NO_WAY)
-        self._is_up, self._has_started, self._rules = False, False, rules.SixRules()
+        self._is_up, self._has_started, self._rules = False, False, rules.RelayRules()
 
     async def _start(self) -> None:
         """The first of this swarmd takes the place of one that may be of another version."""

@@ -30,7 +30,7 @@ NO_TABLE = Table(f"ip6 {TABLE}")
 _RELAYED = ("tcp", "udp")
 
 
-class SixRules:
+class RelayRules:
     """Builds the IPv6 table for each change of the published ports.
 
     A port is one element of a map, so it changes no rule.  Only a port with addresses has a rule.

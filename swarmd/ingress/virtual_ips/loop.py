@@ -23,9 +23,9 @@ from swarmd.ingress.balance import IPV4, IPV6, Family
 from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.marks import TABLE, UDP_COUNTER
 from swarmd.ingress.udp_flows import (
-    lead_silent,
     leading_rules,
     listed_backends,
+    move_idle_flows,
     move_remapped,
     next_zone,
     no_leading,
@@ -35,7 +35,7 @@ from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
 from swarmd.ingress.virtual_ips.rules import ContainerRules, ContainerTable
 from swarmd.ingress.virtual_ips.shared_rules import no_table
 from swarmd.lib.bell import Bell, Broadcast
-from swarmd.lib.repairs import Pace, Upkeep
+from swarmd.lib.repairs import Pace, Repairs
 from swarmd.lib.settled import Settled
 from swarmd.linux.ruleset import removal
 from swarmd.linux.table_writer import TableWriter, list_table
@@ -68,11 +68,11 @@ class VipLoop:
         kernel: Kernel,
         *,
         period_s: Seconds = PERIOD_S,
-        upkeep: Upkeep | None = None,
+        repairs: Repairs | None = None,
         ipv6_nat: IPv6Nat | None = None,
     ) -> None:
         self._kernel, self._pace = kernel, Pace(period_s)
-        self._upkeep = upkeep or Upkeep()
+        self._repairs = repairs or Repairs()
         self._ipv6_nat = ipv6_nat or IPv6Nat(kernel)
         #: on the loop's clock: when tables are looked at again
         self._look_at: Seconds = 0.0
@@ -83,7 +83,7 @@ class VipLoop:
         self._rules: ContainerRules | None = None
         #: the last that was given
         self._zone = 0
-        #: plain containers that left all networks: they may run on
+        #: standalone containers that left all networks: they may run on
         self._left: list[LocalTask] = []
         self._bell = Bell()
         self._settled = Settled()
@@ -121,7 +121,9 @@ class VipLoop:
         while not self._is_written(task_id):
             await self._news.wait()
 
-    async def lead_silent(self, backends: Collection[str], networks: Collection[NetworkID]) -> None:
+    async def move_idle_flows(
+        self, backends: Collection[str], networks: Collection[NetworkID]
+    ) -> None:
         """Move the containers' idle UDP flows off these removed backends.  Call after `settled`."""
         async with asyncio.TaskGroup() as group:
             for task_id, task in self._tasks.items():
@@ -131,14 +133,14 @@ class VipLoop:
                     and written.zone
                     and not task.addresses.keys().isdisjoint(networks)
                 ):
-                    group.create_task(self._lead_silent(task_id, written, backends))
+                    group.create_task(self._move_idle_flows(task_id, written, backends))
 
-    async def _lead_silent(
+    async def _move_idle_flows(
         self, task_id: TaskID, written: Written, backends: Collection[str]
     ) -> None:
         own = [address for family in written.table.families for address in family.among(backends)]
         try:
-            await lead_silent(self._kernel, own, written.zone, pid=written.pid)
+            await move_idle_flows(self._kernel, own, written.zone, pid=written.pid)
         except OSError as error:
             # It has ended, as a rule.
             log.debug(
@@ -155,7 +157,7 @@ class VipLoop:
             if self._plane is not None:
                 began = loop.time()
                 is_whole = await self._round(self._plane, began)
-                self._upkeep.ended(
+                self._repairs.ended(
                     _WHO,
                     self._ipv6_nat.problem if is_whole else f"not all containers have their {_WHO}",
                 )
@@ -191,7 +193,7 @@ class VipLoop:
             elif before != await listed():
                 container = written.container_id[:12]
                 what = f"the virtual addresses in container {container}"
-                self._upkeep.repaired([what], asyncio.get_running_loop().time())
+                self._repairs.repaired([what], asyncio.get_running_loop().time())
 
     def _mark_stale(self, task_id: TaskID) -> None:
         if written := self._written.get(task_id):

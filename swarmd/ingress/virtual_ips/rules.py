@@ -16,7 +16,7 @@ import msgspec
 
 from swarmd.ingress.balance import IPV4, IPV6, Family
 from swarmd.ingress.marks import UDP_COUNTER
-from swarmd.ingress.udp_flows import PortMap, Ways, has_lost, has_same_goals
+from swarmd.ingress.udp_flows import PortMap, Reachability, has_lost, has_same_goals
 from swarmd.ingress.virtual_ips.counters import counting_received
 from swarmd.ingress.virtual_ips.shared_rules import (
     NO_VIPS,
@@ -72,7 +72,7 @@ class ContainerTable(msgspec.Struct, frozen=True):
         return self.shared.rules.having(self.own.parts)
 
     @property
-    def ways(self) -> Ways:
+    def ways(self) -> Reachability:
         """As `Shared.ways`."""
         return self.shared.ways
 

@@ -11,7 +11,7 @@ import msgspec
 
 from swarmd.ingress.balance import IPV4, NO_TARGETS, Family, Targets, family_of, to_addresses
 from swarmd.ingress.marks import REFUSED, TABLE, UDP_COUNTER
-from swarmd.ingress.udp_flows import PortMap, Ways
+from swarmd.ingress.udp_flows import PortMap, Reachability
 from swarmd.ingress.virtual_ips.counters import Count, counting_sent, sent_to
 from swarmd.lib.layered import Members, changed_keys, edited
 from swarmd.linux.ruleset import Chain, Counter, Part, Set, Table, hook
@@ -42,7 +42,7 @@ class Shared(msgspec.Struct, frozen=True):
 
     rules: Table
     #: VIP that leads somewhere → the addresses that it leads to
-    ways: Ways = {}
+    ways: Reachability = {}
     port_map: PortMap = {}
     vips: Members[str] = Members()
     jumps: Members[str] = Members()

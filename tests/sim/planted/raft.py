@@ -10,7 +10,7 @@ from swarmd.raft.guard import Guard, Post
 from swarmd.raft.interface import RaftID
 from swarmd.raft.prevote_readindex import Reads
 from swarmd.raft.records import Log
-from swarmd.raft.syncobj import Kernel, Outcome
+from swarmd.raft.syncobj import Outcome, SyncObjAdapter
 from swarmd.raft.transfers import Transfers
 from swarmd.raft.translate import Translator
 from tests.sim.planted.bug import Schedule, Transcript, breaks
@@ -62,13 +62,13 @@ def a_snapshot_not_written(patch: pytest.MonkeyPatch) -> None:
     Transcript(t.a_leader_counts_its_own_entries_after_their_sync),
 )
 def entries_counted_before_the_sync(patch: pytest.MonkeyPatch) -> None:
-    tick = Kernel.tick
+    tick = SyncObjAdapter.tick
 
-    def twice(kernel: Kernel) -> None:
-        tick(kernel)
-        tick(kernel)
+    def twice(syncobj: SyncObjAdapter) -> None:
+        tick(syncobj)
+        tick(syncobj)
 
-    patch.setattr(Kernel, "tick", twice)
+    patch.setattr(SyncObjAdapter, "tick", twice)
 
 
 # ---- votes ----------------------------------------------------------------------------------------
@@ -100,7 +100,7 @@ def campaigns_without_a_question(patch: pytest.MonkeyPatch) -> None:
 def a_joiner_that_campaigns(patch: pytest.MonkeyPatch) -> None:
     may = Guard.may_campaign
     patch.setattr(
-        Guard, "may_campaign", lambda guard: not guard.kernel.voters_but_me() or may(guard)
+        Guard, "may_campaign", lambda guard: not guard.syncobj.voters_but_me() or may(guard)
     )
 
 
@@ -127,7 +127,7 @@ def an_old_acknowledgement_counted(patch: pytest.MonkeyPatch) -> None:
     acknowledge = Guard._on_ack
 
     def anew(guard: Guard, peer: RaftID, message: m.Ack) -> None:
-        term = max(message.term, guard.kernel.term)
+        term = max(message.term, guard.syncobj.term)
         acknowledge(guard, peer, msgspec.structs.replace(message, term=term))
 
     patch.setattr(Guard, "_on_ack", anew)
@@ -138,35 +138,35 @@ def an_old_acknowledgement_counted(patch: pytest.MonkeyPatch) -> None:
     Transcript(t.an_entry_of_an_earlier_term_is_not_committed_by_counting),
 )
 def an_earlier_term_committed_by_counting(patch: pytest.MonkeyPatch) -> None:
-    tick = Kernel.tick
+    tick = SyncObjAdapter.tick
 
-    def count(kernel: Kernel) -> None:
-        if kernel.leads:
-            others = map(kernel.match_index, kernel.voters_but_me())
-            held = sorted([kernel._log.last_index, *others], reverse=True)
-            most = max(kernel.commit, held[len(held) // 2])
-            kernel._SyncObj__raftCommitIndex = most
-        tick(kernel)
+    def count(syncobj: SyncObjAdapter) -> None:
+        if syncobj.leads:
+            others = map(syncobj.match_index, syncobj.voters_but_me())
+            held = sorted([syncobj._log.last_index, *others], reverse=True)
+            most = max(syncobj.commit, held[len(held) // 2])
+            syncobj._SyncObj__raftCommitIndex = most
+        tick(syncobj)
 
-    patch.setattr(Kernel, "tick", count)
+    patch.setattr(SyncObjAdapter, "tick", count)
 
 
 @breaks("an entry is committed once a majority has it", Schedule(3, 4, "crash reads"))
 def a_commit_without_a_majority(patch: pytest.MonkeyPatch) -> None:
-    tick = Kernel.tick
+    tick = SyncObjAdapter.tick
 
-    def alone(kernel: Kernel) -> None:
-        if kernel.leads:
-            kernel._SyncObj__raftCommitIndex = kernel._log.last_index
-        tick(kernel)
+    def alone(syncobj: SyncObjAdapter) -> None:
+        if syncobj.leads:
+            syncobj._SyncObj__raftCommitIndex = syncobj._log.last_index
+        tick(syncobj)
 
-    patch.setattr(Kernel, "tick", alone)
+    patch.setattr(SyncObjAdapter, "tick", alone)
 
 
 @breaks("an entry is applied once, also after a restart", Schedule(3, 0, "crash compact"))
 def the_last_entry_of_a_snapshot_applied_again(patch: pytest.MonkeyPatch) -> None:
-    start = Kernel.start_at
-    patch.setattr(Kernel, "start_at", lambda kernel, index: start(kernel, index - 1))
+    start = SyncObjAdapter.start_at
+    patch.setattr(SyncObjAdapter, "start_at", lambda syncobj, index: start(syncobj, index - 1))
 
 
 # ---- snapshots ------------------------------------------------------------------------------------
@@ -182,7 +182,7 @@ def a_snapshot_over_a_newer_log(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
         Guard,
         "_after_reset",
-        lambda guard, peer, _state, following: max(following, guard.kernel.match_index(peer) + 1),
+        lambda guard, peer, _state, following: max(following, guard.syncobj.match_index(peer) + 1),
     )
 
 
@@ -218,11 +218,11 @@ def an_old_reset_and_an_old_snapshot(patch: pytest.MonkeyPatch) -> None:
     def forget(guard: Guard, peer: RaftID, message: m.Ack) -> None:
         with pytest.MonkeyPatch.context() as meanwhile:
             if message.reset:
-                meanwhile.setattr(Kernel, "match_index", lambda _kernel, _member: 0)
+                meanwhile.setattr(SyncObjAdapter, "match_index", lambda _syncobj, _member: 0)
             acknowledge(guard, peer, message)
 
     def holds(guard: Guard, piece: m.Piece) -> bool:
-        return piece.index <= guard.kernel.commit
+        return piece.index <= guard.syncobj.commit
 
     patch.setattr(Guard, "_on_ack", forget)
     patch.setattr(Guard, "_holds", holds)
@@ -245,7 +245,7 @@ def two_changes_at_once(patch: pytest.MonkeyPatch) -> None:
 )
 def a_change_before_the_first_entry(patch: pytest.MonkeyPatch) -> None:
     def may_change(core: Core) -> bool:
-        return core.kernel.applied >= core.log.membership.last_voter_change()
+        return core.syncobj.applied >= core.log.membership.last_voter_change()
 
     patch.setattr(Core, "may_change", may_change)
 
@@ -285,7 +285,7 @@ def a_read_that_asks_nobody(patch: pytest.MonkeyPatch) -> None:
 @breaks("a forwarded read confirms only the leader of its term", Schedule(3, 334, "crash reads"))
 def a_witness_of_another_term(patch: pytest.MonkeyPatch) -> None:
     confirm = Core.is_confirmed_by
-    patch.setattr(Core, "is_confirmed_by", lambda core, w: confirm(core, (w[0], core.kernel.term)))
+    patch.setattr(Core, "is_confirmed_by", lambda core, w: confirm(core, (w[0], core.syncobj.term)))
 
 
 @breaks("reads wait for the leader's first entry", Schedule(3, 1, "crash reads"))
@@ -294,7 +294,7 @@ def a_read_before_the_first_entry(patch: pytest.MonkeyPatch) -> None:
 
     def at_once(guard: Guard) -> int | None:
         with pytest.MonkeyPatch.context() as meanwhile:
-            meanwhile.setattr(Kernel, "first_own_index", lambda _kernel: 0)
+            meanwhile.setattr(SyncObjAdapter, "first_own_index", lambda _syncobj: 0)
             return start(guard)
 
     patch.setattr(Guard, "start_read", at_once)

@@ -47,7 +47,7 @@ def _deliver(world: World, i: RaftID) -> None:
 
 def _propose(world: World, i: RaftID) -> None:
     rng = world.rng
-    leaders = [k for k, core in world.cores.items() if core.kernel.leads]
+    leaders = [k for k, core in world.cores.items() if core.syncobj.leads]
     for _ in range(rng.choice((1, 3, 8))):
         world.propose(rng.choice(leaders) if leaders and rng.random() < 0.9 else i)
 
@@ -71,7 +71,7 @@ def _boot(world: World, i: RaftID) -> None:
 def _change(world: World) -> None:
     """A transfer, a new member with an empty disk, or one or two removals at once."""
     rng = world.rng
-    leaders = [i for i, core in world.cores.items() if core.kernel.leads]
+    leaders = [i for i, core in world.cores.items() if core.syncobj.leads]
     if not leaders:
         return
     leader = rng.choice(leaders)
@@ -101,7 +101,7 @@ def retire(world: World) -> None:
     """Switch off who was removed."""
     while world.removed:
         i = world.removed.pop()
-        wanted = any(i in c.configuration.voters and c.kernel.leads for c in world.cores.values())
+        wanted = any(i in c.configuration.voters and c.syncobj.leads for c in world.cores.values())
         if i in world.ids and not wanted:
             if i in world.cores:
                 world.crash(i)

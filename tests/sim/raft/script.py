@@ -80,7 +80,7 @@ def elect(
     me = RaftID(candidate)
 
     def leads() -> bool:
-        return world.cores[me].kernel.leads
+        return world.cores[me].syncobj.leads
 
     for _ in range(400):
         world.now += 0.05

@@ -163,7 +163,7 @@ class World:
         disk = self.disks[i]
         if core.transfers.wants_image and disk.image is not None:
             core.transfers.load(disk.image, disk.digest())
-        is_long = len(core.log) > 25 and core.kernel.applied - core.log.first_index > 15
+        is_long = len(core.log) > 25 and core.syncobj.applied - core.log.first_index > 15
         if "compact" in self.faults and is_long:
             self.compact(i, self.rng.choice((0, 0, 5)))
         self.check(i)
@@ -230,24 +230,24 @@ class World:
 
     def check(self, i: RaftID) -> None:
         core = self.cores[i]
-        kernel, log = core.kernel, core.log
-        if kernel.leads:
-            other = self.leaders.setdefault(kernel.term, i)
+        syncobj, log = core.syncobj, core.log
+        if syncobj.leads:
+            other = self.leaders.setdefault(syncobj.term, i)
             if other != i:
-                self.violate(f"SAFETY two leaders in term {kernel.term}: {other} {i}")
-        start = max(log.first_index, min(self.checked.get(i, log.first_index), kernel.commit))
-        for index in range(start, min(kernel.commit, log.last_index) + 1):
+                self.violate(f"SAFETY two leaders in term {syncobj.term}: {other} {i}")
+        start = max(log.first_index, min(self.checked.get(i, log.first_index), syncobj.commit))
+        for index in range(start, min(syncobj.commit, log.last_index) + 1):
             command, _, term = log.entry(index)
             if self.committed.setdefault(index, (term, command)) != (term, command):
                 self.violate(f"SAFETY index {index} committed twice with different entries ({i})")
-        self.checked[i] = kernel.commit
+        self.checked[i] = syncobj.commit
 
     def final_check(self) -> None:
-        leaders = [i for i, core in self.cores.items() if core.kernel.leads]
+        leaders = [i for i, core in self.cores.items() if core.syncobj.leads]
         if not leaders:
             self.violate("LIVENESS no leader after healing")
             return
-        leader = max(leaders, key=lambda i: self.cores[i].kernel.term)
+        leader = max(leaders, key=lambda i: self.cores[i].syncobj.term)
         voters = self.cores[leader].configuration.voters
         ops = {i: self.machines[i].ops for i in voters if i in self.cores}
         longest = max(ops.values(), key=len)
@@ -285,19 +285,22 @@ class World:
             self.refused.add(op)
 
     def change(self, i: RaftID, verb: str, member: RaftID, outcomes: list[Outcome]) -> None:
-        """Past the polite checks of `Core.change`, straight to the kernel's."""
+        """Past the polite checks of `Core.change`, straight to pysyncobj's."""
         change = Change("add" if verb == "add" else "rem", member)
-        self.cores[i].kernel.propose(change.command(), lambda outcome, _: outcomes.append(outcome))
+        self.cores[i].syncobj.propose(change.command(), lambda outcome, _: outcomes.append(outcome))
 
     def read(self) -> None:
         # Each member forwards a read, which reaches every other member at the next call.
         forwarded, must = self.forwarded
-        self.forwarded = [(i, c.kernel.term) for i, c in self.cores.items()], set(self.acknowledged)
+        self.forwarded = (
+            [(i, c.syncobj.term) for i, c in self.cores.items()],
+            set(self.acknowledged),
+        )
         for i, core in self.cores.items():
             if any(map(core.is_confirmed_by, forwarded)) and not must <= set(self.machines[i].ops):
                 self.violate(f"SAFETY stale forwarded read on {i}")
         for i, core in list(self.cores.items()):
-            if core.kernel.leads:
+            if core.syncobj.leads:
                 self.naive_reads += 1
                 self.stale_naive += not self.acknowledged <= set(self.machines[i].ops)
                 read = core.start_read()

@@ -112,4 +112,4 @@ async def test_a_stop_waits_for_nodes_that_still_send_traffic_but_not_for_ever(
             loop.call_later(ends_after_s, world.traffic_ends.set)
         await until(lambda: world.machine.signals)
         waited_s = loop.time() - withdrawn_at
-        assert waited_s == pytest.approx(ends_after_s or world.config.lead_away_s, abs=0.1)
+        assert waited_s == pytest.approx(ends_after_s or world.config.drain_connections_s, abs=0.1)

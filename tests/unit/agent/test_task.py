@@ -8,10 +8,10 @@ from swarmd.agent.actions import (
     Create,
     Created,
     Done,
+    DrainConnections,
     Inspect,
     Inspected,
     Kill,
-    LeadAway,
     Lost,
     NetworksReady,
     Pulled,
@@ -233,7 +233,7 @@ def test_traffic_is_led_elsewhere_before_the_signal() -> None:
     one = local(TaskState.RUNNING, container(), desired=TaskState.SHUTDOWN, task=task(networks=1))
     one = msgspec.structs.replace(one, task=one.task.asked_to(TaskState.SHUTDOWN))
     life = Life(one)
-    assert life.step.action == LeadAway(task=one.task)
+    assert life.step.action == DrainConnections(task=one.task)
     assert life.meets(Done()) is None
     assert life.step.wake_at == T0 + RULES.signal_delay
     assert isinstance(life.at(T0 + RULES.signal_delay), Signal)
@@ -243,7 +243,7 @@ def test_time_in_which_traffic_was_led_elsewhere_is_not_taken_off_the_grace() ->
     """One of the other nodes took long, or never answered."""
     one = local(TaskState.RUNNING, container(), task=task(networks=1))
     life = Life(msgspec.structs.replace(one, spec=spec(stop_grace_period=3 * SECOND)))
-    assert isinstance(life.is_asked_to(TaskState.SHUTDOWN), LeadAway)
+    assert isinstance(life.is_asked_to(TaskState.SHUTDOWN), DrainConnections)
     life.now = T0 + 2 * SECOND
     assert isinstance(life.meets(Lost(message="no answer")), Signal)
     stopping = life.local.memory.stopping

@@ -63,14 +63,14 @@ class World:
                 facts=lambda: NodeFacts(hostname="fallback"),
                 networks=NodeNetworks(
                     ready=self._networks_ready,
-                    led_away=self._led_away,
+                    drained=self._drained,
                     local=self.local_networks,
                 ),
                 fetch_image=self._fetch_image,
                 on_session=self.sessions.append,
                 on_local=self._on_local,
                 on_engine=self._on_engine,
-                on_plain=lambda: None,
+                on_standalone=lambda: None,
             ),
             self.config,
             node_id=NODE,
@@ -96,7 +96,7 @@ class World:
     def _on_engine(self) -> None:
         self.finds += 1
 
-    async def _led_away(self, task: Task) -> None:
+    async def _drained(self, task: Task) -> None:
         assert task.attachments
         await self.traffic_ends.wait()
 

@@ -10,14 +10,14 @@ import msgspec
 
 from swarmd.api import routes
 from swarmd.api.cluster import SelectTasks
-from swarmd.api.dispatch import Front
+from swarmd.api.dispatch import RequestRouter
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.extensions.vacate import vacating
-from swarmd.api.handlers import Nouns
+from swarmd.api.handlers import ClusterHandlers
 from swarmd.api.message import Request, Response
 from swarmd.ca.crypto import X509Crypto
 from swarmd.dispatcher.control.passes import control
-from swarmd.dispatcher.control.work_queue import Agenda
+from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.engine.version import NEWEST_API, ApiVersion
 from swarmd.errors import (
     ConflictError,
@@ -78,14 +78,14 @@ class FakeCluster:
 
     def __init__(self, first_token: int = 0) -> None:
         self.tables = Tables()
-        self.agenda = Agenda()
+        self.work_queue = WorkQueue()
         self.now: Timestamp = START
         self.said = Standing()
         self.leads = True
         #: raised by the next calls of `ask_leader` or `write`, in this order
         self.failures: list[Exception] = []
         #: who answers forwarded requests
-        self.leader: Nouns | None = None
+        self.leader: ClusterHandlers | None = None
         #: so many answers of the leader do not arrive
         self.lost_answers = 0
         self.waited: list[Version] = []
@@ -140,7 +140,7 @@ class FakeCluster:
         sent = joined([encode(decided.entry)], keys_of(decided.entry.changes))
         assert decode(sent) == (decided.entry,)
         index = Version(self.tables.index + 1)
-        self.agenda.touched(self.tables, apply(self.tables, index, decided.entry))
+        self.work_queue.touched(self.tables, apply(self.tables, index, decided.entry))
         return index
 
     def manager_statuses(self) -> Mapping[NodeID, ManagerStatus]:
@@ -221,7 +221,9 @@ class FakeCluster:
             raise NoLeaderError
         return self._answers(self.leader, payload)
 
-    async def _answers(self, leader: Nouns, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def _answers(
+        self, leader: ClusterHandlers, payload: bytes
+    ) -> AsyncGenerator[bytes, None]:
         async with contextlib.aclosing(leader.forwarder.serve(payload)) as items:
             async for item in items:
                 if self.lost_answers:
@@ -279,9 +281,9 @@ class FakeCluster:
     async def settle(self) -> None:
         """The leader thinks and the agents do, until nothing moves."""
         for _ in range(50):
-            docket = self.agenda.take(self.tables, self.now)
-            plan = control(self.tables.view(), docket, self.now)
-            self.agenda.planned(plan)
+            dirty_set = self.work_queue.take(self.tables, self.now)
+            plan = control(self.tables.view(), dirty_set, self.now)
+            self.work_queue.planned(plan)
             moved: list[Change] = [*plan.changes]
             if not moved:
                 moved = [
@@ -355,7 +357,7 @@ class Api:
 
     def __init__(self, cluster: FakeCluster) -> None:
         self.cluster = cluster
-        self.nouns = Nouns(cluster, cluster, X509Crypto())
+        self.nouns = ClusterHandlers(cluster, cluster, X509Crypto())
         handlers = self.nouns.handlers()
 
         async def merged(request: Request) -> Response:
@@ -366,7 +368,7 @@ class Api:
         others = {*routes.names(routes.Kind.MERGED), *local}
         backups = Backups(cluster).handlers()
         without_tasks = vacating(lambda _: asyncio.sleep(0, (0, 0)))
-        self.front = Front(handlers, backups, without_tasks, dict.fromkeys(others, merged))
+        self.front = RequestRouter(handlers, backups, without_tasks, dict.fromkeys(others, merged))
 
     async def ask(self, name: str, **parts: Unpack[Parts]) -> Response:
         """The answer of the handler called `name`, refusals in Docker's form."""

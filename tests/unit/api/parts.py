@@ -7,7 +7,7 @@ import msgspec
 
 from swarmd.api import respond, routes
 from swarmd.api.audit import Trace
-from swarmd.api.dispatch import Front
+from swarmd.api.dispatch import RequestRouter
 from swarmd.api.docker.events import EventLog
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.proxy.container_lookup import Inventory
@@ -16,7 +16,7 @@ from swarmd.api.proxy.events import MergedEvents
 from swarmd.api.proxy.network_connect import Attaching, PlainNode
 from swarmd.api.proxy.network_names import KnownNetworks
 from swarmd.api.proxy.networks import MergedNetworks
-from swarmd.api.proxy.remote_containers import Elsewhere
+from swarmd.api.proxy.remote_containers import RemoteContainers
 from swarmd.api.proxy.secret_guard import SecretGuard
 from swarmd.api.proxy.system import Merged
 from swarmd.api.proxy.upstream import Upstream
@@ -123,7 +123,7 @@ async def serving(
     try:
         known = KnownNetworks(lambda: swarm.here)
         attaching = Attaching(upstream, lambda: swarm.plain)
-        front = Front(
+        front = RequestRouter(
             {name: ours.get(name, refuse) for name in routes.names(routes.Kind.OURS)},
             Merged(upstream, swarm, release="0.0.1", limits=lambda: swarm.limits).handlers(),
             MergedContainers(upstream, known).handlers(),
@@ -131,7 +131,7 @@ async def serving(
             attaching.handlers(),
             MergedEvents(upstream, swarm.events, known, lambda: swarm.now).handlers(),
         )
-        elsewhere = Elsewhere(upstream, swarm, swarm.socket_of)
+        elsewhere = RemoteContainers(upstream, swarm, swarm.socket_of)
         try:
             copies = SecretGuard(upstream, FILES, lambda task_id: task_id not in swarm.secretless)
             trace = Trace(front, swarm.own_id, lambda: swarm.now / 1e9)

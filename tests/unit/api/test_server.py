@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from swarmd.api import respond, routes
-from swarmd.api.dispatch import Front
+from swarmd.api.dispatch import RequestRouter
 from swarmd.api.message import Request, Response
 from swarmd.api.server import MAX_BODY_BYTES
 from swarmd.api.versions import EngineFacts
@@ -281,11 +281,11 @@ async def _answer(request: Request) -> Response:
 
 def test_a_daemon_without_a_handler_for_a_route_does_not_start() -> None:
     everything = routes.names(routes.Kind.OURS) | routes.names(routes.Kind.MERGED)
-    Front(dict.fromkeys(everything, _answer))
+    RequestRouter(dict.fromkeys(everything, _answer))
     with pytest.raises(AssertionError, match=r"differ in \['task_list'\]"):
-        Front(dict.fromkeys(everything - {"task_list"}, _answer))
+        RequestRouter(dict.fromkeys(everything - {"task_list"}, _answer))
     with pytest.raises(AssertionError, match=r"two handlers for \['ping'\]"):
-        Front(dict.fromkeys(everything, _answer), {"ping": _answer})
+        RequestRouter(dict.fromkeys(everything, _answer), {"ping": _answer})
 
 
 @pytest.mark.parametrize(

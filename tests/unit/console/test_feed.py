@@ -28,8 +28,8 @@ async def tables(page: Page) -> dict[str, dict]:
 async def decide(daemon: Daemon) -> None:
     """Run the leader's passes without the agents."""
     cluster = daemon.cluster
-    docket = cluster.agenda.take(cluster.tables, cluster.now)
-    await cluster.commit(*control(cluster.view(), docket, cluster.now).changes)
+    dirty_set = cluster.work_queue.take(cluster.tables, cluster.now)
+    await cluster.commit(*control(cluster.view(), dirty_set, cluster.now).changes)
 
 
 async def test_a_page_gets_the_state_and_then_only_changes(daemon: Daemon, page: Page) -> None:

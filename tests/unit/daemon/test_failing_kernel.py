@@ -44,7 +44,7 @@ def test_a_loop_that_keeps_crashing_shows_in_info_the_doctor_and_the_metrics(mon
     async def crash(*_):
         raise ValueError("JSON is malformed")
 
-    async def look(*_):
+    async def collect_facts(*_):
         return HostFacts()
 
     def warnings() -> str:
@@ -54,7 +54,7 @@ def test_a_loop_that_keeps_crashing_shows_in_info_the_doctor_and_the_metrics(mon
         await swarm.found()
         daemon, words = swarm.first.daemon, '"overlay" loop keeps crashing'
         assert await swarm.world.until(lambda: words in warnings(), WITHIN_S)
-        examined = await daemon.node.examiner.examine(())
+        examined = await daemon.node.checker.examine(())
         assert [one.severity for one in findings(examined.host) if words in one.text] == ["problem"]
         metrics = {metric.name: metric.samples for metric in _Exporter(daemon).collect()}
         (crashes,) = metrics["swarmd_loop_crashes"]
@@ -66,7 +66,7 @@ def test_a_loop_that_keeps_crashing_shows_in_info_the_doctor_and_the_metrics(mon
         assert await swarm.world.until(lambda: "WARNING" not in warnings(), 620)
 
     monkeypatch.setattr(SimKernel, "list_neighbours", crash)
-    monkeypatch.setattr(checks, "look", look)
+    monkeypatch.setattr(checks, "collect_facts", collect_facts)
     monkeypatch.setattr(
         "swarmd.daemon.metrics_server.X509Crypto.facts", lambda *_: SimpleNamespace(not_after=0)
     )

@@ -62,7 +62,9 @@ def test_a_worker_cannot_claim_an_address_inside_a_network(swarm: Swarm) -> None
         claim = NodeDescription(data_path_address=ingress.subnets[0].gateway)
         node = node_of(swarm.second)
         with pytest.raises(InvalidArgumentError, match="is inside network ingress"):
-            await node.links.call(node.following.leader, methods.DESCRIBE, pack(claim), timeout_s=5)
+            await node.links.call(
+                node.manager_picker.leader, methods.DESCRIBE, pack(claim), timeout_s=5
+            )
 
     swarm.loop.run_until_complete(story())
 
@@ -126,7 +128,7 @@ def test_a_description_changes_no_node_label_and_no_other_node(swarm: Swarm) -> 
         manager, before = swarm.node(swarm.first), swarm.node(swarm.second)
         node = node_of(swarm.second)
         claim = pack(manager.description)
-        await node.links.call(node.following.leader, methods.DESCRIBE, claim, timeout_s=5)
+        await node.links.call(node.manager_picker.leader, methods.DESCRIBE, claim, timeout_s=5)
         after = swarm.node(swarm.second)
         assert after.hostname == manager.hostname
         assert (after.id, after.role, after.spec) == (before.id, Role.WORKER, before.spec)

@@ -61,7 +61,7 @@ def test_a_changed_snapshot_interval_is_kept_from_the_next_write_on(scene: Scene
         daemon = await scene.up()
         await daemon.init(INIT)
         assert daemon.node is not None
-        manager = daemon.node.managing.manager
+        manager = daemon.node.role_watcher.manager
         assert manager is not None
         settings = RaftSettings(
             snapshot_interval=3, keep_old_snapshots=1, log_entries_for_slow_followers=1
@@ -111,7 +111,7 @@ def test_certificates_live_as_long_as_the_operator_says(scene: Scene) -> None:
         assert node is not None
         before = node.identity.certificate
         await change(daemon, ca_config=CAConfig(node_cert_expiry=2 * HOUR))
-        node.renewing.renew_now()
+        node.renewal.renew_now()
         assert await scene.world.until(lambda: node.identity.certificate != before, 10)
         facts = crypto.facts(node.identity.certificate)
         # It is valid from an hour before; both ends are told by a clock of their own.

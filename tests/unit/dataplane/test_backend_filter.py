@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from swarmd.dataplane.backend_filter import Serving
+from swarmd.dataplane.backend_filter import BackendFilter
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.ids import NodeID, TaskID
 from tests.planes import NODES, WEB_1, WEB_2, plane, without_tasks
@@ -10,13 +10,13 @@ from tests.planes import NODES, WEB_1, WEB_2, plane, without_tasks
 ONE, TWO, THREE = NODES
 
 
-def serving(node_id: NodeID = ONE) -> Serving:
-    made = Serving(node_id)
+def serving(node_id: NodeID = ONE) -> BackendFilter:
+    made = BackendFilter(node_id)
     made.take(plane())
     return made
 
 
-def backends(known: Serving) -> set[TaskID]:
+def backends(known: BackendFilter) -> set[TaskID]:
     """Of the service in all its networks."""
     left = known.plane()
     assert left is not None
@@ -27,7 +27,7 @@ def backends(known: Serving) -> set[TaskID]:
 
 
 def test_without_news_the_leaders_plane_is_what_there_is() -> None:
-    assert Serving(ONE).plane() is None
+    assert BackendFilter(ONE).plane() is None
     known = serving()
     assert known.plane() is known.told
 
@@ -59,7 +59,7 @@ def test_a_node_withdraws_tasks_of_its_own_and_nobody_elses() -> None:
 
 def test_a_plain_container_is_nothing_that_the_agent_tells_of() -> None:
     """It is no task: the leader says whether it runs, and gossip whether its node does."""
-    known = Serving(ONE)
+    known = BackendFilter(ONE)
     told = plane()
     (service,) = told.services
     parts = tuple(

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from benchmarks.node_speed import APP, HERE, INGRESS, Cluster
-from swarmd.dataplane.backend_filter import Serving
+from swarmd.dataplane.backend_filter import BackendFilter
 from swarmd.dataplane.loop import attached_tasks
 from swarmd.dns.zone import Zones
 from swarmd.ingress.virtual_ips.rules import ContainerRules
@@ -21,7 +21,7 @@ class Node:
     """The pure parts of a node with one container."""
 
     def __init__(self, cluster):
-        self._mirror, self.serving = PlaneMirror(), Serving(HERE)
+        self._mirror, self.serving = PlaneMirror(), BackendFilter(HERE)
         self._zones, self._host, self._rules = Zones(), HostTables(), None
         (self._task,) = attached_tasks([cluster.container(0, pid=8)])
         self._tables = (None,) * 4

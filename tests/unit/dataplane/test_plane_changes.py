@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.dataplane import filtered_plane
-from swarmd.dataplane.backend_filter import Serving
+from swarmd.dataplane.backend_filter import BackendFilter
 from swarmd.dns.zone import Zones
 from swarmd.ingress.published import Taken
 from swarmd.ingress.routes import moved_work, route_work, wanted_routes
@@ -208,7 +208,7 @@ def test_the_same_routes_are_added_and_deleted(seed):
 @pytest.mark.parametrize("search_cost", [1, 50])
 def test_the_same_tasks_serve(seed, search_cost, monkeypatch):
     monkeypatch.setattr(filtered_plane, "_SEARCH_COST", search_cost)
-    draw, serving = random.Random(seed), Serving("n0")
+    draw, serving = random.Random(seed), BackendFilter("n0")
     here, dead, withdrawn, unreached = set(), set(), set(), set()
     serving.serve(here)
 

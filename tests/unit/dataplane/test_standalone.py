@@ -1,4 +1,4 @@
-"""What a node tells its leader of plain containers, and when."""
+"""What a node tells its leader of standalone containers, and when."""
 
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -8,13 +8,13 @@ import msgspec
 import pytest
 
 from swarmd.agent.node_local import LocalNetworks
-from swarmd.dataplane.standalone import PlainLoop, PlainPorts
+from swarmd.dataplane.standalone import StandaloneLoop, StandalonePorts
 from swarmd.errors import NoLeaderError, NotPermittedError, PreconditionError, UnavailableError
 from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork
 from swarmd.model.ids import NetworkID, NodeID, TaskID
-from swarmd.model.standalone import Attached, AttachRequest, Misplaced, PlainContainers
+from swarmd.model.standalone import Attached, AttachRequest, Misplaced, StandaloneContainers
 from swarmd.peers import methods
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Container, ContainerEnd, Engine, Kernel, Random
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
@@ -44,18 +44,18 @@ class Node:
 
     def __init__(self) -> None:
         self.containers: dict[str, Container] = {}
-        self.told: list[PlainContainers] = []
+        self.told: list[StandaloneContainers] = []
         self.asked: list[AttachRequest] = []
         self.misplaced = Misplaced()
         self.refusals: list[Exception] = []
         self.rules: list[str] = []
         self.changes: list[str] = []
-        self.loop = PlainLoop(
-            PlainPorts(
+        self.loop = StandaloneLoop(
+            StandalonePorts(
                 engine=cast("Engine", self),
                 kernel=cast("Kernel", self),
                 random=cast("Random", self),
-                links=cast("Links", self),
+                links=cast("ConnectionPool", self),
                 attach=self._endpoints,
                 local=LocalNetworks(cast("Engine", self)),
             ),
@@ -68,7 +68,7 @@ class Node:
         self.containers[name] = Container(
             id=name, name=name, labels={}, status="running", pid=7, ends={"swarmd-net": end}
         )
-        self.loop.look()
+        self.loop.resync()
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -113,7 +113,7 @@ class Node:
         if self.refusals:
             raise self.refusals.pop(0)
         if method == methods.CONTAINERS:
-            self.told.append(unpack(payload, PlainContainers))
+            self.told.append(unpack(payload, StandaloneContainers))
             answer, self.misplaced = self.misplaced, Misplaced()
             return pack(answer)
         self.asked.append(unpack(payload, AttachRequest))
@@ -157,7 +157,7 @@ async def test_a_node_without_such_networks_asks_neither_engine_nor_leader() -> 
     node = Node()
     async with beside(node.loop.run()):
         node.loop.on_session(("leader", "s1"))
-        node.loop.look()
+        node.loop.resync()
         await node.loop.settle()
         assert node.told == []
 
@@ -170,7 +170,7 @@ async def test_an_address_is_asked_for_until_somebody_leads_and_kept_until_the_e
     async with node.running():
         node.refusals = [NoLeaderError(), ConnectionError()]
         attached = await node.loop.attach("net")
-        node.loop.look()
+        node.loop.resync()
         await until(lambda: node.told[-1].reserved)
         node.loop.release(attached.id)
         await until(lambda: not node.told[-1].reserved)

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 
 from swarmd.dataplane.stream import PlaneStream
-from swarmd.lib.repairs import Upkeep
+from swarmd.lib.repairs import Repairs
 from swarmd.model.dataplane import DataPlane, PlaneNode
 from swarmd.model.dataplane_delta import NodePart, PlaneChange, digest_of, form
 from swarmd.model.ids import NodeID
@@ -39,17 +39,17 @@ class Leader:
         await asyncio.Event().wait()
 
 
-def planes(leader: Leader, upkeep: Upkeep) -> tuple[PlaneStream, list[DataPlane]]:
+def planes(leader: Leader, repairs: Repairs) -> tuple[PlaneStream, list[DataPlane]]:
     told: list[DataPlane] = []
-    stream = PlaneStream(leader, told.append, upkeep, lambda _, most: most)
+    stream = PlaneStream(leader, told.append, repairs, lambda _, most: most)
     assert stream.on_session(("leader", "session"))
     assert not stream.on_session(("leader", "session"))
     return stream, told
 
 
 async def test_a_node_that_missed_a_change_asks_for_everything_anew() -> None:
-    leader, upkeep = Leader(losses=1), Upkeep()
-    stream, told = planes(leader, upkeep)
+    leader, repairs = Leader(losses=1), Repairs()
+    stream, told = planes(leader, repairs)
     async with asyncio.timeout(5), beside(stream.run()):
         while len(leader.opened) < 2:
             await leader.is_opened.wait()
@@ -57,14 +57,14 @@ async def test_a_node_that_missed_a_change_asks_for_everything_anew() -> None:
         await asyncio.sleep(0.05)
     assert [len(plane.nodes) for plane in told] == [1, 2]
     assert len(leader.opened) == 2
-    [repair] = upkeep.kept(leader.opened[-1]).repairs
+    [repair] = repairs.kept(leader.opened[-1]).repairs
     assert repair.what == "this node's view of the swarm's networks"
 
 
 async def test_a_leader_that_is_always_wrong_is_not_asked_without_end() -> None:
     """A digest that no plane comes to would cost everybody a whole plane every few moments."""
     leader = Leader(losses=10)
-    stream, _ = planes(leader, Upkeep())
+    stream, _ = planes(leader, Repairs())
     async with beside(stream.run()):
         await asyncio.sleep(1.5)
     assert len(leader.opened) == 2

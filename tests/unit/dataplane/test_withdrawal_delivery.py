@@ -21,7 +21,7 @@ from swarmd.gossip.messages import GossipMember
 from swarmd.model.dataplane import PlaneNode
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.peers import methods
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Peer
 from swarmd.wire.packed import pack
 from tests.beside import beside
@@ -46,8 +46,8 @@ class Node:
         self.forwarded_to = TWO
         self.failures = 0
         self.delivery = Delivery(
-            managers=cast("Links", self),
-            peers=cast("Links", self),
+            managers=cast("ConnectionPool", self),
+            peers=cast("ConnectionPool", self),
             leader=lambda: "leader",
             member=lambda i: GossipMember(
                 node_id=i, address=Address(f"{PRIVATE}:7946"), incarnation=1

@@ -8,10 +8,10 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from swarmd.api.writes import service as decide_service
-from swarmd.dispatcher.control.passes import Docket, Plan, control
+from swarmd.dispatcher.control.passes import DirtySet, Plan, control
 from swarmd.dispatcher.control.revisions import ahead_since
 from swarmd.dispatcher.control.versions import successor, untried
-from swarmd.dispatcher.control.work_queue import Agenda
+from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.explain.forecast import next_state
 from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.cluster import ClusterSpec, JoinSecrets
@@ -99,7 +99,7 @@ class Cluster:
 
     def __init__(self, nodes: int = 3, *, ingress: bool = True) -> None:
         self.tables = Tables()
-        self.agenda = Agenda()
+        self.work_queue = WorkQueue()
         #: told of each entry
         self.watchers: list[Callable[[Sequence[Touched]], object]] = []
         self.now = 1_000 * SECOND
@@ -143,7 +143,7 @@ class Cluster:
             changes=tuple(changes),
         )
         touched = apply(self.tables, index, entry)
-        self.agenda.touched(self.tables, touched)
+        self.work_queue.touched(self.tables, touched)
         for watcher in self.watchers:
             watcher(touched)
 
@@ -250,17 +250,17 @@ class Cluster:
     def think(self) -> None:
         """Rounds of control until nothing is left to decide at this moment."""
         for _ in range(200):
-            if not self.agenda.is_due(self.now):
+            if not self.work_queue.is_due(self.now):
                 self.check()
                 return
-            taken = self.docket(self.agenda.take(self.tables, self.now))
+            taken = self.dirty_set(self.work_queue.take(self.tables, self.now))
             plan = control(self.tables.view(), taken, self.now)
             if plan.changes:
                 self.commit(*plan.changes)
             self.planned(plan)
         raise AssertionError("control never comes to rest")
 
-    def docket(self, taken: Docket) -> Docket:
+    def dirty_set(self, taken: DirtySet) -> DirtySet:
         """With what only the leader knows."""
         contact = Contact(self.leads_since, self.silent.__contains__)
         return msgspec.structs.replace(taken, contact=contact)
@@ -269,7 +269,7 @@ class Cluster:
         """A round is over."""
         has_reasons = level_of(self.tables.cluster) >= HISTORY_LEVEL
         assert [one for one in plan.changes if bool(reason_of(one)) != has_reasons] == []
-        self.agenda.planned(plan)
+        self.work_queue.planned(plan)
 
     def agents(self) -> bool:
         """Every agent goes as far as it can at this moment; whether anything moved."""
@@ -294,7 +294,7 @@ class Cluster:
         """Let time go by, settling at each moment at which the leader wants to look."""
         end = self.now + int(seconds * SECOND)
         self.settle()
-        while (wake := self.agenda.next_wake()) is not None and wake <= end:
+        while (wake := self.work_queue.next_wake()) is not None and wake <= end:
             self.now = max(self.now, wake)
             self.settle()
         self.now = end

@@ -125,7 +125,7 @@ class Scene(Checked):
         """All hosts are off for so long; then a leader is elected, to which no node has reported."""
         self.now += seconds * SECOND
         self.leads_since, self.silent = self.now, set(self.tables.nodes())
-        self.agenda.everything(self.tables)
+        self.work_queue.everything(self.tables)
         self.think()
 
     def boot(self, *names: str) -> None:
@@ -134,5 +134,5 @@ class Scene(Checked):
             for task in [task for task in on_it if task.is_active and task.has_process]:
                 self.set_status(task, TaskState.FAILED, is_interrupted=True)
             self.silent.discard(name)
-        self.agenda.release_waiting()
+        self.work_queue.release_waiting()
         self.think()

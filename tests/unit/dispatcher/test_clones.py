@@ -2,21 +2,21 @@
 
 import itertools
 
-from swarmd.dispatcher.clones import WITHIN_S, Twins
+from swarmd.dispatcher.clones import WITHIN_S, Clones
 from swarmd.model.ids import NodeID
 
 NODE = NodeID("n1")
 
 
 def test_a_host_and_its_copy_that_end_one_anothers_sessions_are_told_apart() -> None:
-    twins, hosts = Twins(), itertools.cycle(("10.0.0.1", "10.0.0.9"))
+    twins, hosts = Clones(), itertools.cycle(("10.0.0.1", "10.0.0.9"))
     told = [twins.came(NODE, next(hosts), 5.0 * number) for number in range(12)]
     assert [other for other in told if other] == ["10.0.0.9", "10.0.0.9"]
 
 
 def test_a_host_that_opens_sessions_or_moves_is_one() -> None:
     """A leader that is overloaded; a laptop between two networks."""
-    twins = Twins()
+    twins = Clones()
     for number in range(100):
         assert not twins.came(NODE, "10.0.0.1", 0.5 * number)
     for number in range(20):

@@ -1,4 +1,4 @@
-"""Plain containers in networks of the swarm: who gets which address, and when it is free again."""
+"""Standalone containers in networks of the swarm: who gets which address, and when it is free again."""
 
 import msgspec
 import pytest
@@ -29,9 +29,9 @@ from swarmd.model.spec import SECOND
 from swarmd.model.standalone import (
     AttachRequest,
     Misplaced,
-    PlainContainer,
-    PlainContainers,
     Reserved,
+    StandaloneContainer,
+    StandaloneContainers,
 )
 from swarmd.model.task import Attachment
 from swarmd.store.apply import restore, snapshot
@@ -66,7 +66,7 @@ def add(cluster: Cluster, name: str, subnet: str = "", *, is_open: bool = True) 
 
 def attach(
     cluster: Cluster, network: str = NET, node_id: NodeID = N1, **wish: str
-) -> PlainContainer:
+) -> StandaloneContainer:
     """The record, once the node was given addresses."""
     asked = AttachRequest(**{"id": TaskID("p1"), "network": network, **wish})  # type: ignore[arg-type]  # ids are texts
     view = cluster.tables.view()
@@ -76,23 +76,23 @@ def attach(
     return found
 
 
-def seen(container_id: str, *places: tuple[str, str], **parts: object) -> PlainContainer:
+def seen(container_id: str, *places: tuple[str, str], **parts: object) -> StandaloneContainer:
     """A container as its node tells of it."""
     attachments = tuple(
         Attachment(network_id=NetworkID(network), addresses=(address,))
         for network, address in places
     )
-    made = PlainContainer(container_id=container_id, is_running=True, attachments=attachments)
+    made = StandaloneContainer(container_id=container_id, is_running=True, attachments=attachments)
     return msgspec.structs.replace(made, **parts)
 
 
 def tell(
     cluster: Cluster,
-    *containers: PlainContainer,
+    *containers: StandaloneContainer,
     node_id: NodeID = N1,
     reserved: tuple[Reserved, ...] = (),
 ) -> Misplaced:
-    told = PlainContainers(session_id="s", containers=containers, reserved=reserved)
+    told = StandaloneContainers(session_id="s", containers=containers, reserved=reserved)
     cluster.commit(*followed(cluster.tables.view(), node_id, told))
     assert list(followed(cluster.tables.view(), node_id, told)) == []
     return misplaced(cluster.tables.view(), node_id, told)
@@ -182,7 +182,7 @@ def test_managers_that_know_no_such_records_are_not_given_any(cluster: Cluster) 
     cluster.commit(PutCluster(record=msgspec.structs.replace(record, feature_level=1)))
     with pytest.raises(PreconditionError, match="upgrade all managers first"):
         attach(cluster)
-    told = PlainContainers(session_id="s", containers=(seen("c", (NET, "10.9.0.5")),))
+    told = StandaloneContainers(session_id="s", containers=(seen("c", (NET, "10.9.0.5")),))
     assert list(followed(cluster.tables.view(), N1, told)) == []
 
 
@@ -347,7 +347,7 @@ def test_the_records_of_a_node_are_limited_over_all_its_calls(cluster: Cluster) 
 def test_one_report_gives_no_address_twice(cluster: Cluster) -> None:
     """After one of the two had gone, the other's address would count as free."""
     first, second = seen("c", (NET, "10.9.0.7")), seen("d", (NET, "10.9.0.7"))
-    told = PlainContainers(session_id="s", containers=(first, second))
+    told = StandaloneContainers(session_id="s", containers=(first, second))
     cluster.commit(*followed(cluster.tables.view(), N1, told))
     assert places(cluster) == {"c": {NET: "10.9.0.7"}}
     assert tell(cluster, first, second) == Misplaced(places=(("d", NET),))
@@ -365,8 +365,8 @@ def test_a_successor_may_be_created_with_the_address_and_has_it_once_it_runs(
 ) -> None:
     place = (NET, "10.9.0.9")
 
-    def holder(*containers: PlainContainer) -> str:
-        told = PlainContainers(session_id="s", containers=containers, reserved=())
+    def holder(*containers: StandaloneContainer) -> str:
+        told = StandaloneContainers(session_id="s", containers=containers, reserved=())
         cluster.commit(*followed(cluster.tables.view(), N1, told))
         assert misplaced(cluster.tables.view(), N1, told).places == ()
         view = cluster.tables.view()

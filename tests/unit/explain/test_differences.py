@@ -16,7 +16,7 @@ from swarmd.explain.differences import (
     beyond,
     differences,
 )
-from swarmd.explain.fast_forward import hastened
+from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast
 from swarmd.model.ids import RequestID
 from swarmd.model.node import Availability
@@ -293,15 +293,15 @@ def test_a_long_update_is_followed_in_larger_steps_to_its_end() -> None:
         return view, next(iter(view.services().values()))
 
     view, _ = ready(Cluster(nodes=3), 10)
-    assert hastened(view, HORIZON) == ([], True)
+    assert fast_forwarded(view, HORIZON) == ([], True)
 
     view, service = ready(Cluster(nodes=3), 10, delay=600 * SECOND)
-    (shorter,), is_exact = hastened(view, HORIZON)
+    (shorter,), is_exact = fast_forwarded(view, HORIZON)
     assert is_exact
     assert shorter.record.spec.update_config == UpdateConfig(parallelism=1, max_failure_ratio=0.0)
 
     view, service = ready(Cluster(nodes=200), 300)
-    (shorter,), is_exact = hastened(view, HORIZON)
+    (shorter,), is_exact = fast_forwarded(view, HORIZON)
     assert not is_exact
     forecast = Forecast(view, view.time)
     forecast.change(shorter)

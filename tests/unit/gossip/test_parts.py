@@ -12,7 +12,7 @@ from swarmd.gossip.broadcast import Broadcasts
 from swarmd.gossip.messages import MOST_INCARNATION, MOST_META_BYTES, GossipMember, Status
 from swarmd.gossip.probing import RoundRobin, some
 from swarmd.gossip.settings import DEFAULTS
-from swarmd.gossip.stall_clock import BREATH_S, MOST_BREATHS, TOLERANCE_S, Patience
+from swarmd.gossip.stall_clock import BREATH_S, MOST_BREATHS, TOLERANCE_S, StallClock
 from swarmd.gossip.suspects import Suspects
 from swarmd.gossip.suspicion import expected_confirmations, shortest_s, timeout_s
 from swarmd.gossip.table import Table
@@ -87,7 +87,7 @@ def test_awareness_stays_within_its_bounds() -> None:
 
 
 def test_a_process_on_time_lives_in_the_clocks_time() -> None:
-    patience = Patience()
+    patience = StallClock()
     assert patience.own(5.0, 10.0) == 5.0
     assert patience.own(10.0, 10.0) == 10.0
     assert patience.own(10.0 + TOLERANCE_S / 2, 10.0) == 10.0 + TOLERANCE_S / 2
@@ -96,7 +96,7 @@ def test_a_process_on_time_lives_in_the_clocks_time() -> None:
 
 def test_a_stall_did_not_happen_and_ends_with_a_breath() -> None:
     """The process was stopped for a minute."""
-    patience = Patience()
+    patience = StallClock()
     assert patience.own(70.0, 10.0) == pytest.approx(10.0 - BREATH_S)
     assert patience.clock(10.0) == pytest.approx(70.0 + BREATH_S)
     assert patience.clock(12.0) == pytest.approx(72.0 + BREATH_S)
@@ -105,7 +105,7 @@ def test_a_stall_did_not_happen_and_ends_with_a_breath() -> None:
 
 def test_a_process_that_is_always_late_still_gets_something_done() -> None:
     """A starved machine: every timer is late, and the node must still gossip."""
-    patience, now, due, dones = Patience(), 0.0, 1.0, 0
+    patience, now, due, dones = StallClock(), 0.0, 1.0, 0
     for _ in range(40):
         now = patience.clock(due) + 0.06
         if patience.own(now, due) >= due - 1e-6:
@@ -117,7 +117,7 @@ def test_a_process_that_is_always_late_still_gets_something_done() -> None:
 @given(st.floats(0, 1e6), st.floats(0, 100), st.floats(0, 100))
 def test_who_comes_at_the_timer_finds_it_due(start: float, stall: float, ahead: float) -> None:
     """Sums of floats fall short: a loop must not be called again and again at one moment."""
-    patience = Patience()
+    patience = StallClock()
     due = start + 1.0
     patience.own(start + 1.0 + stall, due)
     due += ahead

@@ -188,7 +188,7 @@ async def test_without_the_bridge_the_rules_stand_and_the_ways_wait_for_it() -> 
         await until(recorder, lambda: 0 in recorder.tables)
         assert not [line for line in recorder.done if line.startswith("route")]
         recorder.has_bridge = True
-        mesh.look()
+        mesh.resync()
         await until(recorder, lambda: any(one.startswith("route") for one in recorder.done))
     assert [line for line in recorder.done if line.startswith("route")]
 
@@ -220,7 +220,7 @@ async def test_a_change_costs_what_it_changes() -> None:
         assert recorder.done[before:] == ["nft"]
         # Somebody flushed everything: after a look it is there again.
         recorder.foreign = {0}
-        mesh.look()
+        mesh.resync()
         await until(recorder, lambda: JUMP in recorder.done[before:])
     again = recorder.done[before + 1 :]
     assert [line for line in again if line.startswith("route replace")]
@@ -344,7 +344,7 @@ async def test_before_the_first_plane_nothing_is_written() -> None:
     mesh, vips = MeshLoop(kernel(recorder)), VipLoop(kernel(recorder))
     async with asyncio.timeout(5), asyncio.TaskGroup() as group:
         running = [group.create_task(loop.run()) for loop in (mesh, vips)]
-        mesh.look()
+        mesh.resync()
         vips.follow_tasks([task(CLIENT_3, 8)])
         await asyncio.sleep(0)
         for loop in running:
@@ -400,7 +400,7 @@ async def test_datagrams_of_a_container_to_a_backend_that_left_are_led_on() -> N
         vips.follow(without_tasks(plane(3), {WEB_2}))
         await vips.settled()
         assert "served { 10.0.1.200 . 10.0.1.101 }" in recorder.written[-1][1]
-        await vips.lead_silent(["10.0.1.102"], {STACK})
+        await vips.move_idle_flows(["10.0.1.102"], {STACK})
     (pid, text) = recorder.written[-1]
     assert pid == 8
     assert "{ 10.0.1.113 . 4 . 10.0.1.200 . 8125 timeout 209s : " in text

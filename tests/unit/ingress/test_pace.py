@@ -61,7 +61,7 @@ async def test_a_firewall_that_changes_all_the_time_has_the_mesh_checked_at_half
     kernel.is_busy = True
     loop = MeshLoop(cast("Kernel", kernel))
     loop.follow(plane())
-    count = await writes_meanwhile(loop, kernel, lambda _: loop.look())
+    count = await writes_meanwhile(loop, kernel, lambda _: loop.resync())
     assert CHANGES // 4 <= count <= CHANGES // 2 + 1
 
 

@@ -3,7 +3,7 @@
 import asyncio
 
 from swarmd.ingress.loop import MeshLoop
-from swarmd.ingress.recent_clients import TIME_WAIT_S, Entrances
+from swarmd.ingress.recent_clients import TIME_WAIT_S, RecentClients
 from tests.beside import beside
 from tests.planes import plane, with_replicas
 from tests.unit.ingress.test_loops import Recorder, kernel
@@ -49,7 +49,7 @@ async def test_conntrack_is_swept_only_where_clients_connected_to_the_service_la
 
 
 def test_the_counters_of_removed_services_are_forgotten():
-    entrances = Entrances()
+    entrances = RecentClients()
     for name in ("kept", "removed"):
         entrances.is_used(name, 5, 0)
     entrances.keep_only({"kept"})

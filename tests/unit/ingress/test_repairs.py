@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.ingress.loop import PERIOD_S, MeshLoop
-from swarmd.lib.repairs import Upkeep
+from swarmd.lib.repairs import Repairs
 from tests.beside import beside
 from tests.planes import plane
 from tests.unit.ingress.test_loops import Recorder, kernel
@@ -25,8 +25,8 @@ class Host(Recorder):
 @pytest.mark.parametrize("has_bridge_gone", [False, True])
 @in_virtual_time
 async def test_dropping_the_guard_of_a_removed_bridge_is_no_repair(has_bridge_gone):
-    host, upkeep = Host(), Upkeep()
-    mesh = MeshLoop(kernel(host), upkeep=upkeep)
+    host, repairs = Host(), Repairs()
+    mesh = MeshLoop(kernel(host), repairs=repairs)
     async with beside(mesh.run()):
         for wanted in (plane(), replace(plane(), networks=(plane().ingress,))):
             mesh.follow(wanted)
@@ -35,5 +35,5 @@ async def test_dropping_the_guard_of_a_removed_bridge_is_no_repair(has_bridge_go
         if has_bridge_gone:
             host.bridges = ("swb4096",)
         await asyncio.sleep(2 * PERIOD_S)
-    repairs = [one.what for one in upkeep.kept(asyncio.get_running_loop().time()).repairs]
+    repairs = [one.what for one in repairs.kept(asyncio.get_running_loop().time()).repairs]
     assert ("the rules of published ports" in repairs) != has_bridge_gone

@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.ingress.host import HostMesh
 from swarmd.ingress.published import NO_PORTS
-from swarmd.ingress.udp_flows import has_lost, lead_silent, next_zone
+from swarmd.ingress.udp_flows import has_lost, move_idle_flows, next_zone
 from swarmd.model.dataplane import DataPlane, PlanePort
 from swarmd.ports import Kernel
 from tests.planes import WEB_1, WEB_2, plane, without_tasks
@@ -102,7 +102,7 @@ class OneHasSpoken:
 
 async def test_a_socket_that_spoke_meanwhile_keeps_no_other_from_its_zone() -> None:
     spoken = OneHasSpoken()
-    await lead_silent(cast("Kernel", spoken), ["10.0.0.102"], 8)
+    await move_idle_flows(cast("Kernel", spoken), ["10.0.0.102"], 8)
     element = "element ip swarmd_flows zones { 10.9.0.9 ."
     assert spoken.taken == [
         f"add {element} 1 . 10.9.0.1 . 8053 timeout 209s : 8 }}",

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from swarmd.lib.memo import Remembered
+from swarmd.lib.memo import Memo
 
 
 class Thing(msgspec.Struct, frozen=True, weakref=True):
@@ -20,7 +20,7 @@ class Counted:
 
 def test_something_is_made_once_of_each_object_however_many_there_are() -> None:
     make = Counted()
-    remembered = Remembered(make)
+    remembered = Memo(make)
     things = [Thing(str(n)) for n in range(5000)]
     for _ in range(2):
         assert [remembered(thing) for thing in things] == [thing.name for thing in things]
@@ -29,14 +29,14 @@ def test_something_is_made_once_of_each_object_however_many_there_are() -> None:
 
 def test_equal_objects_are_two() -> None:
     make = Counted()
-    remembered = Remembered(make)
+    remembered = Memo(make)
     first, second = Thing("a"), Thing("a")
     assert (remembered(first), remembered(second)) == ("A", "A")
     assert make.made == ["a", "a"]
 
 
 def test_nothing_is_kept_of_what_is_gone() -> None:
-    remembered = Remembered(Counted())
+    remembered = Memo(Counted())
     for number in range(100):
         remembered(Thing(str(number)))
     assert len(remembered) == 0

@@ -4,33 +4,33 @@ import logging
 
 import pytest
 
-from swarmd.lib.repairs import TOLD_S, Kept, Pace, Repair, Upkeep
+from swarmd.lib.repairs import TOLD_S, Kept, Pace, Repair, Repairs
 
 
 def test_repairs_are_told_the_newest_first_until_they_are_old() -> None:
-    upkeep = Upkeep()
-    upkeep.repaired(["routes", "rules"], 10.0)
-    upkeep.repaired(["routes"], 20.0)
-    assert upkeep.kept(25.0).repairs == (Repair("routes", 5.0, 2), Repair("rules", 15.0))
-    assert upkeep.kept(10.0 + TOLD_S).repairs == (Repair("routes", TOLD_S - 10, 2),)
+    repairs = Repairs()
+    repairs.repaired(["routes", "rules"], 10.0)
+    repairs.repaired(["routes"], 20.0)
+    assert repairs.kept(25.0).repairs == (Repair("routes", 5.0, 2), Repair("rules", 15.0))
+    assert repairs.kept(10.0 + TOLD_S).repairs == (Repair("routes", TOLD_S - 10, 2),)
 
 
 def test_what_somebody_undoes_again_and_again_is_logged_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    upkeep = Upkeep()
+    repairs = Repairs()
     for now in range(10):
-        upkeep.repaired(["routes"], float(now))
+        repairs.repaired(["routes"], float(now))
     assert [r.levelno for r in caplog.records].count(logging.WARNING) == 1
 
 
 def test_a_failure_is_told_until_the_next_look_that_has_none() -> None:
-    upkeep = Upkeep()
-    upkeep.ended("ports", "nft: not permitted")
-    upkeep.ended("networks")
-    assert upkeep.kept(0.0) == Kept(failures=("nft: not permitted",))
-    upkeep.ended("ports")
-    assert upkeep.kept(0.0) == Kept()
+    repairs = Repairs()
+    repairs.ended("ports", "nft: not permitted")
+    repairs.ended("networks")
+    assert repairs.kept(0.0) == Kept(failures=("nft: not permitted",))
+    repairs.ended("ports")
+    assert repairs.kept(0.0) == Kept()
 
 
 def test_a_few_slow_checks_on_a_busy_host_do_not_delay_the_next():
@@ -45,11 +45,11 @@ def test_checks_that_are_always_slow_run_less_often_until_one_is_quick():
 
 
 def test_only_a_repeated_failure_becomes_a_warning_and_none_is_said_twice() -> None:
-    upkeep, known = Upkeep(), ["WARNING: no VXLAN"]
+    repairs, known = Repairs(), ["WARNING: no VXLAN"]
     for expected in ((), ("WARNING: no NAT",)):
-        upkeep.ended("ports", "no NAT")
-        upkeep.ended("networks", "no VXLAN")
-        assert upkeep.warnings(known) == (*known, *expected)
-    upkeep.ended("ports")
-    upkeep.ended("ports", "no NAT")
-    assert upkeep.warnings(known) == tuple(known)
+        repairs.ended("ports", "no NAT")
+        repairs.ended("networks", "no VXLAN")
+        assert repairs.warnings(known) == (*known, *expected)
+    repairs.ended("ports")
+    repairs.ended("ports", "no NAT")
+    assert repairs.warnings(known) == tuple(known)

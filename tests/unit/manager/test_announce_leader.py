@@ -5,8 +5,8 @@ import asyncio
 import msgspec
 
 from swarmd.errors import UnavailableError
-from swarmd.manager.announce_leader import MOST_UNKNOWN, Summoning
-from swarmd.manager.recovery import Summoned, Summons
+from swarmd.manager.announce_leader import MOST_UNKNOWN, LeaderAnnouncer
+from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, Node, NodeSpec, NodeStatus, Role
@@ -41,15 +41,15 @@ async def test_a_node_names_managers_and_no_more() -> None:
     addresses += [f"10.1.0.{number}:2377" for number in range(99)]
     managers = tuple(ManagerAddress(node_id=NodeID("m"), address=one) for one in addresses)
 
-    async def summon(host: str, _summons: Summons) -> Summoned:
+    async def announce(host: str, _announcement: LeaderAnnouncement) -> AnnouncementReply:
         told.append(host)
         if host == WORKER.status.addr:
-            return Summoned(managers=managers)
+            return AnnouncementReply(managers=managers)
         raise UnavailableError("nobody is there")
 
-    summoning = Summoning(Records(), lambda _node: False, summon)  # type: ignore[arg-type]
+    announcer = LeaderAnnouncer(Records(), lambda _node: False, announce)  # type: ignore[arg-type]
     async with asyncio.TaskGroup() as group:
-        running = group.create_task(summoning.run())
+        running = group.create_task(announcer.run())
         await asyncio.sleep(9)
         running.cancel()
     assert {"10.0.0.1", "10.0.0.9", "10.1.0.0"} < set(told)

@@ -31,7 +31,7 @@ class Desk:
 
     def __init__(self, daemon: Daemon) -> None:
         assert daemon.node is not None
-        manager = daemon.node.managing.manager
+        manager = daemon.node.role_watcher.manager
         cluster = daemon.view().cluster
         assert manager is not None
         assert cluster is not None

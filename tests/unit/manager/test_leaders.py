@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.errors import OutcomeUnknownError
 from swarmd.peers import methods
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Connection, Credentials, Peer
 from tests.beside import beside
 from tests.unit.net.pipe import Pipe, pipe
@@ -30,7 +30,7 @@ class _Deaf:
 async def test_calls_at_a_host_that_leads_no_more_fail_at_once() -> None:
     """It lost its power: only the kernel's patience would end them, after eight seconds."""
     network = _Deaf()
-    links = Links(network, Credentials, lambda _peer, _address, _node: None)  # type: ignore[arg-type]  # connects, and no more
+    links = ConnectionPool(network, Credentials, lambda _peer, _address, _node: None)  # type: ignore[arg-type]  # connects, and no more
     async with asyncio.TaskGroup() as group, beside(links.run()):
         asking = group.create_task(_outcome(links))
         end = await network.ends.get()
@@ -41,20 +41,20 @@ async def test_calls_at_a_host_that_leads_no_more_fail_at_once() -> None:
         links.drop(THERE)
 
 
-async def _outcome(links: Links) -> str:
+async def _outcome(links: ConnectionPool) -> str:
     with pytest.raises(OutcomeUnknownError) as raised:
         await links.call(THERE, methods.JOIN, b"", timeout_s=60, is_write=True)
     return str(raised.value)
 
 
-@pytest.mark.parametrize("retire", [Links.forget, lambda links: links.renew(THERE)])
-@pytest.mark.parametrize("drop", [Links.drop_all, lambda links: links.drop(THERE)])
+@pytest.mark.parametrize("retire", [ConnectionPool.forget, lambda links: links.renew(THERE)])
+@pytest.mark.parametrize("drop", [ConnectionPool.drop_all, lambda links: links.drop(THERE)])
 async def test_a_call_from_before_a_new_certificate_fails_at_once_too(
-    retire: Callable[[Links], None], drop: Callable[[Links], None]
+    retire: Callable[[ConnectionPool], None], drop: Callable[[ConnectionPool], None]
 ) -> None:
     """A session outlives renewals.  It must still end when the swarm is restored elsewhere."""
     network = _Deaf()
-    links = Links(network, Credentials, lambda _peer, _address, _node: None)  # type: ignore[arg-type]  # connects, and no more
+    links = ConnectionPool(network, Credentials, lambda _peer, _address, _node: None)  # type: ignore[arg-type]  # connects, and no more
     async with asyncio.TaskGroup() as group, beside(links.run()):
         asking = group.create_task(_outcome(links))
         link = await links.to(THERE)
@@ -71,7 +71,7 @@ async def test_a_call_from_before_a_new_certificate_fails_at_once_too(
 
 async def test_a_new_certificate_leaves_no_idle_connection_behind() -> None:
     """A manager takes only a few connections from each node."""
-    links = Links(_Deaf(), Credentials, lambda _peer, _address, _node: None)  # type: ignore[arg-type]  # connects, and no more
+    links = ConnectionPool(_Deaf(), Credentials, lambda _peer, _address, _node: None)  # type: ignore[arg-type]  # connects, and no more
     async with beside(links.run()):
         link = await links.to(THERE)
         links.forget()
@@ -82,13 +82,15 @@ async def test_a_certificate_that_is_renewed_during_a_handshake_is_not_used_on()
     """A promoted node would go on calling as a worker."""
     certificates, shown = ["worker"], []
 
-    class Renewing(_Deaf):
+    class CertificateRenewal(_Deaf):
         async def connect(self, address: Address, credentials: Credentials) -> Connection:
             shown.append(credentials.certificate)
             certificates.append("manager")
             return await super().connect(address, credentials)
 
-    links = Links(Renewing(), lambda: Credentials(certificate=certificates[-1]), lambda *_: None)  # type: ignore[arg-type]  # connects, and no more
+    links = ConnectionPool(
+        CertificateRenewal(), lambda: Credentials(certificate=certificates[-1]), lambda *_: None
+    )  # type: ignore[arg-type]  # connects, and no more
     async with beside(links.run()):
         await links.to(THERE)
     assert shown == ["worker", "manager"]

@@ -13,7 +13,7 @@ from swarmd.ca.cfssl import certificate_in, cross_sign_request, sign_request
 from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import InvalidArgumentError, UnavailableError
 from swarmd.linux.clock import SystemClock
-from swarmd.manager.signer import Issuing
+from swarmd.manager.signer import Signer
 from swarmd.model.cluster import CAConfig, Cluster, ClusterSpec, ExternalCA, JoinSecrets
 from swarmd.net.https import HTTPSigners
 from swarmd.ports import CertificateFacts, Credentials
@@ -135,7 +135,7 @@ async def test_a_ca_gets_no_request_that_asks_for_more_than_a_key(
     signed = built.sign(ec.generate_private_key(ec.SECP256R1()), SHA256())
     plain, request = CRYPTO.new_request()[0], signed.public_bytes(Encoding.PEM).decode()
     ports = SimpleNamespace(crypto=CRYPTO, signers=HTTPSigners(), clock=SystemClock())
-    issuing = Issuing(ports, lambda: SHOWN)
+    issuing = Signer(ports, lambda: SHOWN)
     with serving(ROOT, OWN.trusted, tmp_path) as (url, asked):
         config = CAConfig(external_cas=(ExternalCA(protocol="cfssl", url=url, ca_cert=""),))
         cluster = Cluster(

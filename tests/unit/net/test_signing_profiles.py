@@ -10,7 +10,7 @@ from swarmd.api.docker.external_ca import prepared
 from swarmd.ca.rotate import Wish
 from swarmd.errors import UnavailableError
 from swarmd.linux.clock import SystemClock
-from swarmd.manager.signer import Issuing
+from swarmd.manager.signer import Signer
 from swarmd.model.cluster import CAConfig, Cluster, ClusterSpec, ExternalCA, JoinSecrets
 from tests.cfssl import CA
 from tests.unit.net.test_https import CRYPTO, FACTS, NOW, ROOT, SHOWN
@@ -35,7 +35,7 @@ async def issue(extension):
         return CA(ROOT, extension).answer(body)
 
     ports = SimpleNamespace(crypto=CRYPTO, signers=SimpleNamespace(ask=ask), clock=SystemClock())
-    return await Issuing(ports, lambda: SHOWN).issue(CRYPTO.new_request()[0], FACTS, CLUSTER)
+    return await Signer(ports, lambda: SHOWN).issue(CRYPTO.new_request()[0], FACTS, CLUSTER)
 
 
 async def cross_sign(extension):

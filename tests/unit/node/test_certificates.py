@@ -180,7 +180,7 @@ def test_nodes_join_and_renew_after_the_leaders_clock_was_ahead_and_is_corrected
         assert swarm.first.daemon.view().time > swarm.first.host.clock.wall() + 3600 * 10**9
         node = swarm.second.daemon.node
         first = node.identity.certificate
-        node.renewing.renew_now()
+        node.renewal.renew_now()
         await asyncio.sleep(30)
         assert node.identity.certificate != first
         assert node.session is not None

@@ -1,4 +1,4 @@
-"""A manager's lookups of plain containers cost the nodes nothing."""
+"""A manager's lookups of standalone containers cost the nodes nothing."""
 
 import asyncio
 import contextlib

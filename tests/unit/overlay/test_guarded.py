@@ -70,7 +70,7 @@ async def test_after_a_reboot_no_task_starts_in_an_open_network_before_its_guard
     await modes(node, {4096, 4097})
     recorder.refusing = {0}
     mesh = MeshLoop(kernel(recorder))
-    overlay = OverlayLoop(*ports(node), on_made=mesh.look, guarded=mesh.guarded)
+    overlay = OverlayLoop(*ports(node), on_made=mesh.resync, guarded=mesh.guarded)
     async with asyncio.timeout(60), beside(mesh.run()), beside(overlay.run()):
         overlay.follow(plane())
         mesh.follow(plane())
@@ -88,7 +88,7 @@ async def test_tasks_in_networks_that_the_engine_closes_wait_for_no_guards():
     recorder = Recorder()
     recorder.refusing = {0}
     mesh = MeshLoop(kernel(recorder))
-    overlay = OverlayLoop(*ports(Node()), on_made=mesh.look, guarded=mesh.guarded)
+    overlay = OverlayLoop(*ports(Node()), on_made=mesh.resync, guarded=mesh.guarded)
     async with asyncio.timeout(60), beside(mesh.run()), beside(overlay.run()):
         overlay.follow(plane())
         mesh.follow(plane())

@@ -58,7 +58,7 @@ async def test_an_engine_may_come_back_in_the_middle_of_a_round(
     servers = iter(["10.9.0.1", "10.9.0.2"])
 
     def come_back() -> None:
-        loop.look()
+        loop.resync()
 
     loop = OverlayLoop(
         *ports(Node()),
@@ -222,7 +222,7 @@ async def test_what_the_host_has_is_told_before_there_is_a_plane_and_when_it_cha
         await loop.attach(WEB_1, [INGRESS])
         assert not told.is_set()
         node.put("docker0", subnets=("172.17.0.1/16",))
-        loop.look()
+        loop.resync()
         await told.wait()
     assert before == (f"{UNDERLAY}/32",)
     assert loop.host_subnets == ("172.17.0.0/16", *before)
@@ -233,7 +233,7 @@ async def test_before_the_first_plane_nothing_is_touched() -> None:
     node = Node()
     loop = OverlayLoop(*ports(node), on_made=lambda: None)
     async with asyncio.timeout(5), beside(loop.run()):
-        loop.look()
+        loop.resync()
         await asyncio.sleep(0)
     assert node.changes == []
 
@@ -248,7 +248,7 @@ async def test_what_stands_on_a_bridge_is_told_when_one_was_made_again() -> None
         await made.wait()
         made.clear()
         await node.remove_network("engine1")
-        loop.look()
+        loop.resync()
         await made.wait()
 
 

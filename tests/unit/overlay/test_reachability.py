@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.ids import NodeID
-from swarmd.overlay.prober import WayLoop
-from swarmd.overlay.reachability import PERIOD_S, Ways, addresses_of
+from swarmd.overlay.prober import Prober
+from swarmd.overlay.reachability import PERIOD_S, Reachability, addresses_of
 from tests.planes import NODES, plane
 from tests.virtual import in_virtual_time, until
 
@@ -21,7 +21,7 @@ class Asked:
     """The ways of node 1, asked as the loop does it, but in no time."""
 
     def __init__(self, known: Collection[NodeID] = OTHERS) -> None:
-        self.ways = Ways()
+        self.ways = Reachability()
         self.now = 0.0
         self.silent: set[NodeID] = set()
         self.count = 0
@@ -95,7 +95,7 @@ def test_a_node_that_comes_gets_traffic_with_its_first_answer() -> None:
 
 @pytest.mark.parametrize(("others", "most"), [(2, 2 * 13), (100, 1300), (1000, 1300 + 1000)])
 def test_it_costs_a_node_at_most_twenty_questions_a_second(others: int, most: int) -> None:
-    ways, now, count = Ways(), 0.0, 0
+    ways, now, count = Reachability(), 0.0, 0
     ways.follow({NodeID(f"n{n}"): "10.0.0.9" for n in range(others)}, now)
     while (now := max(now, ways.next_at())) < 60:
         for node_id, _ in ways.due(now):
@@ -115,7 +115,7 @@ async def test_the_loop_tells_of_changes_alone_and_asks_no_dead_node() -> None:
         await asyncio.sleep(3 if address in silent else 0)
         return address not in silent
 
-    ways = WayLoop(probe, told.append)
+    ways = Prober(probe, told.append)
     running = asyncio.get_running_loop().create_task(ways.run())
     ways.follow(plane())
     await asyncio.sleep(60)
@@ -145,7 +145,7 @@ async def test_a_node_with_a_data_path_of_the_other_family_is_not_blamed_on_a_fi
 
     one, two, three = plane().nodes
     nodes = one, replace(two, data_path="2001:db8::2"), three
-    ways = WayLoop(probe, lambda _: None)
+    ways = Prober(probe, lambda _: None)
     running = asyncio.get_running_loop().create_task(ways.run())
     ways.follow(replace(plane(), nodes=nodes))
     await until(lambda: bool(ways.warnings), within_s=PERIOD_S)
@@ -156,7 +156,7 @@ async def test_a_node_with_a_data_path_of_the_other_family_is_not_blamed_on_a_fi
 
 
 def test_an_answer_that_changes_nothing_walks_over_no_other_node() -> None:
-    ways = Ways()
+    ways = Reachability()
     ways.follow({NodeID(f"n{number}"): "10.0.0.2" for number in range(1000)}, 0.0)
     ways.heard(NodeID("n999"), 0.0, is_answered=False)
     closed, silent = ways.closed, ways.silent
@@ -168,7 +168,7 @@ def test_an_answer_that_changes_nothing_walks_over_no_other_node() -> None:
 
 
 def test_a_node_that_left_and_came_back_is_probed_once() -> None:
-    ways, one = Ways(), {NodeID("n1"): "10.0.0.2"}
+    ways, one = Reachability(), {NodeID("n1"): "10.0.0.2"}
     for now, addresses in enumerate((one, {}, one)):
         ways.follow(addresses, now)
     assert ways.due(1.9) == []

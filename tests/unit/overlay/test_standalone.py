@@ -1,4 +1,4 @@
-"""The plain containers of a node: what its engine says, told to the managers and to the node's loops."""
+"""The standalone containers of a node: what its engine says, told to the managers and to the node's loops."""
 
 import pytest
 

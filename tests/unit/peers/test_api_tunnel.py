@@ -9,7 +9,7 @@ import pytest
 
 from swarmd.errors import UnavailableError
 from swarmd.model.ids import NodeID
-from swarmd.peers.api_tunnel import Visits, receive
+from swarmd.peers.api_tunnel import ApiTunnels, receive
 from swarmd.ports import Connection, Peer
 from tests.unit.engine.fake import FakeEngine, says
 
@@ -58,7 +58,7 @@ def left_by_a_killed_one(folder: Path) -> None:
     (folder / "n2").touch()
 
 
-async def asked(visits: Visits, method: str = "GET", body: bytes = b"") -> tuple[int, str]:
+async def asked(visits: ApiTunnels, method: str = "GET", body: bytes = b"") -> tuple[int, str]:
     socket = await visits.socket_of(NodeID("n2"))
     connector = aiohttp.UnixConnector(socket)
     async with (
@@ -80,7 +80,7 @@ async def test_bodies_of_any_size_go_both_ways(tmp_path: Path) -> None:
             return ours
 
         left_by_a_killed_one(tmp_path / "nodes")
-        visits = Visits(dial, tmp_path / "nodes")
+        visits = ApiTunnels(dial, tmp_path / "nodes")
         for _ in range(2):
             assert await asked(visits, "PUT", b"y" * 900_000) == (200, "x" * 3_000_000)
         assert api.asked[-1].body == b"y" * 900_000
@@ -104,7 +104,7 @@ async def test_a_node_that_cannot_be_asked_is_answered_for(tmp_path: Path) -> No
             raise UnavailableError("beta is not reached: no route to host")
         return connection
 
-    visits = Visits(dial, tmp_path / "nodes")
+    visits = ApiTunnels(dial, tmp_path / "nodes")
     for reason in ("no route to host", "older than this one", "nothing.sock' cannot be reached"):
         status, message = await asked(visits)
         assert (status, reason in message) == (503, True), message
@@ -124,7 +124,7 @@ async def test_a_node_cannot_send_a_client_to_a_path_of_the_manager(
             theirs.send(frame)
         return ours
 
-    visits = Visits(dial, tmp_path / "nodes")
+    visits = ApiTunnels(dial, tmp_path / "nodes")
     status, said = await asked(visits)
     visits.close()
     assert (status, "a redirect" in said) == (503, True)

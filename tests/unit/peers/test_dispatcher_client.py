@@ -6,7 +6,7 @@ from swarmd.model.assignment import LogBatch
 from swarmd.net.serve import serve
 from swarmd.peers import methods
 from swarmd.peers.dispatcher_client import SLOW_CALL_S, RpcDispatcher
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Connection, Credentials, Peer
 from tests.unit.daemon.scene import Scene
 from tests.unit.net.pipe import Pipe, pipe
@@ -42,7 +42,7 @@ def test_a_pager_that_is_paused_for_minutes_gets_the_rest_of_the_logs(scene: Sce
     async def story() -> None:
         async with asyncio.TaskGroup() as group:
             network = _Reading(group)
-            links = Links(network, Credentials, lambda _peer, _address, _node: None)  # type: ignore[arg-type]  # connects, and no more
+            links = ConnectionPool(network, Credentials, lambda _peer, _address, _node: None)  # type: ignore[arg-type]  # connects, and no more
             running = group.create_task(links.run())
             began = scene.loop.now
             leader = RpcDispatcher(links, "10.0.0.1:2377")

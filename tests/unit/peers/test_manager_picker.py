@@ -13,8 +13,8 @@ from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.node import NodeDescription, Resources, Role
 from swarmd.model.spec import Platform
 from swarmd.peers.identity import Identity
-from swarmd.peers.manager_picker import ROUNDS_OF_LIVING, Following
-from swarmd.peers.pool import Links
+from swarmd.peers.manager_picker import ROUNDS_OF_LIVING, ManagerPicker
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Connection, Credentials, Datagrams, Listener
 
 M1, M2, M3 = NodeID("m1"), NodeID("m2"), NodeID("m3")
@@ -85,9 +85,9 @@ class Half:
         return self.leader
 
 
-def following(manager: Half | None = None, network: Unplugged | None = None) -> Following:
-    links = Links(network or Unplugged(), Credentials, _anybody)
-    return Following(links, lambda: IDENTITY, lambda: manager, _learns_nothing)
+def following(manager: Half | None = None, network: Unplugged | None = None) -> ManagerPicker:
+    links = ConnectionPool(network or Unplugged(), Credentials, _anybody)
+    return ManagerPicker(links, lambda: IDENTITY, lambda: manager, _learns_nothing)
 
 
 def _learns_nothing(_managers: object) -> None:
@@ -98,7 +98,7 @@ def _anybody(_peer: object, _address: str, _node_id: str) -> None:
     """Judges nobody."""
 
 
-async def asked(core: Following, count: int) -> list[str]:
+async def asked(core: ManagerPicker, count: int) -> list[str]:
     return [(await core.connect()).address.removesuffix(":2377") for _ in range(count)]
 
 
@@ -181,8 +181,8 @@ async def test_a_manager_that_died_before_it_was_dialled_is_given_up_too() -> No
 
 
 async def test_a_node_that_knows_no_manager_says_so() -> None:
-    links = Links(Unplugged(), Credentials, _anybody)
+    links = ConnectionPool(Unplugged(), Credentials, _anybody)
     lonely = msgspec.structs.replace(IDENTITY, managers=())
-    core = Following(links, lambda: lonely, lambda: None, _learns_nothing)
+    core = ManagerPicker(links, lambda: lonely, lambda: None, _learns_nothing)
     with pytest.raises(NoLeaderError):
         await core.connect()

@@ -271,10 +271,10 @@ def test_the_doctor_takes_no_nodes_answer_for_anothers(
     async def story() -> None:
         await swarm.join(swarm.second, Role.WORKER)
         there = node_of(swarm.second)
-        monkeypatch.setattr(there.examiner, "examine", well)
+        monkeypatch.setattr(there.checker, "examine", well)
         for node_id, is_answered in ((there.identity.node_id, True), ("other", False)):
             way = Way(node_id=node_id, hostname="", address=there.identity.advertise_address)
-            answered = await node_of(swarm.first).examiner._ask(way, ())
+            answered = await node_of(swarm.first).checker._ask(way, ())
             assert (answered.examined is not None) is is_answered
 
     swarm.loop.run_until_complete(story())

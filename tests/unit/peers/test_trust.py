@@ -23,7 +23,7 @@ from swarmd.model.node import Role
 from swarmd.net.rpc import Call, Reply, decode_question, encode
 from swarmd.net.serve import Handler, serve
 from swarmd.peers import methods
-from swarmd.peers.pool import Links
+from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Connection, Credentials, Peer
 from swarmd.store.entry import PutNode
 from swarmd.store.sequencer import Write
@@ -58,7 +58,7 @@ def _only_managers(peer: Peer, _address: str, _node_id: str) -> None:
 async def test_a_worker_at_a_managers_old_address_is_told_nothing() -> None:
     """Addresses are given out again; the certificate shows whose it is now."""
     network = _Impostor(WORKER)
-    links = Links(network, Credentials, _only_managers)  # type: ignore[arg-type]  # connects, and no more
+    links = ConnectionPool(network, Credentials, _only_managers)  # type: ignore[arg-type]  # connects, and no more
     with pytest.raises(UnavailableError, match=r"10\.0\.0\.1:2377: a worker"):
         await links.call("10.0.0.1:2377", methods.HEARTBEAT, b"secret", timeout_s=1)
     assert network.near.is_closed
@@ -184,7 +184,7 @@ def test_another_nodes_raft_member_is_claimed_in_vain(scene: Scene) -> None:
         daemon = await scene.up()
         await daemon.init(INIT)
         assert daemon.node is not None
-        manager = daemon.node.managing.manager
+        manager = daemon.node.role_watcher.manager
         assert manager is not None
         _, end = pipe(client=Peer(node_id="other", role="manager"), server=Peer())
         with pytest.raises(NotPermittedError, match="node other claims to be raft member"):

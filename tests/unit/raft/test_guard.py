@@ -27,7 +27,7 @@ def _append(world: World, previous: int, entries: list[tuple[bytes, int, int]]) 
     term = leader.log.term_at(previous)
     assert term is not None
     return m.Append(
-        leader.kernel.term, previous, term, leader.kernel.commit, 99, m.encode_entries(entries)
+        leader.syncobj.term, previous, term, leader.syncobj.commit, 99, m.encode_entries(entries)
     )
 
 
@@ -42,14 +42,14 @@ def test_an_append_that_comes_late_cuts_nothing_and_is_acknowledged() -> None:
     assert core.log.last_index == last
     [(to, ack)] = core.take_late()
     assert to == N0
-    assert ack == m.Ack(core.kernel.term, 99, last - 2, True, False)
+    assert ack == m.Ack(core.syncobj.term, 99, last - 2, True, False)
 
 
 def test_a_conflict_with_a_committed_entry_stops_the_member() -> None:
     """D3: somewhere a promise was broken."""
     world = _led()
     core = world.cores[N1]
-    last, term = core.kernel.commit, core.kernel.term
+    last, term = core.syncobj.commit, core.syncobj.term
     assert last == core.log.last_index
     leader_term = term + 1
     for index in (last, last - 1):
@@ -67,9 +67,9 @@ def test_a_leader_gives_no_pre_vote_however_long_it_leads() -> None:
     core = world.cores[N0]
     world.now += 60
     core.take_late()
-    question = m.PreVote(core.kernel.term + 1, core.log.last_index, core.log.last_term)
+    question = m.PreVote(core.syncobj.term + 1, core.log.last_index, core.log.last_term)
     core.receive(world.time(N0), N2, question)
-    assert core.kernel.leads
+    assert core.syncobj.leads
     assert core.take_late() == []
 
 
@@ -80,12 +80,12 @@ def test_a_piece_of_a_snapshot_commits_nothing_of_the_own_tail() -> None:
     world.propose(N0)
     world.step(N0)  # a tail that exists nowhere else
     core = world.cores[N0]
-    commit, term = core.kernel.commit, core.kernel.term + 1
+    commit, term = core.syncobj.commit, core.syncobj.term + 1
     world.connect(N0, N2)
     for piece in (None, m.Piece(500, term, 10_000, bytes(32), 0, bytes(300))):
         core.receive(world.time(N0), N2, m.Chunk(term, 10_000, 1, piece))
         core.tick(world.time(N0))
-        assert core.kernel.commit == commit
+        assert core.syncobj.commit == commit
     assert len(world.acknowledged) == 10
 
 
@@ -99,7 +99,7 @@ def test_a_snapshot_of_what_is_held_is_not_installed() -> None:
     image = join([encode_head(head), b"[]"])
     digest = hashlib.sha256(image).digest()
     piece = m.Piece(head.index, head.term, len(image), digest, 0, image)
-    core.receive(world.time(N1), N0, m.Chunk(core.kernel.term, 0, 99, piece))
+    core.receive(world.time(N1), N0, m.Chunk(core.syncobj.term, 0, 99, piece))
     assert core.log.last_index == last
     assert core.transfers.unsaved is None
     assert len(world.machines[N1].ops) == 10
@@ -113,10 +113,10 @@ def test_a_follower_far_behind_is_told_to_begin_at_its_commit_index_at_once() ->
     core.receive(
         world.time(N1),
         N0,
-        m.Append(core.kernel.term, 10_000, core.kernel.term, 0, 7, m.encode_entries([])),
+        m.Append(core.syncobj.term, 10_000, core.syncobj.term, 0, 7, m.encode_entries([])),
     )
     [(_, ack)] = core.take_late()
-    assert ack == m.Ack(core.kernel.term, 7, core.kernel.commit + 1, False, True)
+    assert ack == m.Ack(core.syncobj.term, 7, core.syncobj.commit + 1, False, True)
 
 
 def test_an_acknowledgement_does_not_send_again_what_is_under_way() -> None:
@@ -127,35 +127,35 @@ def test_an_acknowledgement_does_not_send_again_what_is_under_way() -> None:
         for _ in range(5):
             world.propose(N0)
         world.step(N0)
-    following = core.kernel.next_index(N1)
+    following = core.syncobj.next_index(N1)
     world.deliver(N0, N1)
     world.step(N1)
     world.deliver(N1, N0)
-    assert core.kernel.next_index(N1) == following
+    assert core.syncobj.next_index(N1) == following
 
 
 def test_a_second_reset_for_the_same_loss_is_ignored() -> None:
     """D7: it was caused before the first one was handled."""
     world = _led()
     core = world.cores[N0]
-    number, term, last = core.guard._sent[N1], core.kernel.term, core.log.last_index
+    number, term, last = core.guard._sent[N1], core.syncobj.term, core.log.last_index
     world.propose(N0)
     world.step(N0)
     now = world.time(N0)
     core.receive(now, N1, m.Ack(term, number, last + 1, False, True))
-    assert core.kernel.next_index(N1) == last + 1
+    assert core.syncobj.next_index(N1) == last + 1
     core.tick(now + 1)
-    core.kernel.set_next_index(N1, last + 2)
+    core.syncobj.set_next_index(N1, last + 2)
     core.receive(now, N1, m.Ack(term, number, last + 1, False, True))
-    assert core.kernel.next_index(N1) == last + 2
+    assert core.syncobj.next_index(N1) == last + 2
 
 
 def test_an_acknowledgement_of_entries_that_we_do_not_have_is_ignored() -> None:
     world = _led()
     core = world.cores[N0]
     beyond = core.log.last_index + 100
-    core.receive(world.time(N0), N1, m.Ack(core.kernel.term, 1, beyond, True, False))
-    assert core.kernel.match_index(N1) < beyond
+    core.receive(world.time(N0), N1, m.Ack(core.syncobj.term, 1, beyond, True, False))
+    assert core.syncobj.match_index(N1) < beyond
     world.propose(N0)
     world.step(N0)
     world.step(N0)
@@ -171,9 +171,9 @@ def test_a_vote_of_a_stranger_does_not_count() -> None:
     drain(world, N1, N0)
     core = world.cores[N0]
     world.step(N0)  # campaigns
-    assert not core.kernel.leads
-    core.receive(world.time(N0), RaftID("stranger"), m.Vote(core.kernel.term))
-    assert not core.kernel.leads
+    assert not core.syncobj.leads
+    core.receive(world.time(N0), RaftID("stranger"), m.Vote(core.syncobj.term))
+    assert not core.syncobj.leads
 
 
 def test_a_command_is_never_forwarded() -> None:
@@ -181,10 +181,10 @@ def test_a_command_is_never_forwarded() -> None:
     world = _led()
     world.propose(N0)
     core = world.cores[N0]
-    core.receive(world.time(N0), N1, m.Behind(core.kernel.term + 1))
-    term = core.kernel.term
+    core.receive(world.time(N0), N1, m.Behind(core.syncobj.term + 1))
+    term = core.syncobj.term
     core.receive(world.time(N0), N1, m.Append(term, 1, 0, 1, 1, m.encode_entries([])))
-    assert core.kernel.leader == N1
+    assert core.syncobj.leader == N1
     core.take_late()
     core.tick(world.time(N0))
     assert world.refused == {10}
@@ -206,7 +206,7 @@ def test_a_backlog_leaves_in_pieces_and_stops_while_the_peer_does_not_read() -> 
     core.guard.unsent_bytes = lambda _peer: 0
     world.step(N0)
     rounds(world, "n0", "n1 n2", 3)
-    assert core.kernel.match_index(N1) == core.log.last_index
+    assert core.syncobj.match_index(N1) == core.log.last_index
 
 
 def test_two_entries_are_enough_to_go_on() -> None:

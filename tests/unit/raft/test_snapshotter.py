@@ -14,7 +14,7 @@ from tests.virtual import in_virtual_time
 async def test_a_snapshot_on_a_full_disk_is_a_warning(caplog) -> None:
     config = RaftConfig()
     core = SimpleNamespace(
-        kernel=SimpleNamespace(applied=config.snapshot_interval),
+        syncobj=SimpleNamespace(applied=config.snapshot_interval),
         transfers=SimpleNamespace(index=0, wants_image=False, is_sending=False),
         begin_snapshot=lambda: (None, []),
     )

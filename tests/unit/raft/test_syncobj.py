@@ -1,4 +1,4 @@
-"""The kernel is the one that was read; and what it would do without its guard.
+"""pysyncobj is the one that was read; and what it would do without its guard.
 
 Stock pysyncobj is run here as it is published, over a loopback, to keep the reasons for the guard
 visible: a defect that an upgrade repairs makes its test fail, and then its rule can be looked at.
@@ -22,7 +22,7 @@ import swarmd.raft
 from swarmd.errors import StateError
 from swarmd.raft import pinned
 from swarmd.raft.interface import RaftConfig
-from swarmd.raft.syncobj import Kernel
+from swarmd.raft.syncobj import SyncObjAdapter
 from tests.sim.raft.runs import run
 
 
@@ -56,7 +56,7 @@ def test_one_module_imports_it() -> None:
             for line in path.read_text("utf-8").splitlines()
         )
     ]
-    assert importers == ["kernel.py"]
+    assert importers == ["pysyncobj.py"]
 
 
 def test_no_pickle_is_made_or_read(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -131,7 +131,7 @@ class Cluster:
         self.run(5)
 
     def enter(self) -> None:
-        Kernel.enter(self.now, lambda low, high: (low + high) / 2 + len(self.wire) / 100)
+        SyncObjAdapter.enter(self.now, lambda low, high: (low + high) / 2 + len(self.wire) / 100)
 
     def leader(self) -> Stock:
         return next(member for member in self.members.values() if member._isLeader())

@@ -91,7 +91,7 @@ def a_snapshot_does_not_cut_entries_that_were_acknowledged() -> World:
     world.step(N0)
     world.compact(N0)  # the first batch is committed; n1 has not heard of it yet
     drain(world, N1, N0)
-    world.cores[N0].kernel.announce_commit()
+    world.cores[N0].syncobj.announce_commit()
     world.step(N0)  # the second batch is committed and acknowledged to the clients
     world.links[N0, N1].clear()
     assert replies, "no reset was seen"
@@ -132,7 +132,7 @@ def a_learner_catches_up_without_a_vote_and_then_gets_one() -> World:
     leader.change(Change("learn", m1), done)
     spin(world, "n0 m1", 2)
     assert outcomes == [Outcome.APPLIED]
-    assert world.cores[m1].kernel.applied == leader.kernel.commit
+    assert world.cores[m1].syncobj.applied == leader.syncobj.commit
     assert leader.configuration.voters == (N0,)
     assert leader.configuration.learners == (m1,)
     for _ in range(10):
@@ -142,7 +142,7 @@ def a_learner_catches_up_without_a_vote_and_then_gets_one() -> World:
     assert len(world.acknowledged) == before + 10
     spin(world, "n0 m1", 1)
     leader.change(Change("add", m1), done)
-    leader.kernel.propose(Change("add", RaftID("m2")).command(), done)
+    leader.syncobj.propose(Change("add", RaftID("m2")).command(), done)
     spin(world, "n0 m1", 2)
     assert outcomes[1:] == [Outcome.REFUSED, Outcome.APPLIED]
     assert world.cores[m1].configuration.voters == (m1, N0)
@@ -165,7 +165,7 @@ def _two_candidates(world: World) -> None:
             drain(world, peer, i)
     for i in (N0, N1):
         world.step(i)
-    assert world.cores[N0].kernel.term == world.cores[N1].kernel.term
+    assert world.cores[N0].syncobj.term == world.cores[N1].syncobj.term
 
 
 def a_member_votes_once_in_a_term_also_after_a_restart() -> World:
@@ -208,7 +208,7 @@ def a_leader_that_is_cut_off_does_not_answer_reads() -> World:
     world.propose(N1)
     rounds(world, "n1", "n2", 4)
     assert world.acknowledged
-    assert world.cores[N0].kernel.leads
+    assert world.cores[N0].syncobj.leads
     world.read()
     world.poll_reads()
     return world
@@ -313,10 +313,10 @@ def an_entry_of_an_earlier_term_is_not_committed_by_counting() -> World:
 def a_member_that_is_cut_off_does_not_raise_its_term() -> World:
     """One broken link: it reaches a follower, and not the leader (D10)."""
     world = _three()
-    before = world.cores[N2].kernel.term
+    before = world.cores[N2].syncobj.term
     world.disconnect(N2, N0)
     spin(world, "n0 n1 n2", 10)
-    if world.cores[N2].kernel.term != before or not world.cores[N0].kernel.leads:
+    if world.cores[N2].syncobj.term != before or not world.cores[N0].syncobj.leads:
         world.violate("AVAILABILITY a member without a leader disturbed the others")
     return world
 
@@ -329,10 +329,10 @@ def a_removed_member_that_comes_back_disturbs_nobody() -> World:
     world.change(N0, "rem", N2, outcomes)
     rounds(world, "n0", "n1", 4)
     assert outcomes == [Outcome.APPLIED]
-    before = world.cores[N0].kernel.term
+    before = world.cores[N0].syncobj.term
     world.connect_all()
     spin(world, "n0 n1 n2", 10)
-    if world.cores[N0].kernel.term != before or not world.cores[N0].kernel.leads:
+    if world.cores[N0].syncobj.term != before or not world.cores[N0].syncobj.leads:
         world.violate("AVAILABILITY a removed member disturbed the others")
     return world
 
@@ -346,7 +346,7 @@ def a_membership_change_in_the_log_is_in_force_after_a_restart() -> World:
     world.step(N1)
     world.crash(N1)
     world.boot(N1)
-    if m1 not in world.cores[N1].kernel.voters_but_me():
+    if m1 not in world.cores[N1].syncobj.voters_but_me():
         world.violate("SAFETY a restarted member counts a majority of an old configuration")
     return world
 
@@ -390,7 +390,7 @@ def a_joiner_with_an_empty_log_does_not_campaign() -> World:
     world, m1 = World(1, 1), RaftID("m1")
     world.join(m1)
     spin(world, "n0 m1", 5)
-    if world.cores[m1].kernel.leads:
+    if world.cores[m1].syncobj.leads:
         world.violate("SAFETY a joiner founded a second cluster")
     return world
 

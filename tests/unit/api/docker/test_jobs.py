@@ -177,7 +177,9 @@ async def test_tables_tell_jobs_that_never_ran_fail_failed_and_completed_apart(a
 async def think(api: Api) -> None:
     """One round of the leader, without the agents."""
     cluster = api.cluster
-    plan = control(cluster.view(), cluster.agenda.take(cluster.tables, cluster.now), cluster.now)
+    plan = control(
+        cluster.view(), cluster.work_queue.take(cluster.tables, cluster.now), cluster.now
+    )
     await cluster.commit(*plan.changes)
 
 

@@ -18,7 +18,7 @@ from swarmd.errors import (
     SwarmError,
 )
 from swarmd.model.ids import NetworkID, RequestID, ServiceID, TaskID
-from swarmd.model.standalone import PlainContainer
+from swarmd.model.standalone import StandaloneContainer
 from swarmd.model.task import Attachment
 from swarmd.store.entry import PutCluster, PutContainer
 from swarmd.store.tables import RESULTS_KEPT
@@ -404,7 +404,7 @@ async def test_a_network_goes_with_containers_that_do_not_run_and_stays_for_othe
     await api.cluster.settle()
     node = next(iter(api.cluster.view().nodes()))
     there = Attachment(network_id=NetworkID(identity), addresses=("10.0.1.9",))
-    container = PlainContainer(
+    container = StandaloneContainer(
         id=TaskID("p"),
         node_id=node,
         is_running=is_running,

@@ -1,4 +1,4 @@
-"""Plain containers that ask for networks of the swarm, by Docker's API."""
+"""Standalone containers that ask for networks of the swarm, by Docker's API."""
 
 import json
 from collections.abc import Sequence

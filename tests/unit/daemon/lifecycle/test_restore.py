@@ -243,7 +243,7 @@ def test_a_manager_that_the_backup_knows_by_an_older_certificate_can_be_one_agai
         await asyncio.sleep(5)
         assert second.daemon is not None
         assert second.daemon.node is not None
-        second.daemon.node.renewing.renew_now()
+        second.daemon.node.renewal.renew_now()
         await asyncio.sleep(5)
         world.kill(second)
         world.kill(swarm.third)

@@ -10,7 +10,7 @@ from swarmd.api.docker.services import counted
 from swarmd.api.writes import service as decide_service
 from swarmd.dispatcher.control.passes import control
 from swarmd.dispatcher.control.slots import completed
-from swarmd.dispatcher.control.work_queue import Agenda
+from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.errors import PreconditionError
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.service import Service
@@ -138,10 +138,10 @@ def test_looking_at_what_is_dirty_is_enough(events: list[tuple[str, int, int]]) 
     cluster = Cluster()
     for event in events:
         happen(cluster, event)
-        everything = Agenda()
+        everything = WorkQueue()
         everything.everything(cluster.tables)
-        docket = everything.take(cluster.tables, cluster.now)
-        assert control(cluster.tables.view(), docket, cluster.now).changes == (), event
+        dirty_set = everything.take(cluster.tables, cluster.now)
+        assert control(cluster.tables.view(), dirty_set, cluster.now).changes == (), event
 
 
 @given(EVENTS)
@@ -189,9 +189,9 @@ def test_the_same_state_and_time_give_the_same_plan(events: list[tuple[str, int,
     cluster = Cluster()
     for event in events:
         happen(cluster, event)
-    everything = Agenda()
+    everything = WorkQueue()
     everything.everything(cluster.tables)
-    docket = everything.take(cluster.tables, cluster.now)
+    dirty_set = everything.take(cluster.tables, cluster.now)
     later = cluster.now + 10**10
-    first = control(cluster.tables.view(), docket, later)
-    assert control(cluster.tables.view(), docket, later) == first
+    first = control(cluster.tables.view(), dirty_set, later)
+    assert control(cluster.tables.view(), dirty_set, later) == first

@@ -165,4 +165,4 @@ def test_services_without_payloads_are_not_looked_at_for_new_data() -> None:
     cluster.pass_time(10)
     cluster.edit("c1")
     cluster.edit("c2")
-    assert not cluster.agenda.take(cluster.tables, cluster.now + SECOND).services
+    assert not cluster.work_queue.take(cluster.tables, cluster.now + SECOND).services

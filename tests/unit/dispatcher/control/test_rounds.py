@@ -7,7 +7,7 @@ from swarmd.dispatcher.control import passes as control_module
 from swarmd.dispatcher.control import step
 from swarmd.dispatcher.control.passes import Plan, control
 from swarmd.dispatcher.control.step import CHANGE_TASKS
-from swarmd.dispatcher.control.work_queue import Agenda
+from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.spec import ServiceSpec, UpdateConfig, UpdateOrder
 from swarmd.model.task import Task, TaskState
@@ -182,10 +182,10 @@ def test_rounds_of_one_slot_each_come_to_the_same_end(
         cluster = Cluster()
         for event in events:
             happen(cluster, event)
-            everything = Agenda()
+            everything = WorkQueue()
             everything.everything(cluster.tables)
-            docket = everything.take(cluster.tables, cluster.now)
-            assert control(cluster.tables.view(), docket, cluster.now).changes == (), event
+            dirty_set = everything.take(cluster.tables, cluster.now)
+            assert control(cluster.tables.view(), dirty_set, cluster.now).changes == (), event
         for name in ("n1", "n2", "n3"):
             cluster.change_node(name, state=NodeState.READY, availability=Availability.ACTIVE)
         cluster.pass_time(200)

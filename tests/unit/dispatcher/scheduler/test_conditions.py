@@ -157,7 +157,7 @@ def test_after_a_change_of_leader_a_task_starts_once_the_databases_node_has_repo
     scene.pass_time(5)
     assert not scene.running()
     scene.silent = set()
-    scene.agenda.release_waiting()
+    scene.work_queue.release_waiting()
     scene.settle()
     assert scene.images() == ["v1"]
 

@@ -5,7 +5,7 @@ import pytest
 
 from swarmd.api.writes import service as decide_service
 from swarmd.cli.commands.explain import told
-from swarmd.dispatcher.control.passes import Docket, control
+from swarmd.dispatcher.control.passes import DirtySet, control
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.explain.forecast import Forecast
 from swarmd.explain.service import explain
@@ -20,11 +20,13 @@ ONCE = no_delay(condition=RestartCondition.ON_FAILURE)
 
 
 class Checked(Cluster):
-    """Also checks that the agenda has left out no service."""
+    """Also checks that the work queue has left out no service."""
 
     def check(self) -> None:
         super().check()
-        everything = self.docket(Docket(services=tuple(self.tables.services()), has_nodes=True))
+        everything = self.dirty_set(
+            DirtySet(services=tuple(self.tables.services()), has_nodes=True)
+        )
         assert not control(self.tables.view(), everything, self.now).changes
 
     def report(self, name: str, state: TaskState, **parts: object) -> None:

@@ -5,7 +5,7 @@ import asyncio
 from swarmd.dns.zone import Zones, resolve
 from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
 from swarmd.ingress.virtual_ips.loop import AGAIN_S, PERIOD_S, VipLoop
-from swarmd.lib.repairs import Upkeep
+from swarmd.lib.repairs import Repairs
 from tests.beside import beside
 from tests.planes import CLIENT_3
 from tests.unit.ingress.test_dual_stack import dual_stack
@@ -30,7 +30,7 @@ class Lacking(Recorder):
 
 @in_virtual_time
 async def test_ipv4_works_and_ipv6_follows_once_the_modules_are_installed() -> None:
-    lacking, upkeep = Lacking(), Upkeep()
+    lacking, repairs = Lacking(), Repairs()
     answers: list[tuple[str, ...]] = []
 
     def on_change() -> None:
@@ -38,7 +38,7 @@ async def test_ipv4_works_and_ipv6_follows_once_the_modules_are_installed() -> N
         answers.append(resolve(zones, "10.0.1.113", "web").answer.addresses)
 
     nat = IPv6Nat(kernel(lacking), on_change)
-    vips = VipLoop(kernel(lacking), upkeep=upkeep, ipv6_nat=nat)
+    vips = VipLoop(kernel(lacking), repairs=repairs, ipv6_nat=nat)
     async with beside(vips.run()):
         vips.follow_tasks([task(CLIENT_3, 8)])
         vips.follow(dual_stack())
@@ -48,11 +48,11 @@ async def test_ipv4_works_and_ipv6_follows_once_the_modules_are_installed() -> N
         await asyncio.sleep(2 * PERIOD_S)
         assert "dnat to 10.0.1.101" in lacking.tables[8]
         assert "no IPv6 NAT" in nat.warnings[0]
-        assert upkeep.kept(0).failures == (nat.problem,)
+        assert repairs.kept(0).failures == (nat.problem,)
         lacking.families = ()
         await asyncio.sleep(2 * PERIOD_S)
     assert "dnat to fd00::65" in lacking.tables[8]
-    assert (nat.warnings, upkeep.kept(0).failures) == ((), ())
+    assert (nat.warnings, repairs.kept(0).failures) == ((), ())
     assert answers == [("10.0.1.200",), ("10.0.1.200", "fd00::c8")]
 
 

@@ -126,7 +126,7 @@ async def test_a_task_s_stop_runs_no_process_in_a_container_that_sent_no_udp() -
         for wanted in (BOTH, ONE):
             vips.follow(wanted)
             await vips.settled()
-        await vips.lead_silent(["10.0.1.102"], {STACK})
+        await vips.move_idle_flows(["10.0.1.102"], {STACK})
     assert "swarmd_flows" not in recorder.tables[8]
     assert vips.counting_pids() == []
 
