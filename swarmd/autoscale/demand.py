@@ -15,15 +15,13 @@ from swarmd.model.autoscale import Policy
 from swarmd.model.ids import NodeID
 from swarmd.model.node import NodeState
 from swarmd.model.service import Service
-from swarmd.model.usage import Current, Load
+from swarmd.model.usage import Load, Usage
 from swarmd.store.view import View
 
 #: A demand below this does not keep the last task running: an idle process uses some of both.
 _IDLE = {"cpu": 0.1, "memory": 1.0}
 _NAMED_NODES = 3
 _NO_LOAD = Load()
-
-Usage = Mapping[NodeID, Current]
 
 
 class Demand(msgspec.Struct, frozen=True):

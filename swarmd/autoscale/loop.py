@@ -7,7 +7,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
-from swarmd.autoscale.demand import Demand, Usage, measured, queried
+from swarmd.autoscale.demand import Demand, measured, queried
 from swarmd.autoscale.scaler import Scaler, current_scaling, rescaled, woken
 from swarmd.errors import UnavailableError
 from swarmd.lib.bell import Bell
@@ -15,6 +15,7 @@ from swarmd.model.autoscale import Policy, policy_of
 from swarmd.model.features import SCALING_LEVEL
 from swarmd.model.ids import RequestID, ServiceID
 from swarmd.model.service import Scaling, Service
+from swarmd.model.usage import Usage
 from swarmd.ports import Prometheus, Seconds, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind, level_of

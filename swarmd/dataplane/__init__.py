@@ -1,0 +1,11 @@
+"""A node's side of the data plane: it receives it, and drives `overlay`, `ingress` and `dns` by it.
+
+stream               receives the data plane from the leader
+backend_filter       decides which of its backends no longer serve
+filtered_plane       leaves those out
+loop                 passes it to the network loops
+withdrawals          announces stopping tasks to other nodes
+withdrawal_delivery  delivers those announcements, also behind NAT
+standalone           standalone containers in cluster networks
+nameservers          the host's current name servers
+"""

@@ -21,9 +21,9 @@ from swarmd.dataplane.stream import PlaneStream
 from swarmd.dataplane.withdrawal_delivery import Delivery
 from swarmd.dataplane.withdrawals import TOLD_S, Withdrawals, Withdrawn
 from swarmd.defaults import VXLAN_PORT
-from swarmd.dns.server import Resolver
+from swarmd.dns.server import Known, Resolver
 from swarmd.dns.upstreams import Upstreams
-from swarmd.errors import EngineError, UnavailableError
+from swarmd.errors import EngineError, SwarmError, UnavailableError
 from swarmd.ingress.balance import ipv4
 from swarmd.ingress.firewall import is_ours
 from swarmd.ingress.loop import MeshLoop
@@ -46,7 +46,7 @@ from swarmd.overlay.routing import RouteLoop
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Peer
 from swarmd.ports.bundle import Ports
-from swarmd.wire.packed import unpack
+from swarmd.wire.packed import pack, unpack
 from swarmd.wire.task_networks import TaskNetworks
 
 log = logging.getLogger(__name__)
@@ -91,9 +91,7 @@ class DataPlanes:
             listen=ports.resolver_sockets,
             servers=lambda: upstreams().servers,
         )
-        known = ports.standby.take() if ports.standby else None
-        if known and known.plane.node_id == node_id:
-            self._resolver.resume(known)
+        self._resume_names(node_id)
         self._prober = Prober(ports.probe, self._on_unreachable)
         self._tunnel_prober = Prober(
             ports.probe, partial(self._on_unreachable, is_encrypted=True), is_encrypted=True
@@ -208,11 +206,18 @@ class DataPlanes:
         await self._vips.written(task_id)
         await self._routes.written(task_id)
 
+    def _resume_names(self, node_id: NodeID) -> None:
+        """Begin with what the previous daemon's resolver knew, if that is readable."""
+        left = self._ports.standby.take() if self._ports.standby else b""
+        with contextlib.suppress(SwarmError):
+            if left and (known := unpack(left, Known)).plane.node_id == node_id:
+                self._resolver.resume(known)
+
     async def hand_over_names(self) -> None:
         """Have another process answer the containers' queries, because the daemon stops."""
         if self._ports.standby and (known := self._resolver.known):
             try:
-                await self._ports.standby.start(known)
+                await self._ports.standby.start(pack(known))
             except OSError as error:
                 extra = {"reason": str(error)}
                 log.warning("service names do not resolve here until swarmd is back", extra=extra)

@@ -23,7 +23,7 @@ from swarmd.dns.packets import (
     read,
     write,
 )
-from swarmd.dns.sockets import Listen, Listening, Send, listen
+from swarmd.dns.sockets import listen
 from swarmd.dns.zone import NO_ZONE, Found, Zones, resolve, reverse, turned
 from swarmd.lib.bell import Bell
 from swarmd.model.base import Record
@@ -32,6 +32,7 @@ from swarmd.model.devices import RESOLVER_PORT
 from swarmd.model.ids import TaskID
 from swarmd.model.segments import gateways
 from swarmd.ports import Seconds
+from swarmd.ports.resolver import Listen, Listening, Send
 
 log = logging.getLogger(__name__)
 

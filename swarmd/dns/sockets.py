@@ -7,8 +7,10 @@ resolver and the networks can start in any order.
 import asyncio
 import socket
 import struct
-from collections.abc import Awaitable, Callable, Iterator
-from typing import Protocol, cast
+from collections.abc import Iterator
+from typing import cast
+
+from swarmd.ports.resolver import Answer, Listening
 
 #: linux/in.h; Python's socket module does not name it.
 _IP_FREEBIND = 15
@@ -19,28 +21,7 @@ _MOST_CONNECTIONS = 128
 _MOST_PENDING_BYTES = 256 * 1024
 _LENGTH = struct.Struct("!H")
 
-Send = Callable[[bytes], None]
 Pair = tuple[socket.socket, socket.socket]
-
-
-class Answer(Protocol):
-    """A query handler.  It calls `send` at most once, now or later."""
-
-    def __call__(self, packet: bytes, source: str, send: Send, *, is_tcp: bool) -> None:
-        """Handle one query; `source` is the client's address."""
-        ...
-
-
-class Listening(Protocol):
-    """Bound sockets of one address."""
-
-    def close(self) -> None:
-        """Close the sockets; pending queries get no answer."""
-        ...
-
-
-#: Binds a port of an address, as `listen` below.
-Listen = Callable[[str, int, Answer], Awaitable[Listening]]
 
 
 class _Listening:

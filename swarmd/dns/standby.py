@@ -17,12 +17,12 @@ from pathlib import Path
 import uvloop
 
 from swarmd.dns.server import Known, Resolver, own_addresses
-from swarmd.dns.sockets import Answer, Listening, Pair, bound_pair, serve
-from swarmd.errors import SwarmError
+from swarmd.dns.sockets import Pair, bound_pair, serve
 from swarmd.linux.background import detach, start_apart
 from swarmd.model.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT
 from swarmd.ports import Kernel
-from swarmd.wire.packed import pack, unpack
+from swarmd.ports.resolver import Answer, Listening
+from swarmd.wire.packed import unpack
 
 #: Between two looks for a successor, and from the first sight of one to the end.
 _LOOK_S = 1.0
@@ -34,21 +34,21 @@ class Standby:
     def __init__(self, kernel: Kernel, path: Path) -> None:
         self._kernel, self._path = kernel, path
 
-    async def start(self, known: Known) -> None:
-        """Return when the process listens.  Raises OSError."""
+    async def start(self, known: bytes) -> None:
+        """As `StandbyResolver.start`."""
         self._path.unlink(missing_ok=True)
         made = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with os.fdopen(made, "wb") as file:
-            file.write(pack(known))
+            file.write(known)
         description = "Names of the swarm's services while swarmd is stopped"
         await start_apart(self._kernel, "resolver", str(self._path), description=description)
 
-    def take(self) -> Known | None:
-        """What the previous daemon's resolver knew, once; None if it left nothing readable."""
+    def take(self) -> bytes:
+        """As `StandbyResolver.take`."""
         try:
-            return unpack(self._path.read_bytes(), Known)
-        except (OSError, SwarmError):
-            return None
+            return self._path.read_bytes()
+        except OSError:
+            return b""
         finally:
             with contextlib.suppress(OSError):
                 self._path.unlink()

@@ -1,0 +1,11 @@
+"""Answers to "why?" and "what if?", computed from the records.  All modules are pure.
+
+service       why a service has not converged
+task          why a task is on its node, and the history of its slot
+forecast      predicts the effect of changes
+fast_forward  shortens long updates in a forecast
+differences   compares the states before and after, object by object
+fields        shows specs as Compose keys
+history       searches the history, and rebuilds past states
+event_text    describes its events and reasons
+"""

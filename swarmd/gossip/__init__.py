@@ -1,21 +1,21 @@
 """SWIM membership among all nodes.  Liveness can remove backends, but never add any.
 
-    messages    what nodes say about each other
-    wire        messages to datagrams and back, encrypted
-    keyring     the three keys of a rotation
-    suspicion   how long a suspect has to refute (the formula alone)
-    awareness   how far this node trusts itself (Lifeguard)
-    patience    a clock that pauses while this process is stalled
-    broadcast   queued updates for the next datagram
-    table       the known members and their states
-    belief      which incarnations are accepted
-    suspects    who is suspected, by whom, until when
-    probing     a probe, a relay, and whom to probe next
-    prober      one probe at a time, and probes on behalf of others
-    outbox      packs a step's messages and updates into datagrams
-    members     the core: all of it together, without I/O
-    settings    the numbers
-    loop        the core on datagrams and a clock
+    messages      what nodes say about each other
+    wire          messages to datagrams and back, encrypted
+    keyring       the three keys of a rotation
+    suspicion     how long a suspect has to refute (the formula alone)
+    awareness     how far this node trusts itself (Lifeguard)
+    stall_clock   a clock that pauses while this process is stalled
+    broadcast     queued updates for the next datagram
+    table         the known members and their states
+    incarnations  which incarnations are accepted
+    suspects      who is suspected, by whom, until when
+    probing       a probe, a relay, and whom to probe next
+    prober        one probe at a time, and probes on behalf of others
+    outbox        packs a step's messages and updates into datagrams
+    members       the core: all of it together, without I/O
+    settings      the numbers
+    loop          the core on datagrams and a clock
 
 Sources: Das, Gupta, Motivala, SWIM (2002); Dadgar, Phillips, Currey, Lifeguard (2017);
 hashicorp/memberlist for the numbers that are not our own.  Nothing here knows of services or tasks.

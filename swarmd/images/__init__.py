@@ -1,0 +1,8 @@
+"""Gets images onto nodes, and off them again.  `dispatcher.images` says which are needed where.
+
+fetch     pulls an image, or copies it from another node
+copies    verified copies between any two nodes
+sources   a manager's answers about where images are
+pre_pull  the leader has nodes pull an image before an update
+prune     removes unneeded images when the disk fills
+"""

@@ -10,10 +10,9 @@ redacted     hides secret fields in a record's repr
 printable    makes untrusted text safe to print
 clients      what limits count as one client
 http_log     keeps malformed requests out of the log
-upkeep       records a node's recent repairs and unrepaired faults
-remembered   caches results computed from immutable objects
+repairs      records a node's recent repairs and unrepaired faults
+memo         caches results computed from immutable objects
 layered      cheap copies of large dicts and sets, and their differences
-ruleset      nftables tables as values, and their differences
 golang       parses durations, sizes, CPUs and command lines as Docker does
 gotemplate/  Go's text/template
 """

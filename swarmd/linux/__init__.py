@@ -1,0 +1,25 @@
+"""The real ports to the local host: disk, clock, memory, and the kernel's networking.
+
+    disk          the Disk port on a directory
+    clock         the Clock and Random ports
+    meters        the Meters port: /proc and cgroups
+    memory_files  the MemoryFiles port: folders that no disk ever holds
+    mounts        file systems that never leave memory
+    core_dumps    disables them
+    thread        the thread in which the disk or the kernel blocks
+    background    helper processes that outlive the daemon
+
+Networking:
+
+    kernel        the Kernel port, made of the following
+    listings      links, routes, rules and entries, as the kernel lists them
+    rtnetlink     writes neighbours, forwarding entries and routes
+    netlink       queries, and notifications of deleted links and changed firewall rules
+    conntrack     deletes the closed connections of removed backends
+    port_users    the programs that listen at a port
+    ruleset       tables of nftables as values, and their differences (pure)
+    table_writer  changes such tables without losing a packet
+    nftables      runs transactions through libnftables
+    nft_batch     encodes a change of backends without that library (pure)
+    nft_sockets   sockets to nftables in each network namespace
+"""

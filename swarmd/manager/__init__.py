@@ -1,0 +1,22 @@
+"""What a manager adds to a node: the replicated store, the CA, and the leader's loops.
+
+    role_watcher  starts and stops the manager as the node's role changes
+    manager       Raft, the store, and the calls that only managers answer
+    hooks         callbacks from each part to its owner
+    raft_join     the rules for becoming a Raft member
+    ca_server     admits nodes and renews their certificates
+    signer        signs certificates with the swarm's key or an external CA
+    autolock      applies autolock changes to the disk
+    secret_keys   destroys the keys of removed secrets
+    recovery      the effect of a recovery or restore on records and nodes
+
+Only on the leader:
+
+    leader_loops        lists and runs them all, also those of other packages
+    raft_membership     keeps Raft's members in sync with the node records
+    root_rotation       completes a rotation of the root certificate
+    gossip_keys         rotates the gossip key twice a day, and all keys after a removal
+    announce_leader     sends the leader's address to the nodes after a recovery
+    atomic_deployments  watches them, and takes failed ones back
+    stack_cleanup       deletes expired plans and the revisions of removed stacks
+"""

@@ -2,46 +2,47 @@
 
 The other packages share these types.
 
-    base          the base class of records
-    meta          the metadata of every object
-    ids           id types and their derivation
-    names         names of services and images
-    logins        what to do when a registry wants a login
-    labels        Docker's labels, and label filters
-    spec          what users ask for
-    mode          replicated or global, service or job
-    validate      checks a spec, with Docker's messages
-    spec_size     the limits of a whole spec
-    pitfalls      warnings about valid settings that are probably mistakes
-    constraints   parses placement constraints and preferences
-    patterns      matches their regular expressions
-    sameness      whether two specs are equivalent
-    capabilities  Linux capabilities to add and drop
-    settings      swarmd's own settings, stored in labels
-    port_addresses  the addresses on which published ports answer, stored in a label
-    per_slot      expands the mount option `per=slot`
-    dependencies  what a service waits for
+    base               the base class of records
+    meta               the metadata of every object
+    ids                id types and their derivation
+    names              names of services and images
+    logins             what to do when a registry wants a login
+    labels             Docker's labels, and label filters
+    spec               what users ask for
+    mode               replicated or global, service or job
+    validate           checks a spec, with Docker's messages
+    spec_size          the limits of a whole spec
+    pitfalls           warnings about valid settings that are probably mistakes
+    constraints        parses placement constraints and preferences
+    patterns           matches their regular expressions
+    sameness           whether two specs are equivalent
+    capabilities       Linux capabilities to add and drop
+    settings           swarmd's own settings, stored in labels
+    port_addresses     the addresses on which published ports answer, stored in a label
+    per_slot           expands the mount option `per=slot`
+    dependencies       what a service waits for
     container_options  devices, privileges and sharing, stored in container labels
-    grants        which of those a node allows
-    schedule      cron schedules of jobs
-    autoscale     the autoscaling policy of a service
-    cluster       settings, root CA, keys
-    user          accounts of the web console
-    node          a node's spec, description and status
-    features      what older nodes cannot do
-    service       a spec and its state
-    task          one attempt to run one container
-    reason        why the leader made a change
-    history       the stored events of the history
-    network       a network's spec and allocation
-    devices       names of swarmd's interfaces and bridges
-    plain         standalone containers in cluster networks
-    payload       secrets and configs
-    limits        their maximum sizes
-    stack         revisions of stacks, and saved plans
-    assignment    messages between dispatcher and agent
-    dataplane     what a node must know of networks
-    planeparts    the data plane split into parts for sending
-    segments      overlays with a bridge for each subnet
-    planechanges  differences between two data planes
+    grants             which of those a node allows
+    schedule           cron schedules of jobs
+    autoscale          the autoscaling policy of a service
+    usage              what nodes report of their usage, and sums over nodes
+    cluster            settings, root CA, keys
+    user               accounts of the web console
+    node               a node's spec, description and status
+    features           what older nodes cannot do
+    service            a spec and its state
+    task               one attempt to run one container
+    reason             why the leader made a change
+    history            the stored events of the history
+    network            a network's spec and allocation
+    devices            names of swarmd's interfaces and bridges
+    standalone         standalone containers in cluster networks
+    payload            secrets and configs
+    limits             their maximum sizes
+    stack              revisions of stacks, and saved plans
+    assignment         messages between dispatcher and agent
+    dataplane          what a node must know of networks
+    dataplane_delta    the data plane split into parts for sending
+    segments           overlays with a bridge for each subnet
+    dataplane_diff     differences between two data planes
 """

@@ -3,13 +3,13 @@
 A series has no timestamps.  It ends at the moment of the request, so the nodes' clocks need not agree.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import zip_longest
 from typing import Annotated
 
 import msgspec
 
-from swarmd.model.ids import ServiceID
+from swarmd.model.ids import NodeID, ServiceID
 
 #: The time that one point of a series covers.
 STEP_S = 60
@@ -66,3 +66,7 @@ def _added(one: Sequence[float], other: Sequence[float]) -> Sequence[float]:
     if not other:
         return one
     return [a + b for a, b in zip_longest(reversed(one), reversed(other), fillvalue=0.0)][::-1]
+
+
+#: The latest sample of each node.
+Usage = Mapping[NodeID, Current]

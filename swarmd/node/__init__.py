@@ -1,0 +1,10 @@
+"""What runs on every host of a swarm.
+
+node                 puts the agent, gossip, the data plane and the manager together
+settings             what a node is started with
+certificate_renewal  renews its certificate
+gossip_verdicts      verifies repeated reports that a node is dead
+liveness_probe       checks whether another node is alive
+manager_addresses    verifies reports that a manager has another address
+container_inventory  a manager's lists of the other nodes' standalone containers
+"""

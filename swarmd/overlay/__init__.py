@@ -1,20 +1,20 @@
 """Networks between nodes: an engine bridge with one VXLAN port each.
 
-observe   what a node has of its networks (pure)
-entries   forwarding and neighbour entries of a VXLAN port (pure)
-clash     detects subnets that conflict with the host's (pure)
-reach     the host's own subnets, routes and name servers (pure)
-unlisted  detects a half-created network that the engine does not list (pure)
-quirks    differences between engines (pure)
-ends      reattaches containers whose bridge was deleted (pure)
-plan      the changes from the observed to the desired state (pure)
-attach    network settings for a task's container (pure)
-plain     standalone containers (pure)
-tunnel    the WireGuard link for encrypted networks
-peers     changes to that link's peers, which may be behind NAT (pure)
-routing   rules and routes between the segments of an overlay
-carry     observes the node and applies a plan; `leave`
-loop      reconciles the node's networks with the newest data plane
-ways      tracks which nodes are unreachable over the overlay (pure)
-probing   sends the probes
+observed          what a node has of its networks (pure)
+entries           forwarding and neighbour entries of a VXLAN port (pure)
+subnet_conflicts  detects subnets that conflict with the host's (pure)
+host_ranges       the host's own subnets, routes and name servers (pure)
+unlisted          detects a half-created network that the engine does not list (pure)
+quirks            differences between engines (pure)
+veths             reattaches containers whose bridge was deleted (pure)
+plan              the changes from the observed to the desired state (pure)
+attach            network settings for a task's container (pure)
+standalone        standalone containers (pure)
+tunnel            the WireGuard link for encrypted networks
+tunnel_peers      changes to that link's peers, which may be behind NAT (pure)
+routing           rules and routes between the segments of an overlay
+apply             observes the node and applies a plan; `leave`
+loop              reconciles the node's networks with the newest data plane
+reachability      tracks which nodes are unreachable over the overlay (pure)
+prober            sends the probes
 """

@@ -3,18 +3,16 @@
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 
 from swarmd.lib.bell import Bell
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.dataplane_diff import is_same_but_tasks
 from swarmd.model.ids import NodeID
 from swarmd.overlay.reachability import Reachability, addresses_of
+from swarmd.ports.resolver import Probe
 
 log = logging.getLogger(__name__)
-
-#: Whether anything comes back from a node's own address in a cluster network; takes some seconds if not.
-Probe = Callable[[str], Awaitable[bool]]
 
 _BEHIND_NAT = "If one is behind NAT, create the networks with --opt encrypted"
 _BOTH_BEHIND_NAT = (

@@ -1,0 +1,14 @@
+"""Calls between nodes: who this node is, whom it trusts, and its connections.
+
+identity           the node's identity on disk
+sealed_keys        encrypts its keys with the unlock key
+addresses          chooses its listen and advertise addresses
+address_change     follows a change of the host's address
+methods            the names of all calls, and who may make them
+trust              verifies callers and servers
+listener           the node's port and its incoming connections
+pool               outgoing connections, one for each address
+manager_picker     chooses the manager that the agent calls
+dispatcher_client  the agent's calls of the leader
+api_tunnel         carries requests to another node's API
+"""

@@ -5,10 +5,10 @@ crypto   keys and certificates         disk     the node's files
 network  connections between nodes     engine   the local Docker Engine
 kernel   links, routes, rules           memory_files  files kept only in memory
 signers  external CAs                  meters   CPU, memory and disk in use
-prometheus  queries for the autoscaler
+prometheus  queries for the autoscaler   resolver  the sockets of DNS
 
-A `Daemon` is built from ports and a config.  Production passes the real ones (`net`, `engine`,
-`overlay`, ...), the simulator its own; nothing else differs.  Time inside a process is the event
+A `Daemon` is built from a `bundle` of ports and a config.  Production passes the real ones (`net`,
+`linux`, `engine`), the simulator its own; nothing else differs.  Time inside a process is the event
 loop's (`asyncio.sleep`, `asyncio.timeout` are virtual under the simulator); what is compared
 across processes or restarts comes from `Clock`.
 

@@ -5,10 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
-from swarmd.dns.sockets import Listen
-from swarmd.dns.standby import Standby
 from swarmd.lib.tasks import Crashes, supervise
-from swarmd.overlay.prober import Probe
 from swarmd.ports import (
     Clock,
     Crypto,
@@ -22,6 +19,7 @@ from swarmd.ports import (
     Random,
     Signers,
 )
+from swarmd.ports.resolver import Listen, Probe, StandbyResolver
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,7 +41,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     #: whether anything comes back from a node's address in a cluster network
     probe: Probe
     #: answers containers' queries while no daemon does; None where the daemon is no process
-    standby: Standby | None = None
+    standby: StandbyResolver | None = None
     crashes: Crashes = msgspec.field(default_factory=Crashes)
 
     async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:

@@ -45,7 +45,7 @@ class _PeerState:
 
 
 class Guard:
-    """Filters messages between pysyncobj and network.  Set `pysyncobj` and `translator` before use."""
+    """Filters messages between pysyncobj and the network.  Set `syncobj` and `translator` before use."""
 
     syncobj: SyncObjAdapter
     translator: Translator
@@ -77,7 +77,7 @@ class Guard:
         self._sent: dict[RaftID, int] = {}
         #: (term, voter) counted since the last campaign
         self._counted: dict[tuple[int, RaftID], None] = {}
-        #: bytes handed to the connection of a peer and not yet taken by pysyncobj
+        #: bytes handed to the connection of a peer and not yet taken by the kernel
         self.unsent_bytes = unsent_bytes
         #: bulk in `early`, by peer
         self._bulk_bytes: dict[RaftID, int] = {}

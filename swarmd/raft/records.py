@@ -5,7 +5,7 @@
              STATE  u64 term | id voted for, or nothing
              CUT    u64 index: entries from it on are void
 
-`Log` stands in for pysyncobj's journal: pysyncobj changes it at will, in memory; every change is
+`Log` stands in for the journal of pysyncobj, which changes it at will, in memory; every change is
 also a record in a buffer.  `take` hands the buffer over as one `Batch` to whoever does the I/O.
 Nothing that depends on a record may be promised before its batch is durable.
 """
@@ -96,7 +96,7 @@ def parse_records(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 class Log:
-    """Entries, term and vote, as pysyncobj's pysyncobj changes them, and the records of what changed."""
+    """Entries, term and vote, as pysyncobj changes them, and the records of what changed."""
 
     def __init__(self) -> None:
         #: (command, index, term); indexes are consecutive
@@ -114,7 +114,7 @@ class Log:
 
     @property
     def first_index(self) -> int:
-        """Index of the first entry held.  The log is never empty once a pysyncobj runs on it."""
+        """Index of the first entry held.  The log is never empty once pysyncobj runs on it."""
         return self.entries[0][1]
 
     @property

@@ -5,7 +5,7 @@ methods are replaced (`pinned.py` lists them and refuses any other text of the p
 is driven by hand.  Decisions are not made here but in `SyncObjHooks` (implemented by `core.Core`).
 
 pysyncobj looks `monotonicTime` and `random` up in its module at each call.  Both are replaced once,
-by the moment of pysyncobj that is being driven: `enter` before every call that may read them.  So
+by the moment of the adapter that is being driven: `enter` before every call that may read them.  So
 several members in one process each have their own clock, and time stands still during a call.
 
 Traps: `SyncObj.__init__` evaluates every attribute of the instance, properties too; it keeps nodes
@@ -64,7 +64,7 @@ _OUTCOMES = {
 
 
 class _Moment:
-    """Time and chance of pysyncobj that is driven now."""
+    """Time and chance of the adapter that is driven now."""
 
     def __init__(self) -> None:
         self.now: Seconds = 0.0
@@ -123,7 +123,7 @@ class SyncObjHooks(Protocol):
 
 
 class SnapshotPort(Protocol):
-    """What pysyncobj calls of its snapshots, under pysyncobj's names; `transfers.Transfers`."""
+    """What pysyncobj calls of its snapshots, under its own names; `transfers.Transfers`."""
 
     def getTransmissionData(self, node: Node) -> tuple[object, bool, bool] | None:
         """The next (piece, is first, is last) for a peer; None if it has to wait."""

@@ -122,7 +122,7 @@ class Translator:
         self._deliver = callback
 
     def setOnNodeConnectedCallback(self, callback: object) -> None:
-        """Do nothing: connections are reported to pysyncobj directly."""
+        """Do nothing: connections are reported to the adapter directly."""
 
     setOnNodeDisconnectedCallback = setOnNodeConnectedCallback
     setOnReadonlyNodeConnectedCallback = setOnNodeConnectedCallback

@@ -9,9 +9,9 @@ from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Seque
 
 from msgspec.structs import replace
 
-from swarmd.dns.sockets import Answer, Listening
 from swarmd.ingress.marks import MARK, MARK_MASK
 from swarmd.ports import MAIN_TABLE, Entry, Link, PortUser, Route, RoutingRule, Vxlan
+from swarmd.ports.resolver import Answer, Listening
 
 #: A command of nft → the kinds of objects that it removes.
 _REMOVED = {

@@ -1,8 +1,8 @@
 """What nodes and services really use: CPU, memory, disk space and connections.
 
-    reports     what a node tells a manager, and sums over nodes (pure)
-    recorder    turns one node's counters into rates, and keeps a day of them (core)
+    recorder   turns one node's counters into rates, and keeps a day of them (pure)
+    collector  samples this node, and collects from the others for a manager
 
 Each node keeps its own figures in memory.  They never enter the Raft log; a manager collects them
-when a client asks (`usage.collector`).
+when a client asks.  `model.usage` has their types.
 """

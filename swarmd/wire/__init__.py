@@ -2,28 +2,28 @@
 
 `swarm`, `node`, `service`, `task`, `network` and `payload` each convert one kind of object.
 
-    codec        shared decoding and encoding
-    times        Docker's timestamps
-    errors       status codes and messages
-    filters      list filters
-    events logs  Docker's stream formats
-    ipam         validates subnets as the engine does
-    templates    expands templates in specs
-    packed       typed msgpack, between nodes
-    backup       the encrypted backup file
+    codec               shared decoding and encoding
+    times               Docker's timestamps
+    errors              status codes and messages
+    filters             list filters
+    events              logs  Docker's stream formats
+    ipam                validates subnets as the engine does
+    templates           expands templates in specs
+    packed              typed msgpack, between nodes
+    backup              the encrypted backup file
 
 Requests to the engine:
 
-    container       creates a task's container
-    container_body  the structs of that request
+    container           creates a task's container
+    container_body      the structs of that request
     container_networks  its networks and name servers
-    container_options  devices, privileges, shared networks and volumes
-    task_networks   the container's endpoints and name servers
-    security        privileges as security options
-    payload_files   secrets and configs as files of a container
-    volumes         compares a requested volume with the existing one
-    mounts          options that older engines do not support
-    bridge          creates the bridge of an overlay network
-    node_local      creates a node-local network
-    plain           connects a standalone container to a network
+    container_options   devices, privileges, shared networks and volumes
+    task_networks       the container's endpoints and name servers
+    security            privileges as security options
+    payload_files       secrets and configs as files of a container
+    volumes             compares a requested volume with the existing one
+    mounts              options that older engines do not support
+    bridge              creates the bridge of an overlay network
+    node_local          creates a node-local network
+    standalone          connects a standalone container to a network
 """

@@ -25,83 +25,71 @@ WORLD = {
     "time",
     "uuid",
 }
-#: Packages that are the edge as a whole.
-EDGES = ("swarmd.cli", "swarmd.daemon", "swarmd.sim", "swarmd.net")
 
+#: Package → its modules that import one of them.
 IO = {
-    "swarmd.agent.executor",
-    "swarmd.agent.logs",
-    "swarmd.agent.loop",
-    "swarmd.agent.node_local",
-    "swarmd.agent.observe",
-    "swarmd.agent.pulls",
-    "swarmd.agent.session",
-    "swarmd.agent.waiting",
-    "swarmd.api.proxy.remote_containers",
-    "swarmd.api.extensions.whatif",
-    "swarmd.api.proxy.hijack",
-    "swarmd.api.extensions.history",
-    "swarmd.api.socket_activation",
-    "swarmd.api.leader",
-    "swarmd.api.extensions.leadership",
-    "swarmd.api.listen",
-    "swarmd.api.listing",
-    "swarmd.api.proxy.events",
-    "swarmd.api.extensions.plan",
-    "swarmd.api.extensions.rebalance",
-    "swarmd.api.extensions.saved_plans",
-    "swarmd.api.server",
-    "swarmd.api.audit",
-    "swarmd.api.proxy.upstream",
-    "swarmd.console.access",
-    "swarmd.console.assets",
-    "swarmd.console.client",
-    "swarmd.console.feed",
-    "swarmd.console.main",
-    "swarmd.console.server",
-    "swarmd.console.stacks",
-    "swarmd.console.terminal",
-    "swarmd.dispatcher.control.loop",
-    "swarmd.dispatcher.feed.digest_loop",
-    "swarmd.dispatcher.logs",
-    "swarmd.dispatcher.server",
-    "swarmd.dns.forward",
-    "swarmd.dns.probe",
-    "swarmd.dns.server",
-    "swarmd.dns.sockets",
-    "swarmd.dns.standby",
-    "swarmd.doctor.echo",
-    "swarmd.doctor.limits",
-    "swarmd.doctor.collect",
-    "swarmd.engine.calls",
-    "swarmd.engine.content",
-    "swarmd.gossip.loop",
-    "swarmd.ingress.loop",
-    "swarmd.ingress.ipv6_relay.main",
-    "swarmd.ingress.ipv6_relay.connections",
-    "swarmd.ingress.virtual_ips.loop",
-    "swarmd.lib.bell",
-    "swarmd.lib.tasks",
-    "swarmd.overlay.loop",
-    "swarmd.overlay.prober",
-    "swarmd.overlay.routing",
-    "swarmd.overlay.tunnel",
-    "swarmd.raft.links",
-    "swarmd.raft.member",
-    "swarmd.raft.snapshotter",
-    "swarmd.raft.waiting",
-    "swarmd.store.store",
+    "agent": "executor logs loop node_local observe pulls session waiting",
+    "api": "audit leader listen listing server socket_activation",
+    "api.extensions": "history leadership plan rebalance whatif",
+    "api.proxy": "events hijack remote_containers upstream",
+    "autoscale": "loop",
+    "cli": "client files main registry wait",
+    "cli.commands": (
+        "background backup completion console_run docker_cli doctor front importing stats user"
+    ),
+    "cli.commands.service": "create flags",
+    "cli.commands.stack": "deploy files manage revision wait",
+    "cli.commands.swarm": "ca flags",
+    "cli.plan": "backup_client client",
+    "console": "access assets client feed main server stacks terminal",
+    "daemon": "daemon main metrics_server node_runner preflight systemd",
+    "daemon.lifecycle": "backup init join leave recover restore transfer_leadership",
+    "dataplane": "loop nameservers standalone stream withdrawal_delivery withdrawals",
+    "dispatcher": "logs server",
+    "dispatcher.control": "loop",
+    "dispatcher.feed": "digest_loop",
+    "dns": "forward probe server sockets standby",
+    "doctor": "checks collect echo limits",
+    "engine": "calls content",
+    "gossip": "loop",
+    "images": "copies fetch pre_pull sources",
+    "ingress": "loop",
+    "ingress.ipv6_relay": "connections main",
+    "ingress.virtual_ips": "loop",
+    "lib": "bell tasks",
+    "linux": (
+        "background clock conntrack core_dumps disk kernel listings memory_files meters mounts "
+        "netlink nft_batch nft_sockets nftables port_users rtnetlink thread"
+    ),
+    "manager": (
+        "announce_leader atomic_deployments autolock ca_server gossip_keys leader_loops manager "
+        "raft_membership role_watcher secret_keys stack_cleanup"
+    ),
+    "net": "caller contexts datagrams https serve streams tls",
+    "node": (
+        "certificate_renewal container_inventory gossip_verdicts liveness_probe manager_addresses "
+        "node"
+    ),
+    "overlay": "loop prober routing tunnel",
+    "peers": "api_tunnel dispatcher_client listener pool",
+    "ports": "bundle",
+    "raft": "links member snapshotter waiting",
+    "sim": (
+        "application chance client council disk engine engine_state faults fleet host jobs kernel "
+        "loop many members memory_files net operators payloads probes releases rivals run sitting "
+        "workload world writers"
+    ),
+    "store": "store",
+    "usage": "collector",
 }
 
 
 def test_the_index_of_io_is_complete_and_has_no_line_too_many() -> None:
     found = {
-        name_of(file)
-        for file in files()
-        if {name.split(".")[0] for name in imports(file)} & WORLD
-        and not name_of(file).startswith(EDGES)
+        name_of(file) for file in files() if {name.split(".")[0] for name in imports(file)} & WORLD
     }
-    assert sorted(found ^ IO) == []
+    listed = {f"swarmd.{package}.{name}" for package in IO for name in IO[package].split()}
+    assert sorted(found ^ listed) == []
 
 
 #: Sets that the simulator never iterates.  Its own tasks hash alike in every run.

@@ -1,12 +1,14 @@
 """Limits that keep every part readable (docs/architecture.md); ruff checks functions and classes."""
 
 import ast
+from collections import Counter
 from pathlib import Path
 from statistics import median
 
 from tests.house.tree import files, name_of, others, parsed
 
 FILE_LINES = 500
+FOLDER_MODULES = 50
 MEDIAN_FILE_LINES = 200
 MEDIAN_FUNCTION_LINES = 12
 
@@ -34,3 +36,8 @@ def test_functions_are_short_at_the_median() -> None:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.end_lineno
     ]
     assert median(lengths) <= MEDIAN_FUNCTION_LINES
+
+
+def test_no_folder_has_more_modules_than_a_screen_lists() -> None:
+    counts = Counter(str(file.parent) for file in files())
+    assert {folder: count for folder, count in counts.items() if count > FOLDER_MODULES} == {}

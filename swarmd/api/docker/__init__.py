@@ -1,0 +1,11 @@
+"""Docker's endpoints for the objects of a swarm.  `api.writes` decides what they change.
+
+swarm              init, join, unlock and leave, which the local node answers
+swarm_settings     settings, join tokens, the unlock key, the root certificate
+external_ca        checks external CAs before a change of settings
+nodes services     list, inspect and change them
+payloads           secrets and configs
+networks           the cluster's part of `/networks`
+network_members    the members that `network inspect` shows
+tasks logs events  read only
+"""

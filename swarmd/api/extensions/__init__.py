@@ -1,0 +1,18 @@
+"""The endpoints that Docker lacks (docs/api.md).
+
+explain        why a service does not run
+whatif plan    predict the effect of changes, and of requests
+offline        the same predictions from a backup
+history        past events and past states
+stacks         revisions of stacks, and their rollback
+saved_plans    saves plans, and applies each in one write
+job_runs       runs a job with other arguments
+rebalance      spreads running tasks evenly, on request
+usage metrics  what nodes and services use, as JSON and for Prometheus
+state_index    tells pollers whether anything has changed
+users          accounts of the web console
+doctor         diagnoses hosts, also outside a swarm
+vacate         stops this node's tasks before its engine or host stops
+leadership     transfers leadership
+backup         exports and restores the swarm's state
+"""

@@ -1,0 +1,15 @@
+"""Requests that reach an engine.
+
+    passthrough hijack  proxy requests and raw streams
+    remote_containers   routes requests to containers on other nodes
+    container_lookup    decides which container a name or id means
+    secret_guard        keeps secrets out of `docker cp`
+
+*Merged* handlers combine the cluster's data with the engine's, which they get through `upstream`:
+
+    system info        ping, version, info, new volumes
+    containers events  those of the engine and of the cluster
+    networks           both kinds, using the pure `network_views` and `documents`
+    network_names      replaces bridge names with the names of cluster networks
+    network_connect    standalone containers that join networks
+"""

@@ -1,0 +1,12 @@
+"""Decides the writes of clients against the cluster's state.  All modules are pure.
+
+swarm node service network  the writes of one kind of object
+payload                     those of secrets and configs
+payload_refs                checks a spec's references to them
+subnet_checks               checks the subnets of a new network
+rollback                    returns a whole stack to one of its revisions
+atomic                      ends an atomic deployment, or takes it back
+cleanup                     deletes old plans, revisions and retired networks
+transaction                 combines several writes into one log entry
+levels                      refuses what older managers cannot read
+"""

@@ -1,0 +1,15 @@
+"""A module or folder for each command of `swarmd`; `cli.main` has their table.
+
+service/ stack/ swarm/           the large groups
+node network config secret user  the other groups
+network_members                  `network connect` and `disconnect`
+payloads                         what `secret` and `config` have in common
+explain history whatif stats     why, who, what if, and how much
+rebalance doctor importing       the commands of these names
+backup recover                   backup and restore, and recovery from a lost majority
+docker_cli                       commands that the docker CLI carries out on swarmd's socket
+front front_units                make the docker CLI see the swarm without -H
+console console_run              the web console
+completion                       scripts for shells, and what they ask for at the tab key
+daemon background                the daemon, and its helper processes
+"""

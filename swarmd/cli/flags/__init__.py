@@ -1,0 +1,7 @@
+"""Turns the values of flags into values of the API.  All modules are pure.
+
+parse   numbers, sizes, times, pairs and references
+mounts  `--mount`, `--network`, `--secret` and `--config`
+ports   `--publish`
+ipam    the addresses of a new network
+"""

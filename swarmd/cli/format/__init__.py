@@ -1,0 +1,10 @@
+"""What the command line prints, in the docker CLI's forms.
+
+tables                   tables, natural order, ages and sizes
+listing rows template    lists, with `--format` and `-q`
+tasks                    the list that all `ps` commands share
+objects                  what all `inspect` commands share
+go_types go_values       what their templates see: the API's JSON as Go's types
+pretty pretty_templates  `inspect --pretty`
+progress                 a service's progress lines and verdict
+"""

@@ -1,8 +1,8 @@
 """The leader's decisions: passes over a view, run by one loop.
 
 loop             waits, plans, commits (the only I/O)
-control          the sequence of passes
-agenda           which services are due, and when
+passes           the sequence of passes
+work_queue       which services are due, and when
 dependents       which services wait for which
 draft            a fork on which passes see each other's changes
 step             what a pass returns

@@ -6,12 +6,12 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
-from swarmd.autoscale.demand import Usage
 from swarmd.dispatcher.control.passes import Plan, control
 from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.errors import SwarmError
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.spec import SECOND
+from swarmd.model.usage import Usage
 from swarmd.ports import Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change

@@ -18,7 +18,6 @@ from typing import assert_never
 
 import msgspec
 
-from swarmd.autoscale.demand import Usage
 from swarmd.dispatcher.control.allocate import (
     allocate_networks,
     allocate_node,
@@ -46,6 +45,7 @@ from swarmd.model.ids import NetworkID, NodeID, ServiceID
 from swarmd.model.service import Service
 from swarmd.model.spec import ModeKind
 from swarmd.model.task import TaskState
+from swarmd.model.usage import Usage
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 from swarmd.store.view import Contact, View

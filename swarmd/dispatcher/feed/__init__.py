@@ -1,0 +1,7 @@
+"""The leader's side of the data plane: from the committed state to each node's stream.
+
+build        builds the parts of a data plane from the state (pure)
+planes       tracks their changes, and which of them concern each node (pure)
+digests      computes the expected digest of each node's data plane (pure)
+digest_loop  sends these digests
+"""

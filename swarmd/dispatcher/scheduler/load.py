@@ -2,10 +2,10 @@
 
 import math
 
-from swarmd.autoscale.demand import Usage
 from swarmd.dispatcher.scheduler.filters import Candidate
 from swarmd.model.ids import ServiceID
 from swarmd.model.spec import Reservations
+from swarmd.model.usage import Usage
 
 #: A task that is not measured yet counts as at least this, so that one idle node does not get all.
 _LEAST_CORES, _LEAST_MEMORY = 0.1, 128 << 20

@@ -18,7 +18,6 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from swarmd.autoscale.demand import Usage
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.scheduler.filters import (
     Candidate,
@@ -47,6 +46,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import LEAST_LOAD, PREFER, STRATEGY
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.task import Choice, Task, TaskState, TaskStatus
+from swarmd.model.usage import Usage
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutTask, level_of
 from swarmd.store.tables import Tables

@@ -16,7 +16,6 @@ import pytest
 
 from swarmd.dns.forward import Forward, forward
 from swarmd.dns.server import Resolver
-from swarmd.dns.sockets import Listening
 from swarmd.model.dataplane import (
     NO_TASK,
     Backend,
@@ -27,6 +26,7 @@ from swarmd.model.dataplane import (
     ServiceNetwork,
 )
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.ports.resolver import Listening
 from tests.beside import beside
 
 NODE, TASK, NETWORK = NodeID("node1"), TaskID("task1"), NetworkID("net1")

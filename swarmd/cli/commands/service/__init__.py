@@ -1,0 +1,10 @@
+"""The commands of `swarmd service`.
+
+manage  ls, ps, inspect, scale and rm
+create  create, update and rollback
+flags   the flags of create and update
+spec    turns those of create into a spec (pure)
+update  applies those of update to a spec (pure)
+logs    logs, also of a stack
+run     run and runs, for jobs
+"""
