@@ -153,7 +153,7 @@ class Daemon:
             return Standing(state="locked", error=IS_LOCKED, node_address=locked.host)
         if node is None:
             return Standing(state="inactive")
-        identity, manager = node.identity, node.role_watcher.manager
+        identity, manager = node.identity, node.manager
         is_manager = self._runner.is_manager
         state = "active" if is_manager or self._runner.is_ready else "pending"
         error = self._runner.error or _refusal(node)
@@ -188,10 +188,10 @@ class Daemon:
             raise LockedError(IS_LOCKED)
         if self.node is None:
             raise NotManagerError(NOT_IN_SWARM)
-        if self.node.role_watcher.manager is None:
+        if self.node.manager is None:
             is_worker = self.node.identity.role is Role.WORKER
             raise NotManagerError(IS_WORKER if is_worker else IS_STARTING)
-        return self.node.role_watcher.manager
+        return self.node.manager
 
     def _collector(self) -> Collector:
         self.require_manager()
@@ -244,11 +244,11 @@ class Daemon:
         elif _refusal(node):
             # Other nodes refuse this one, so every probe would blame the network.
             examined = await node.checker.examine(())
-        elif node.role_watcher.manager is None:
+        elif node.manager is None:
             examined = await node.checker.examine_worker()
         elif is_local:
             examined = await node.checker.examine(())
-        elif node.role_watcher.manager.raft.hears_leader:
+        elif node.manager.raft.hears_leader:
             return await node.checker.examine_all(self.view())
         else:
             return await node.checker.examine_leaderless(self.view(), settings.facts.hostname)
@@ -420,8 +420,8 @@ class Daemon:
 
     def announce_commit(self) -> None:
         """See `Leadership`."""
-        if self.node is not None and self.node.role_watcher.manager is not None:
-            self.node.role_watcher.manager.raft.announce_commit()
+        if self.node is not None and self.node.manager is not None:
+            self.node.manager.raft.announce_commit()
 
     async def wait_applied(self, index: Version) -> None:
         """See `Leadership`."""

@@ -46,7 +46,7 @@ class _Exporter:
             return
         if sample := node.sampler.recorder.sample:
             yield from metrics.of_sample(sample, node.planes.service_names)
-        if manager := node.role_watcher.manager:
+        if manager := node.manager:
             raft = manager.raft
             yield from metrics.of_manager(raft.status(), hears_leader=raft.hears_leader)
             if manager.is_leader():

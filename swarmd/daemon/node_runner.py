@@ -138,7 +138,7 @@ class NodeRunner:
     @property
     def is_manager(self) -> bool:
         """The node is a manager that knows the cluster."""
-        manager = self.node.role_watcher.manager if self.node else None
+        manager = self.node.manager if self.node else None
         return manager is not None and manager.store.glance().cluster is not None
 
     def check_running(self) -> None:

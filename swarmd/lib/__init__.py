@@ -6,7 +6,7 @@ bell         wakes one waiting loop, or all waiting tasks
 settled      lets callers wait until a loop has applied their change
 decoding     the exceptions that malformed input raises
 reading      reads a body that arrives in chunks
-redacted     hides secret fields in a record's repr
+redact       hides secret fields in a record's repr
 printable    makes untrusted text safe to print
 clients      what limits count as one client
 http_log     keeps malformed requests out of the log

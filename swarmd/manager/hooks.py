@@ -48,7 +48,6 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     offer_on: OfferOn
     #: replaces a key that was on the disk unsealed
     renew_certificate: Callable[[], None]
-    on_store: Callable[[Store], None]
     on_change: Callable[[], None]
 
 

@@ -5,7 +5,7 @@ Each term of leadership gets a new `LeaderLoops`, which ends with the term.
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 
 import msgspec
 
@@ -119,7 +119,7 @@ class Manager:
         #: the calls that only managers answer
         self.handlers = self._handlers()
 
-    # ---- life
+    # ---- running
 
     async def run(self) -> None:
         """Run the manager until cancelled.  Fatal errors of the Raft member propagate."""
@@ -289,36 +289,45 @@ class Manager:
             methods.POLL_MAILBOX: mailboxes.poll,
             methods.WAKE: self._wake,
             methods.NEEDED_IMAGES: self._needed_images,
-            methods.COPY_IMAGE: lambda p, b: send_image(
-                self._ports.engine, self.store.view(), self._planned, p, b
-            ),
+            methods.COPY_IMAGE: self._copy_image,
             methods.FIND_IMAGE: self._find_image,
             methods.PRE_PULL_NODES: self._pre_pull_nodes,
-            methods.HEARTBEAT: lambda p, b: self._dispatcher().heartbeat(p, b),
-            methods.GOODBYE: lambda p, b: self._dispatcher().goodbye(p, b),
-            methods.DESCRIBE: lambda p, b: self._dispatcher().describe(p, b),
-            methods.PAYLOAD: lambda p, b: self._dispatcher().payload(p, b),
-            methods.REPORT: lambda p, b: self._dispatcher().report(p, b),
-            methods.ATTACH: lambda p, b: self._dispatcher().attach(p, b),
-            methods.CONTAINERS: lambda p, b: self._dispatcher().containers(p, b),
-            methods.PUBLISH_LOGS: lambda p, b: self._dispatcher().publish_logs(p, b),
-            methods.SESSION: self._stream(lambda d, p, b: d.session(self._as_others_see(p), b)),
-            methods.ASSIGNMENTS: self._stream(lambda d, p, b: d.assignments(p, b)),
-            methods.DATA_PLANE: self._stream(lambda d, p, b: d.data_plane(p, b)),
-            methods.LOG_SUBSCRIPTIONS: self._stream(lambda d, p, b: d.log_subscriptions(p, b)),
+            methods.HEARTBEAT: self._call(Dispatcher.heartbeat),
+            methods.GOODBYE: self._call(Dispatcher.goodbye),
+            methods.DESCRIBE: self._call(Dispatcher.describe),
+            methods.PAYLOAD: self._call(Dispatcher.payload),
+            methods.REPORT: self._call(Dispatcher.report),
+            methods.ATTACH: self._call(Dispatcher.attach),
+            methods.CONTAINERS: self._call(Dispatcher.containers),
+            methods.PUBLISH_LOGS: self._call(Dispatcher.publish_logs),
+            methods.SESSION: self._stream(self._session),
+            methods.ASSIGNMENTS: self._stream(Dispatcher.assignments),
+            methods.DATA_PLANE: self._stream(Dispatcher.data_plane),
+            methods.LOG_SUBSCRIPTIONS: self._stream(Dispatcher.log_subscriptions),
         }
 
-    def _as_others_see(self, peer: Peer) -> Peer:
+    def _session(
+        self, dispatcher: Dispatcher, peer: Peer, payload: bytes
+    ) -> AsyncGenerator[bytes, None]:
         """This manager's own agent comes by a way of its own where others need a public address."""
         own = self._identity
-        if peer.node_id != own.node_id or own.is_address_own:
-            return peer
-        return msgspec.structs.replace(peer, host=own.host)
+        if peer.node_id == own.node_id and not own.is_address_own:
+            peer = msgspec.structs.replace(peer, host=own.host)
+        return dispatcher.session(peer, payload)
 
-    def _dispatcher(self) -> Dispatcher:
+    def _loops(self) -> LeaderLoops:
+        """Those of the present term.  Raises NoLeaderError if this manager does not lead."""
         if self.leading is None:
             raise NoLeaderError
-        return self.leading.dispatcher
+        return self.leading
+
+    def _call(self, answer: Callable[[Dispatcher, Peer, bytes], Awaitable[bytes]]) -> Handler:
+        """A call that the present term's dispatcher answers."""
+
+        def handler(peer: Peer, payload: bytes) -> Awaitable[bytes]:
+            return answer(self._loops().dispatcher, peer, payload)
+
+        return handler
 
     def _stream(
         self, start: Callable[[Dispatcher, Peer, bytes], AsyncGenerator[bytes, None]]
@@ -326,10 +335,7 @@ class Manager:
         """A stream of the present leader's; it ends with the term."""
 
         async def handler(peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
-            leading = self.leading
-            if leading is None:
-                raise NoLeaderError
-            items = start(leading.dispatcher, peer, payload)
+            items = start(self._loops().dispatcher, peer, payload)
             try:
                 async for item in items:
                     yield item
@@ -346,15 +352,16 @@ class Manager:
         return pack(Directory(leader=leader, managers=managers_of(self.store.view())))
 
     async def _wake(self, _peer: Peer, payload: bytes) -> bytes:
-        if self.leading is None:
-            raise NoLeaderError
-        await self.leading.autoscaling.wake(payload.decode("ascii", "replace"))
+        await self._loops().autoscaling.wake(payload.decode("ascii", "replace"))
         return b""
 
     async def _needed_images(self, _peer: Peer, payload: bytes) -> bytes:
         if self.leading is None:
             raise NoLeaderError
         return answer_needed(self.store.view(), payload)
+
+    def _copy_image(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+        return send_image(self._ports.engine, self.store.view(), self._planned, peer, payload)
 
     async def _find_image(self, peer: Peer, payload: bytes) -> bytes:
         view, search = self.store.view(), unpack(payload, Search)
@@ -363,9 +370,7 @@ class Manager:
         return pack(source) if source else b""
 
     async def _pre_pull_nodes(self, _peer: Peer, payload: bytes) -> bytes:
-        if self.leading is None:
-            raise NoLeaderError
-        return pack(self.leading.pre_pulls.planned(unpack(payload, Search).version))
+        return pack(self._loops().pre_pulls.planned(unpack(payload, Search).version))
 
     async def _planned(self, key: SpecKey) -> Sequence[str]:
         if self.leading is not None:

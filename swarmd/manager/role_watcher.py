@@ -51,12 +51,14 @@ class RoleWatcher:
     ) -> None:
         self._identity, self._keep = identity, keep
         self._ports, self._links, self._hooks, self._config = ports, links, hooks, config
-        self.manager: Manager | None = None
         #: set when the identity changed
         self.changed = asyncio.Event()
 
-    async def run(self) -> None:
-        """Follow the node's role until cancelled.  Raises fatal Raft errors and disk OSErrors."""
+    async def run(self, on_manager: Callable[[Manager | None], None]) -> None:
+        """Follow the node's role until cancelled, and tell of each manager's start and end.
+
+        Raises fatal Raft errors and disk OSErrors.
+        """
         if self._identity().role is Role.WORKER:
             await self._retire()  # demoted, and then the process ended
         while True:
@@ -69,9 +71,7 @@ class RoleWatcher:
                 on_begun=self._begun,
             )
             manager = Manager(identity, self._ports, self._links, hooks, self._config)
-            self.manager = manager
-            self._hooks.on_store(manager.store)
-            self._hooks.on_change()
+            on_manager(manager)
             try:
                 async with asyncio.TaskGroup() as group:
                     tasks = [
@@ -83,8 +83,7 @@ class RoleWatcher:
                     for task in tasks:
                         task.cancel()
             finally:
-                self.manager = None
-                self._hooks.on_change()
+                on_manager(None)
             await self._retire()
 
     async def _retire(self) -> None:

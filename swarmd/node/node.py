@@ -22,8 +22,8 @@ from swarmd.gossip.messages import GossipMember, Status
 from swarmd.images.copies import Copies
 from swarmd.images.fetch import Images
 from swarmd.images.prune import Pruner
-from swarmd.lib.bell import Bell
 from swarmd.manager.hooks import NodeHooks, RoleWatcherHooks
+from swarmd.manager.manager import Manager
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement, following
 from swarmd.manager.role_watcher import RoleWatcher
 from swarmd.model.assignment import ManagerAddress, SessionMessage
@@ -37,6 +37,7 @@ from swarmd.net.serve import Handler, serve
 from swarmd.node.certificate_renewal import CertificateRenewal
 from swarmd.node.container_inventory import InventoryCache, InventorySource
 from swarmd.node.gossip_verdicts import Liveness
+from swarmd.node.identity_writer import IdentityWriter
 from swarmd.node.liveness_probe import LivenessProbe
 from swarmd.node.manager_addresses import Relocations
 from swarmd.node.settings import NodeSettings
@@ -47,9 +48,8 @@ from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
 from swarmd.peers.listener import PeerListener
 from swarmd.peers.manager_picker import ManagerPicker
 from swarmd.peers.pool import ConnectionPool
-from swarmd.peers.sealed_keys import save
 from swarmd.peers.trust import Trust
-from swarmd.ports import Address, Connection, Peer, Seconds
+from swarmd.ports import Address, Connection, Credentials, Peer, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.store.view import View
@@ -62,8 +62,6 @@ log = logging.getLogger(__name__)
 LOOK_S: Seconds = 1.0
 #: How long an interface may be down before the node moves to another interface's address.
 STAYS_S: Seconds = 10.0
-#: Retry interval after the identity could not be written.
-SAVE_AGAIN_S: Seconds = 1.0
 
 
 class Node:
@@ -73,66 +71,58 @@ class Node:
         self, identity: Identity, ports: Ports, settings: NodeSettings, hooks: NodeHooks
     ) -> None:
         self.identity = placed(identity, ports.network)
-        #: as it lies on the disk
-        self._written = identity
+        #: while the node has that role
+        self.manager: Manager | None = None
+        #: the leader's newest message; None before the first session
+        self.session: SessionMessage | None = None
         self._ports, self._settings, self._hooks = ports, settings, hooks
-        self.trust = Trust(lambda: self.identity, self._records, ports.clock, ports.crypto)
-        self.links = ConnectionPool(
-            ports.network, lambda: self.identity.credentials, self.trust.judge_manager
-        )
-        self.manager_picker = ManagerPicker(
-            self.links, lambda: self.identity, lambda: self.role_watcher.manager, self._learn
-        )
-        self.renewal = CertificateRenewal(
-            lambda: self.identity,
-            self.keep,
-            ports,
-            self.links,
-            lambda: self.manager_picker.leader,
-            lambda: self.role_watcher.manager,
-        )
-        self.role_watcher: RoleWatcher = RoleWatcher(
-            lambda: self.identity,
-            self.keep_for_good,
-            ports,
-            self.links,
-            RoleWatcherHooks(
-                witness=LivenessProbe(ports.network, lambda: self.identity, self._dead),
-                believes=self.trust.believes_member,
-                announce=self._announce,
-                usage=lambda view: self.collector.current(view),  # noqa: PLW0108 - made below
-                pull_on=lambda node, pull: self.images.pull_on(node, pull),  # noqa: PLW0108
-                offer_on=lambda node, offer: self.images.offer_on(node, offer),  # noqa: PLW0108
-                renew_certificate=self.renewal.renew_now,
-                on_store=hooks.api.on_store,
-                on_change=hooks.on_change,
-            ),
-            settings.raft,
-        )
+        own, credentials = self._own, self._credentials
+        self._writer = IdentityWriter(identity, own, ports, self._describe_anew)
+
+        # Each part is made after those that it calls.  What it reports goes to a method of the node.
+        self.trust = Trust(own, self._records, ports.clock, ports.crypto)
+        self.links = ConnectionPool(ports.network, credentials, self.trust.judge_manager)
         #: to every node, not to managers alone
-        self.peers = ConnectionPool(
-            ports.network, lambda: self.identity.credentials, self.trust.judge_node
+        self.peers = ConnectionPool(ports.network, credentials, self.trust.judge_node)
+        self._listener = PeerListener(ports, credentials, self._serve, self.trust.is_over)
+        self.manager_picker = ManagerPicker(self.links, own, self._manager, self._learn)
+        self.renewal = CertificateRenewal(
+            own, self.keep, ports, self.links, self._leader, self._manager
         )
+        self.gossip = self._new_gossip()
+        self._liveness = Liveness(self._on_liveness, self._answers)
+        self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
+        self.planes = self._new_planes()
+        self.sampler = Sampler(ports, self.planes.connection_counts, self.planes.container_counts)
+        self.collector = Collector(own, self.peers, self.sampler)
+        self._listing = InventorySource(ports.engine)
+        self.inventory = InventoryCache(own, self._records, self.peers)
+        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, self._needed_images)
+        self.images = Images(ports.engine, own, self.links, self.peers, self._pruner, Copies(ports))
+        self.checker = Checker(
+            ports, own, self.peers, self.gossip.alive, self.planes, settings.state_dir
+        )
+        self.agent = self._new_agent()
+        self._role_watcher = self._new_role_watcher()
+
+    def _new_planes(self) -> DataPlanes:
         delivery = Delivery(
             managers=self.links,
             peers=self.peers,
-            leader=lambda: self.manager_picker.leader,
-            member=lambda node_id: self.gossip.member(node_id),  # noqa: PLW0108 - made below
+            leader=self._leader,
+            member=self.gossip.member,
             address_of=self._address_of,
         )
-        self.planes = DataPlanes(
-            ports, self.links, identity.node_id, settings.upstreams, delivery, self._host_changed
+        node_id, settings = self.identity.node_id, self._settings
+        planes = DataPlanes(
+            self._ports, self.links, node_id, settings.upstreams, delivery, self._describe_anew
         )
-        self.planes.tunnel.port = settings.facts.tunnel_port
-        self.sampler = Sampler(ports, self.planes.connection_counts, self.planes.container_counts)
-        self.collector = Collector(lambda: self.identity, self.peers, self.sampler)
-        self._listing = InventorySource(ports.engine)
-        self.inventory = InventoryCache(lambda: self.identity, self._records, self.peers)
-        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, self._needed_images)
-        self.images: Images = Images(
-            ports.engine, lambda: self.identity, self.links, self.peers, self._pruner, Copies(ports)
-        )
-        self.agent = Agent(
+        planes.tunnel.port = settings.facts.tunnel_port
+        return planes
+
+    def _new_agent(self) -> Agent:
+        ports, identity, settings = self._ports, self.identity, self._settings
+        return Agent(
             AgentPorts(
                 engine=ports.engine,
                 clock=ports.clock,
@@ -158,35 +148,44 @@ class Node:
             node_id=identity.node_id,
             cluster_id=identity.cluster_id,
         )
-        self._liveness = Liveness(self._on_liveness, self._answers)
-        self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
-        self.gossip: Gossip = self._new_gossip()
-        self.checker = Checker(
-            ports,
-            lambda: self.identity,
-            self.peers,
-            self.gossip.alive,
-            self.planes,
-            settings.state_dir,
+
+    def _new_role_watcher(self) -> RoleWatcher:
+        hooks = RoleWatcherHooks(
+            witness=LivenessProbe(self._ports.network, self._own, self._dead),
+            believes=self.trust.believes_member,
+            announce=self._announce,
+            usage=self.collector.current,
+            pull_on=self.images.pull_on,
+            offer_on=self.images.offer_on,
+            renew_certificate=self.renewal.renew_now,
+            on_change=self._hooks.on_change,
         )
-        #: the leader's newest message; None before the first session
-        self.session: SessionMessage | None = None
-        #: rung when the disk does not have the present identity
-        self._unsaved = Bell()
-        if self.identity != identity:
-            self._unsaved.ring()
-        self._listener = PeerListener(
-            ports, lambda: self.identity.credentials, self._serve, self.trust.is_over
+        return RoleWatcher(
+            self._own, self.keep_for_good, self._ports, self.links, hooks, self._settings.raft
         )
 
-    # ---- life
+    # ---- what changes while the node runs, for its parts
+
+    def _own(self) -> Identity:
+        return self.identity
+
+    def _credentials(self) -> Credentials:
+        return self.identity.credentials
+
+    def _manager(self) -> Manager | None:
+        return self.manager
+
+    def _leader(self) -> str:
+        return self.manager_picker.leader
+
+    # ---- running
 
     async def run(self) -> None:
         """Run until cancelled.  Raises OSError if binding the port fails, or Raft's errors."""
         await self._listener.listen(Address(self.identity.listen_address))
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self.role_watcher.run())
+                group.create_task(self._role_watcher.run(self._on_manager))
                 for name, run in (
                     ("links", self.links.run),
                     ("peers", self.peers.run),
@@ -196,7 +195,7 @@ class Node:
                     ("agent", self.agent.run),
                     ("certificate", self.renewal.run),
                     ("connections", self._listener.run),
-                    ("identity", self._save),
+                    ("identity", self._writer.run),
                     ("address", self._stay_found),
                     ("data plane", self.planes.run),
                     ("usage", self.sampler.run),
@@ -225,14 +224,20 @@ class Node:
         self.planes.on_standalone()
         self._listing.on_change()
 
-    def _host_changed(self) -> None:
+    def _on_manager(self, manager: Manager | None) -> None:
+        self.manager = manager
+        if manager is not None:
+            self._hooks.api.on_store(manager.store)
+        self._hooks.on_change()
+
+    def _describe_anew(self) -> None:
         self.agent.describe_anew()
 
     def _facts(self) -> NodeFacts:
         """What the daemon knows of its node, as of now: the root that it trusts may change."""
         # Once all nodes tell of certificates of the next root, the others are worth nothing: also to a
         # node that is killed before it has written what it tells.
-        crypto, own = self._ports.crypto, self._written
+        crypto, own = self._ports.crypto, self._writer.written
         issuer = crypto.issuer(own.certificate, own.trusted)
         host, port = split_address(Address(self.identity.advertise_address))
         return msgspec.structs.replace(
@@ -252,8 +257,8 @@ class Node:
         A full disk does not end a session, because the node works from memory.
         """
         before, self.identity = self.identity, identity
-        self.role_watcher.changed.set()
-        self._unsaved.ring()
+        self._role_watcher.changed.set()
+        self._writer.write_soon()
         if identity.certificate != before.certificate:
             self.links.forget()
             self.peers.forget()
@@ -266,27 +271,7 @@ class Node:
     async def keep_for_good(self, identity: Identity) -> None:
         """Like `keep`, but wait until the identity is on disk.  Raises OSError."""
         self.keep(identity)
-        await self._write(identity)
-
-    async def _write(self, identity: Identity) -> None:
-        """Raises OSError."""
-        await save(identity, self._ports)
-        before, self._written = self._written, identity
-        if (before.certificate, before.trusted) != (identity.certificate, identity.trusted):
-            self.agent.describe_anew()
-
-    async def _save(self) -> None:
-        while True:
-            await self._unsaved.wait()
-            try:
-                await self._write(self.identity)
-            except OSError as error:
-                log.error(  # noqa: TRY400  no trace needed
-                    "could not write this node's identity to its disk, trying again",
-                    extra={"reason": str(error)},
-                )
-                self._unsaved.ring()
-                await asyncio.sleep(SAVE_AGAIN_S)
+        await self._writer.write(identity)
 
     # ---- the port
 
@@ -326,17 +311,17 @@ class Node:
         self._listener.hang_up()
         self.links.drop_all()
         self.peers.drop_all()
-        if self.role_watcher.manager is not None:
-            self.role_watcher.manager.raft.hang_up()
+        if self.manager is not None:
+            self.manager.raft.hang_up()
 
     async def _serve(self, connection: Connection) -> None:
         purpose = await connection.receive()
         if purpose == methods.RPC:
             await serve(connection, self._handler, self.trust.permit)
-        elif purpose == methods.RAFT and self.role_watcher.manager is not None:
+        elif purpose == methods.RAFT and self.manager is not None:
             self.trust.permit(methods.STEP, connection.peer)
             claimed = (await connection.receive()).decode("ascii", "replace")
-            await self.role_watcher.manager.attach(connection, claimed)
+            await self.manager.attach(connection, claimed)
         elif purpose == methods.API:
             await api_tunnel.admit(connection, self._settings.api_socket, self.trust.permit)
 
@@ -354,8 +339,7 @@ class Node:
         }
         if method in own:
             return own[method]
-        manager = self.role_watcher.manager
-        return None if manager is None else manager.handlers.get(method)
+        return None if self.manager is None else self.manager.handlers.get(method)
 
     async def _needed_images(self, names: bytes) -> bytes:
         leader, timeout_s = self.manager_picker.leader, self._settings.agent.manager_call_s
@@ -386,7 +370,7 @@ class Node:
     async def _on_announcement(self, peer: Peer, payload: bytes) -> bytes:
         """LeaderAnnouncement → AnnouncementReply."""
         announcement, before = unpack(payload, LeaderAnnouncement), self.identity
-        manager = self.role_watcher.manager
+        manager = self.manager
         if announcement.begun_at > before.begun_at:
             self._follow(announcement)
             # Whoever leads this node now is a manager of that former epoch.
@@ -417,8 +401,7 @@ class Node:
         return node is not None and await self.peers.answers(self._address_of(node), node_id)
 
     def _records(self) -> View | None:
-        manager = self.role_watcher.manager
-        return None if manager is None else manager.store.glance()
+        return None if self.manager is None else self.manager.store.glance()
 
     # ---- the agent's session
 
@@ -490,7 +473,7 @@ class Node:
         self._relocations.hear(member)
         self.planes.on_left(node_id, has_left=has_left)
         self._liveness.hear(node_id, is_alive=member.is_live)
-        manager = self.role_watcher.manager
+        manager = self.manager
         if not member.is_live and manager is not None and manager.leading is not None:
             manager.leading.dispatcher.suspect(node_id, has_left=has_left)
 

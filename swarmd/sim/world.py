@@ -66,7 +66,7 @@ class Machine:
     def manager(self) -> Manager | None:
         """The daemon's manager; None if it is not a manager now."""
         node = self.daemon.node if self.daemon else None
-        return node.role_watcher.manager if node else None
+        return node.manager if node else None
 
     @property
     def node_id(self) -> str:

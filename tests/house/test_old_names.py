@@ -1,6 +1,7 @@
 """What version 0.2.0 offered for import is still there, and swarmd itself uses only the new names."""
 
 from importlib import import_module
+from types import ModuleType
 
 import pytest
 
@@ -26,7 +27,7 @@ def test_an_old_name_leads_to_the_same_object_as_the_new_one() -> None:
         before, after = (import_module(f"swarmd.{one}") for one in (was, now))
         names = {old_name: new_name} if old_name else {n: n for n in vars(before) if n[0] != "_"}
         for one, other in names.items():
-            if hasattr(after, other) or old_name:
+            if old_name or not isinstance(getattr(after, other, before), ModuleType):
                 assert getattr(before, one) is getattr(after, other), old
 
 

@@ -67,8 +67,8 @@ IO = {
     ),
     "net": "caller contexts datagrams https serve streams tls",
     "node": (
-        "certificate_renewal container_inventory gossip_verdicts liveness_probe manager_addresses "
-        "node"
+        "certificate_renewal container_inventory gossip_verdicts identity_writer liveness_probe "
+        "manager_addresses node"
     ),
     "overlay": "loop prober routing tunnel",
     "peers": "api_tunnel dispatcher_client listener pool",

@@ -72,7 +72,7 @@ async def watch(swarm: Swarm, leaders: dict[int, str]) -> None:
     while True:
         for machine in swarm.world.live():
             node = machine.daemon.node if machine.daemon else None
-            manager = node.role_watcher.manager if node else None
+            manager = node.manager if node else None
             term = manager.raft.leading_term() if manager else None
             if term is not None:
                 assert leaders.setdefault(term, machine.name) == machine.name, term

@@ -204,12 +204,12 @@ async def _write_genesis(
 async def _leading(node: Node, runner: NodeRunner) -> Manager:
     def leads() -> bool:
         runner.check_running()
-        manager = node.role_watcher.manager
+        manager = node.manager
         return manager is not None and manager.is_leader()
 
     await runner.until(leads)
-    assert node.role_watcher.manager is not None
-    return node.role_watcher.manager
+    assert node.manager is not None
+    return node.manager
 
 
 async def await_session(runner: NodeRunner) -> None:

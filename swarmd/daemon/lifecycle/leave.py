@@ -67,7 +67,7 @@ async def _goodbye(node: Node, runner: NodeRunner) -> str:
     """Let others lead and know; the address of the leader, empty if none is known."""
     try:
         async with asyncio.timeout(RETIRE_CALL_S):
-            manager = node.role_watcher.manager
+            manager = node.manager
             if manager is not None and manager.is_leader():
                 if len(manager.raft.status().members) < 2:
                     return ""

@@ -66,9 +66,9 @@ async def begin(request: InitRequest, runner: NodeRunner) -> NodeID:
 def _manager_of(node: Node) -> Manager:
     if node.identity.role is Role.WORKER:
         raise NotManagerError(IS_WORKER)
-    if node.role_watcher.manager is None:
+    if node.manager is None:
         raise NotManagerError(IS_STARTING)
-    return node.role_watcher.manager
+    return node.manager
 
 
 async def _check_lost(manager: Manager) -> None:
@@ -129,6 +129,6 @@ def has_begun(runner: NodeRunner) -> bool:
     runner.check_running()
     node = runner.node
     assert node is not None
-    manager = node.role_watcher.manager
+    manager = node.manager
     is_leader = manager is not None and manager.is_leader()
     return is_leader and not node.identity.is_beginning_anew

@@ -68,7 +68,7 @@ async def hand_over_before_the_end(runner: NodeRunner) -> None:
     Waits until the agent has a session with the new leader, which must receive its goodbye.
     """
     node = runner.node
-    manager = node.role_watcher.manager if node is not None else None
+    manager = node.manager if node is not None else None
     if node is None or manager is None or not manager.is_leader():
         return
     if len(manager.raft.status().members) < 2:
@@ -83,7 +83,7 @@ async def hand_over_before_the_end(runner: NodeRunner) -> None:
 
 
 def _manager(runner: NodeRunner) -> Manager:
-    manager = runner.node.role_watcher.manager if runner.node is not None else None
+    manager = runner.node.manager if runner.node is not None else None
     if manager is None or not manager.is_leader():
         raise NoLeaderError
     return manager

@@ -61,7 +61,7 @@ def test_a_changed_snapshot_interval_is_kept_from_the_next_write_on(scene: Scene
         daemon = await scene.up()
         await daemon.init(INIT)
         assert daemon.node is not None
-        manager = daemon.node.role_watcher.manager
+        manager = daemon.node.manager
         assert manager is not None
         settings = RaftSettings(
             snapshot_interval=3, keep_old_snapshots=1, log_entries_for_slow_followers=1

@@ -31,7 +31,7 @@ class Desk:
 
     def __init__(self, daemon: Daemon) -> None:
         assert daemon.node is not None
-        manager = daemon.node.role_watcher.manager
+        manager = daemon.node.manager
         cluster = daemon.view().cluster
         assert manager is not None
         assert cluster is not None

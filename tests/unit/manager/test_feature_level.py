@@ -24,7 +24,7 @@ NEXT = FEATURE_LEVEL + 1
 def manager_of(machine: Machine) -> Manager:
     assert machine.daemon is not None
     assert machine.daemon.node is not None
-    manager = machine.daemon.node.role_watcher.manager
+    manager = machine.daemon.node.manager
     assert manager is not None
     return manager
 

@@ -82,14 +82,14 @@ async def test_a_certificate_that_is_renewed_during_a_handshake_is_not_used_on()
     """A promoted node would go on calling as a worker."""
     certificates, shown = ["worker"], []
 
-    class CertificateRenewal(_Deaf):
+    class Renewing(_Deaf):
         async def connect(self, address: Address, credentials: Credentials) -> Connection:
             shown.append(credentials.certificate)
             certificates.append("manager")
             return await super().connect(address, credentials)
 
     links = ConnectionPool(
-        CertificateRenewal(), lambda: Credentials(certificate=certificates[-1]), lambda *_: None
+        Renewing(), lambda: Credentials(certificate=certificates[-1]), lambda *_: None
     )  # type: ignore[arg-type]  # connects, and no more
     async with beside(links.run()):
         await links.to(THERE)

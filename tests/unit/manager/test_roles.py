@@ -110,7 +110,7 @@ def test_a_worker_that_was_cut_off_while_another_manager_came_to_lead_finds_it(
         assert await world.until(lambda: swarm.node(third).status.state is NodeState.DOWN, WITHIN_S)
         assert first.daemon is not None
         assert first.daemon.node is not None
-        manager = first.daemon.node.role_watcher.manager
+        manager = first.daemon.node.manager
         assert manager is not None
         await manager.raft.transfer()
         assert await world.until(lambda: not first_leads(swarm), WITHIN_S)

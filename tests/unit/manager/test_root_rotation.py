@@ -44,7 +44,7 @@ def test_all_nodes_get_another_root_and_nothing_of_the_former_one_counts(swarm: 
         await swarm.join(swarm.second, Role.MANAGER)
         assert swarm.first.daemon is not None
         assert swarm.first.daemon.node is not None
-        manager = swarm.first.daemon.node.role_watcher.manager
+        manager = swarm.first.daemon.node.manager
         assert manager is not None
         await asyncio.sleep(5)
         old, term = cluster_of(swarm.first), manager.raft.leading_term()

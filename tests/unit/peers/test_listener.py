@@ -169,7 +169,7 @@ def test_live_connections_end_when_their_node_is_removed_or_its_certificate_ends
 
 async def remove(node: Node, node_id: str) -> None:
     """As `node rm` does."""
-    manager = node.role_watcher.manager
+    manager = node.manager
     assert manager is not None
     cluster = manager.store.view().cluster
     assert cluster is not None

@@ -184,7 +184,7 @@ def test_another_nodes_raft_member_is_claimed_in_vain(scene: Scene) -> None:
         daemon = await scene.up()
         await daemon.init(INIT)
         assert daemon.node is not None
-        manager = daemon.node.role_watcher.manager
+        manager = daemon.node.manager
         assert manager is not None
         _, end = pipe(client=Peer(node_id="other", role="manager"), server=Peer())
         with pytest.raises(NotPermittedError, match="node other claims to be raft member"):

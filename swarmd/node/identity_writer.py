@@ -1,0 +1,61 @@
+"""Keeps the node's identity on its disk.  The node works from memory, so a full disk stops nothing."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from swarmd.lib.bell import Bell
+from swarmd.peers.identity import Identity
+from swarmd.peers.sealed_keys import save
+from swarmd.ports import Seconds
+from swarmd.ports.bundle import Ports
+
+log = logging.getLogger(__name__)
+
+#: Retry interval after the identity could not be written.
+SAVE_AGAIN_S: Seconds = 1.0
+
+
+class IdentityWriter:
+    """Writes the newest identity, and knows which one the disk has."""
+
+    def __init__(
+        self,
+        written: Identity,
+        newest: Callable[[], Identity],
+        ports: Ports,
+        on_certificates: Callable[[], None],
+    ) -> None:
+        #: as it lies on the disk
+        self.written = written
+        self._newest, self._ports = newest, ports
+        #: called when the disk has another certificate, or other trusted roots
+        self._on_certificates = on_certificates
+        self._unsaved = Bell()
+        if newest() != written:
+            self.write_soon()
+
+    def write_soon(self) -> None:
+        """Have `run` write the newest identity."""
+        self._unsaved.ring()
+
+    async def write(self, identity: Identity) -> None:
+        """Return when the disk has it.  Raises OSError."""
+        await save(identity, self._ports)
+        before, self.written = self.written, identity
+        if (before.certificate, before.trusted) != (identity.certificate, identity.trusted):
+            self._on_certificates()
+
+    async def run(self) -> None:
+        """Write when asked to, until cancelled, and try again while the disk refuses."""
+        while True:
+            await self._unsaved.wait()
+            try:
+                await self.write(self._newest())
+            except OSError as error:
+                log.error(  # noqa: TRY400  no trace needed
+                    "could not write this node's identity to its disk, trying again",
+                    extra={"reason": str(error)},
+                )
+                self.write_soon()
+                await asyncio.sleep(SAVE_AGAIN_S)
