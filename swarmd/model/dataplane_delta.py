@@ -29,7 +29,7 @@ from swarmd.model.dataplane import (
     PlaneService,
     ServiceNetwork,
 )
-from swarmd.model.dataplane_diff import note_difference
+from swarmd.model.dataplane_diff import Revised
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.ports import Timestamp
 
@@ -159,7 +159,7 @@ class _Sorted(Generic[K, V]):
     def __init__(self) -> None:
         self._keys: list[K] = []
         self._values: list[V] = []
-        self._whole: tuple[V, ...] = ()
+        self._whole: Revised[V] = Revised()
         #: what was removed from `_whole` since
         self._gone: dict[K, V] = {}
         #: not in their places yet: a whole plane comes in any order
@@ -189,8 +189,7 @@ class _Sorted(Generic[K, V]):
             self._keys.insert(place, key)
             self._values.insert(place, self._new[key])
         gone, come = (tuple(one[key] for key in sorted(one)) for one in (self._gone, self._new))
-        last, self._whole, self._gone, self._new = self._whole, tuple(self._values), {}, {}
-        note_difference(last, self._whole, (gone, come))
+        self._whole, self._gone, self._new = self._whole.then(self._values, (gone, come)), {}, {}
         return self._whole
 
 

@@ -1,12 +1,12 @@
 """What differs between two data planes, found without looking at each task.
 
-A plane shares what did not change with the plane before it, so records are compared by identity.
+A plane carries the difference that the leader sent.  A loop that has skipped a plane, or whose plane
+lacks dead backends, compares records by identity: a plane shares what did not change with the last.
 """
 
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import filterfalse
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -22,29 +22,30 @@ Difference = tuple[tuple[T, ...], tuple[T, ...]]
 
 #: So many records are compared at once.
 _STRIDE = 64
-#: (old, new, their difference) of the last changes: each of a node's loops asks about the same.
-_known: deque[tuple[object, object, Difference[Any]]] = deque(maxlen=16)
+
+
+class Revised(tuple[T, ...]):
+    """Records that know how they differ from their predecessor: by what the leader sent."""
+
+    def __init__(self, _records: Iterable[T] = (), /) -> None:
+        #: stand for these records and their predecessor, which a reference would keep alive
+        self.mark, self.follows = object(), object()
+        self.difference: Difference[T] = (), ()
+
+    def then(self, records: Iterable[T], difference: Difference[T]) -> "Revised[T]":
+        """Their successor."""
+        successor = Revised(records)
+        successor.follows, successor.difference = self.mark, difference
+        return successor
 
 
 def differing(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
     """The (removed, added) records.  An equal copy may count as both."""
     if old is new:
         return (), ()
-    for then, now, difference in _known:
-        if then is old and now is new:
-            return difference
-    difference = _compared(old, new)
-    note_difference(old, new, difference)
-    return difference
-
-
-def note_difference(old: tuple[T, ...], new: tuple[T, ...], difference: Difference[T]) -> None:
-    """Spare `differing` the comparison, which reads all records."""
-    # The step before would keep removed records alive.
-    for place in reversed([place for place, (_, now, _) in enumerate(_known) if now is old]):
-        del _known[place]
-    if old and len(new) > _STRIDE:
-        _known.appendleft((old, new, difference))
+    if isinstance(old, Revised) and isinstance(new, Revised) and new.follows is old.mark:
+        return new.difference
+    return _compared(old, new)
 
 
 def _compared(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:

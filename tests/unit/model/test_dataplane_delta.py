@@ -26,6 +26,7 @@ from swarmd.model.dataplane_delta import (
 )
 from swarmd.model.dataplane_diff import differing
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.wire.packed import pack, unpack
 
 N1, N2, T1, T2 = NodeID("n1"), NodeID("n2"), TaskID("t1"), TaskID("t2")
 OLD, NEW = NetworkID("z-old"), NetworkID("a-new")
@@ -182,3 +183,13 @@ def test_the_difference_that_a_mirror_notes_leads_from_one_plane_to_the_next(mes
         assert set(gone) <= set(before)
         assert len(before) - len(gone) + len(come) == len(now)
         before = now
+
+
+def test_a_plane_carries_the_leaders_difference_and_can_be_saved() -> None:
+    mirror = PlaneMirror()
+    planes = [
+        mirror.take(PlaneChange(parts=(NodePart(id=one, node=node(one)),))) for one in (N1, N2)
+    ]
+    assert differing(planes[0].nodes, planes[1].nodes) is planes[1].nodes.difference
+    assert planes[1].nodes.difference == ((), (node(N2),))
+    assert unpack(pack(planes[1]), DataPlane) == planes[1]
