@@ -1,4 +1,4 @@
-"""`python -m tools.reference` writes docs/commands.md from the commands' own help."""
+"""`python -m tools.reference` writes docs/commands.md, and the table in docs/settings.md."""
 
 import inspect
 import re
@@ -9,8 +9,10 @@ import click
 
 from swarmd.cli.command import LazyGroup
 from swarmd.cli.main import root
+from swarmd.model.settings import SETTINGS
 
 PAGE = Path(__file__).parents[1] / "docs" / "commands.md"
+SETTINGS_PAGE = PAGE.with_name("settings.md")
 
 _INTRODUCTION = """\
 <!-- Written by `python -m tools.reference`. To change it, change the command's help. -->
@@ -25,6 +27,18 @@ The exit status is 0 for success, 125 for a wrong flag, 130 after Ctrl-C and 1 f
 def page() -> str:
     """The whole reference, as Markdown."""
     return "\n\n".join([_INTRODUCTION, *_blocks(click.Context(root, info_name="swarmd"))]) + "\n"
+
+
+def settings_page() -> str:
+    """The page of settings, with its one table written from `SETTINGS`."""
+    rows = ["| label | of | flag | means | default | level |", "|---|---|---|---|---|---|"]
+    for one in SETTINGS.values():
+        flag = f"`{one.flag}`" if one.has_flag else ""
+        default = one.default or ("no" if one.type.flag == "switch" else "")
+        text = _escaped(one.help).replace("|", r"\|")
+        cells = (f"`{one.label}`", one.of, flag, text, default, str(one.level or ""))
+        rows.append(f"| {' | '.join(cells)} |")
+    return re.sub(r"(?m)(^\|.*\n)+", lambda _: "\n".join(rows) + "\n", SETTINGS_PAGE.read_text())
 
 
 def _blocks(ctx: click.Context, summary: str = "", aliases: str = "") -> Iterator[str]:
@@ -80,3 +94,4 @@ def _escaped(text: str) -> str:
 
 if __name__ == "__main__":
     PAGE.write_text(page())
+    SETTINGS_PAGE.write_text(settings_page())

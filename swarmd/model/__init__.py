@@ -18,6 +18,7 @@ The other packages share these types.
     sameness           whether two specs are equivalent
     capabilities       Linux capabilities to add and drop
     settings           swarmd's own settings, stored in labels
+    setting_types      the types of their values
     port_addresses     the addresses on which published ports answer, stored in a label
     per_slot           expands the mount option `per=slot`
     dependencies       what a service waits for
@@ -30,6 +31,7 @@ The other packages share these types.
     user               accounts of the web console
     node               a node's spec, description and status
     features           what older nodes cannot do
+    needed_level       the level that a node needs for a spec
     service            a spec and its state
     task               one attempt to run one container
     reason             why the leader made a change

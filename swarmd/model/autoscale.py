@@ -108,14 +108,14 @@ def read_policy(spec: ServiceSpec) -> Policy | None:
             f"autoscaling needs an upper limit: add --max or label {settings.MAX}"
         )
 
-    def read(label: str, parse: Callable[[str], T], default: str = "") -> T:
+    def read(label: str, parse: Callable[[str], T]) -> T:
         try:
-            return parse(labels.get(label) or default)
+            return parse(labels.get(label) or settings.SETTINGS[label].default)
         except (ValueError, InvalidArgumentError) as error:
             raise InvalidArgumentError(f"label {label}: {error}") from error
 
     targets, query = read(settings.AUTOSCALE, lambda text: _metrics(text, spec))
-    minimum, zone = read(settings.MIN, _count, "1"), labels.get(settings.TIME_ZONE, "")
+    minimum, zone = read(settings.MIN, _count), labels.get(settings.TIME_ZONE, "")
     policy = Policy(
         minimum=minimum,
         maximum=read(settings.MAX, _count),
@@ -123,9 +123,9 @@ def read_policy(spec: ServiceSpec) -> Policy | None:
         query=query,
         prometheus_url=read(settings.PROMETHEUS, _url) if query else "",
         timetable=read(settings.TIMETABLE, lambda text: _timetable(text, zone)),
-        up_window=read(settings.SCALE_UP_WINDOW, _window, "0s"),
-        down_window=read(settings.SCALE_DOWN_WINDOW, _window, "5m"),
-        tolerance=read(settings.SCALE_TOLERANCE, _tolerance, "10%"),
+        up_window=read(settings.SCALE_UP_WINDOW, _window),
+        down_window=read(settings.SCALE_DOWN_WINDOW, _window),
+        tolerance=read(settings.SCALE_TOLERANCE, _tolerance),
         wakes=minimum == 0 and _is_balanced(spec),
         is_published=_is_published(spec),
     )

@@ -90,7 +90,7 @@ def options_of(spec: "ServiceSpec") -> ContainerOptions:
     container = spec.task_template.container_spec
     labels = container.labels if container else {}
     options = NO_OPTIONS
-    for label in labels.keys() & _PARSERS.keys():
+    for label in labels.keys() & PARSERS.keys():
         with contextlib.suppress(InvalidArgumentError):
             options = with_label(options, label, labels[label])
     return options
@@ -99,7 +99,7 @@ def options_of(spec: "ServiceSpec") -> ContainerOptions:
 def with_label(options: ContainerOptions, label: str, text: str) -> ContainerOptions:
     """The options with one more label.  Raises InvalidArgumentError with the expected form."""
     field = label.removeprefix("swarmd.").replace("-", "_")
-    return replace(options, **{field: _PARSERS[label](text)}) if text else options
+    return replace(options, **{field: PARSERS[label](text)}) if text else options
 
 
 def check_options(spec: "ServiceSpec") -> None:
@@ -107,7 +107,7 @@ def check_options(spec: "ServiceSpec") -> None:
     container = spec.task_template.container_spec
     if container is None:
         return
-    for label in _PARSERS:
+    for label in PARSERS:
         if label in spec.labels:
             raise InvalidArgumentError(
                 f"{label} is a container label: set it with --container-label, or under a "
@@ -178,7 +178,7 @@ def _volume_source(text: str) -> VolumeSource:
     return VolumeSource(name, mode == "ro")
 
 
-_PARSERS: Mapping[str, Callable[[str], Any]] = {
+PARSERS: Mapping[str, Callable[[str], Any]] = {
     PRIVILEGED: lambda text: _matching("yes|no", text, "yes or no") == "yes",
     DEVICES: lambda text: tuple(map(_device, _items(text))),
     GPUS: _gpus,

@@ -1,13 +1,7 @@
-"""Feature levels of nodes: a task runs only on nodes that support its whole spec.
+"""Feature levels: what each version of swarmd has added to records and tasks.
 
-A node says its level when it describes itself.
+A node says its level when it describes itself.  Imports nothing, because the command line uses it.
 """
-
-import re
-
-from swarmd.model.container_options import NO_OPTIONS, options_of
-from swarmd.model.port_addresses import host_bindings
-from swarmd.model.spec import ServiceSpec
 
 #: The release of each level, without the patch number.  Levels 3 and 4 first came with level 5.
 RELEASES = {1: "0.1", 2: "0.1", 5: "0.2", 6: "0.2", 7: "0.2", 8: "0.3"}
@@ -55,8 +49,6 @@ HISTORY_LEVEL = 6
 STACKS_LEVEL = 6
 #: Adds sticky and ordered services, and the template function `ordinal`.
 STATEFUL_LEVEL = 6
-
-_ORDINAL = re.compile(r"\{\{[^{}]*(?<![\w.$\"-])ordinal\b")
 #: Adds autoscaling and rebalancing.
 SCALING_LEVEL = 6
 #: Adds runs of a job that overlap, or have their own arguments.
@@ -97,27 +89,3 @@ DEPLOYMENTS_LEVEL = 8
 SHARED_ADDRESSES_LEVEL = 8
 #: Adds the IPAM options of networks.
 IPAM_OPTIONS_LEVEL = 8
-
-
-def feature_level_needed(spec: ServiceSpec) -> int:
-    """The lowest feature level that a node needs to run this spec's tasks."""
-    container = spec.task_template.container_spec
-    has_files = container is not None and bool(container.secrets or container.configs)
-    has_local = any(network.node_local for network in spec.task_template.networks)
-    return max(
-        PAYLOADS_LEVEL if has_files else FIRST_LEVEL,
-        JOBS_LEVEL if spec.mode.kind.is_job else FIRST_LEVEL,
-        NODE_LOCAL_LEVEL if has_local else FIRST_LEVEL,
-        CONTAINER_OPTIONS_LEVEL if options_of(spec) != NO_OPTIONS else FIRST_LEVEL,
-        STATEFUL_LEVEL if _uses_ordinal(spec) else FIRST_LEVEL,
-        PORT_ADDRESSES_LEVEL if host_bindings(spec) else FIRST_LEVEL,
-        ENCRYPTION_LEVEL if spec.is_encrypted else FIRST_LEVEL,
-    )
-
-
-def _uses_ordinal(spec: ServiceSpec) -> bool:
-    container = spec.task_template.container_spec
-    if container is None:
-        return False
-    texts = (container.hostname, *container.env, *(mount.source for mount in container.mounts))
-    return any(map(_ORDINAL.search, texts))

@@ -11,28 +11,7 @@ from swarmd.model.spec import ServiceSpec
 
 _PREFIX = "swarmd."
 _KNOWN = sorted(
-    value.removeprefix(_PREFIX)
-    for module in (settings, container_options)
-    for name, value in vars(module).items()
-    if name.isupper() and isinstance(value, str) and value.startswith(_PREFIX)
-)
-#: Labels that switch a feature on, and that people put under `labels` in a Compose file.
-_OF_THE_SERVICE = (
-    settings.AUTOSCALE,
-    settings.TIMETABLE,
-    settings.SCHEDULE,
-    settings.REBALANCE,
-    settings.STICKY,
-    settings.ORDERED,
-    settings.PRIORITY,
-    settings.PREFER,
-    settings.STRATEGY,
-    settings.TOLERATE,
-    settings.MIN_RUNNING,
-    settings.PUBLISH_ON,
-    settings.TIME_LIMIT,
-    settings.RESTART_MAX_DELAY,
-    settings.ONE_SHOT,
+    label.removeprefix(_PREFIX) for label in (*settings.SETTINGS, *container_options.PARSERS)
 )
 #: Targets beyond these are more likely percentages that lack their sign.
 _MANY_CORES = 20
@@ -51,9 +30,10 @@ def _labels(spec: ServiceSpec) -> Iterator[str]:
             advice = f"did you mean {_PREFIX}{close[0]}?" if close else "see docs/settings.md"
             yield f"label {label} is unknown and has no effect: {advice}"
     container = spec.task_template.container_spec
-    for label in _OF_THE_SERVICE:
-        if container and label in container.labels and label not in spec.labels:
-            yield f"label {label} has no effect on a container: use --label or deploy.labels"
+    # People put them under `labels` in a Compose file.
+    misplaced = set(container.labels if container else ()).difference(spec.labels)
+    if names := ", ".join(label for label in settings.SETTINGS if label in misplaced):
+        yield f"these labels have no effect on a container: {names}. Use --label or deploy.labels"
     if settings.rebalance_moves(spec.labels) and not spec.mode.replicated:
         yield f"label {settings.REBALANCE} affects only replicated services: remove it"
     if settings.time_limit(spec.labels) and not spec.mode.kind.is_job:

@@ -233,5 +233,3 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
             raise InvalidArgumentError(
                 f"label {name} needs a schedule: remove it, or add label {SCHEDULE}"
             )
-    if (wish := labels.get(CONCURRENCY, "")) not in ("", "forbid", "replace", "allow"):
-        raise InvalidArgumentError(f"label {CONCURRENCY}={wish}: write forbid, replace or allow")

@@ -1,97 +1,291 @@
 """Settings beyond Docker's: `swarmd.*` labels of services, nodes and the swarm.
 
-A label is the one place that every client keeps.  A change of it restarts no task.
+A label is the one place that every client keeps.  A change of it restarts no task.  Each setting is
+one row here, from which come its parsing, its check, its flag and its line in docs/settings.md.
 """
 
-import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.golang import duration_text, nanoseconds
+from swarmd.model import features
+from swarmd.model.setting_types import (
+    COMMA_LIST,
+    COUNT,
+    DURATION,
+    GRACE,
+    MANAGER_COUNT,
+    PORT_PAIRS,
+    SEMICOLON_LIST,
+    SHARE,
+    TEXT,
+    YES_NO,
+    Setting,
+    ValueType,
+    number,
+    one_of,
+)
 
-# ---- of a service
-#: An update or rollback fails if no task starts running within this time.
-PROGRESS_DEADLINE = "swarmd.progress-deadline"
-#: How many tasks keep running while others are stopped on purpose: `2`, or `50%`.
-MIN_RUNNING = "swarmd.min-running"
-#: Tasks start only when these services are ready; see `dependencies`.
-DEPENDS_ON = "swarmd.depends-on"
-#: Weighted preferences for nodes: `50: node.labels.disk==ssd; 10: node.role==worker`.
-PREFER = "swarmd.prefer"
-#: `spread`, `binpack` or `least-load`.
-STRATEGY = "swarmd.strategy"
-BINPACK = "binpack"
-LEAST_LOAD = "least-load"
-#: Tasks that fit on no node preempt those of services with a lower number; the default is 0.
-PRIORITY = "swarmd.priority"
-#: The taints that do not keep the service off a node: `gpu,billing`, or `*`.
-TOLERATE = "swarmd.tolerate"
-#: For jobs: the cron schedule, its time zone (`Europe/Berlin`), what happens if a run is due while
-#: the previous one is active, and whether missed runs are made up.
-SCHEDULE = "swarmd.schedule"
-TIME_ZONE = "swarmd.time-zone"
-CONCURRENCY = "swarmd.concurrency"
-CATCH_UP = "swarmd.catch-up"
-#: For jobs: a slot fails for good if its attempts have not completed after this long.
-TIME_LIMIT = "swarmd.time-limit"
-#: The restart delay doubles with each failure in a row, up to this.
-RESTART_MAX_DELAY = "swarmd.restart-max-delay"
-#: `yes` or `no`: whether the tasks of a service that is no job do their work and exit.
-ONE_SHOT = "swarmd.one-shot"
-#: Autoscaling; see `autoscale`.
-AUTOSCALE = "swarmd.autoscale"
-TIMETABLE = "swarmd.timetable"
-MIN = "swarmd.min"
-MAX = "swarmd.max"
-SCALE_UP_WINDOW = "swarmd.scale-up-window"
-SCALE_DOWN_WINDOW = "swarmd.scale-down-window"
-SCALE_TOLERANCE = "swarmd.scale-tolerance"
-PROMETHEUS = "swarmd.prometheus"
-#: How many tasks may move at once to even out the nodes; 0 turns rebalancing off.
-REBALANCE = "swarmd.rebalance"
-#: `yes` or `no`: whether each slot stays on the node where it was first placed.
-STICKY = "swarmd.sticky"
-#: A sticky slot moves, without its data, when its node has been down for this long.
-MOVE_AFTER = "swarmd.move-after"
-#: `yes` or `no`: whether slots start in ascending and stop in descending order, one at a time.
-ORDERED = "swarmd.ordered"
-#: An update waits at most this long for its nodes to pull the image.
-PRE_PULL = "swarmd.pre-pull"
-#: `yes` or `no`: whether a node whose pull fails copies the image from another node.
-SHARE_IMAGE = "swarmd.share-image"
-#: A node whose disk is fuller than this removes the service's unneeded images: `85%`.
-PRUNE_IMAGES = "swarmd.prune-images"
-#: Ports of the virtual address that lead to other ports of the tasks: `80:8080,53:5353/udp`.
-PORT_MAP = "swarmd.port-map"
-#: The addresses of a node on which published ports answer; see `port_addresses`.
-PUBLISH_ON = "swarmd.publish-on"
-#: `yes` or `no`: whether the service has a virtual IPv6 address in dual-stack networks.
-IPV6_VIP = "swarmd.ipv6"
-_LAST_PORT = 65535
+#: By label.
+SETTINGS: dict[str, Setting] = {}
+BINPACK, LEAST_LOAD = "binpack", "least-load"
 _PERCENT = 100
-_SHARE_DIGITS = 9
+
+
+def _row(label: str, kind: ValueType, text: str, **more: Any) -> str:
+    SETTINGS[label] = Setting(label, kind, text, **more)
+    return label
+
+
+# ---- updates and restarts
+PROGRESS_DEADLINE = _row(
+    "swarmd.progress-deadline",
+    DURATION._replace(flag="duration"),
+    "An update fails if no task starts running within this time (ms|s|m|h)",
+)
+MIN_RUNNING = _row(
+    "swarmd.min-running",
+    SHARE,
+    "Minimum tasks kept running during a drain, update or rollback (2, 50%)",
+)
+RESTART_MAX_DELAY = _row(
+    "swarmd.restart-max-delay",
+    DURATION,
+    'Double the delay with each crash in a row, up to this ("5m")',
+    level=features.ATTEMPTS_LEVEL,
+)
+ONE_SHOT = _row("swarmd.one-shot", YES_NO, "Tasks do their work and exit; an update waits for that")
+DEPENDS_ON = _row(
+    "swarmd.depends-on",
+    COMMA_LIST,
+    'Services that tasks wait for ("cache,db:healthy,migrate:completed")',
+)
+
+# ---- placement
+PREFER = _row(
+    "swarmd.prefer",
+    SEMICOLON_LIST,
+    'Weighted node preferences ("50: node.labels.disk==ssd; 10: …")',
+    level=features.PLACEMENT_LEVEL,
+)
+STRATEGY = _row(
+    "swarmd.strategy",
+    one_of("spread", BINPACK, LEAST_LOAD),
+    'How tasks fill nodes ("spread", "binpack", "least-load")',
+    default="spread",
+    level=features.PLACEMENT_LEVEL,
+)
+PRIORITY = _row(
+    "swarmd.priority",
+    number("[0-9]{1,9}", "a whole number from 0 to 999999999"),
+    "Tasks that fit on no node preempt those of a lower priority",
+    default="0",
+    level=features.PLACEMENT_LEVEL,
+)
+TOLERATE = _row(
+    "swarmd.tolerate", COMMA_LIST, 'Node taints that the service tolerates ("gpu,billing", "*")'
+)
+REBALANCE = _row(
+    "swarmd.rebalance",
+    number(
+        "[0-9]{1,4}",
+        "how many tasks may move at once, such as 1, or 0 to turn rebalancing off",
+        "uint",
+    ),
+    "Tasks that may move at once to even out the nodes; 0 turns that off",
+    default="0",
+    level=features.SCALING_LEVEL,
+)
+
+# ---- services with data
+STICKY = _row(
+    "swarmd.sticky",
+    YES_NO,
+    "Keep each slot on the node where it was first placed",
+    level=features.STATEFUL_LEVEL,
+)
+MOVE_AFTER = _row(
+    "swarmd.move-after",
+    DURATION,
+    "Move a sticky slot, without its data, once its node is down this long",
+)
+ORDERED = _row(
+    "swarmd.ordered",
+    YES_NO,
+    "Start slots in ascending order, and scale down in descending order",
+    level=features.STATEFUL_LEVEL,
+)
+
+# ---- jobs; see `schedule`
+SCHEDULE = _row(
+    "swarmd.schedule",
+    TEXT,
+    'When a job runs: cron\'s five fields ("0 3 * * *"), or "@daily"',
+    level=features.SCHEDULES_LEVEL,
+)
+TIME_ZONE = _row(
+    "swarmd.time-zone", TEXT, 'Time zone of the schedule, as "Europe/Berlin"', default="UTC"
+)
+CONCURRENCY = _row(
+    "swarmd.concurrency",
+    one_of("forbid", "replace", "allow"),
+    'What to do if a run is due while another is active ("forbid": skip it, "replace", "allow")',
+    default="forbid",
+)
+CATCH_UP = _row("swarmd.catch-up", YES_NO, "Start a missed run of a scheduled job late")
+TIME_LIMIT = _row(
+    "swarmd.time-limit",
+    DURATION,
+    'Fail a job that has not completed after this long ("30m")',
+    level=features.ATTEMPTS_LEVEL,
+)
+
+# ---- autoscaling; see `autoscale`
+AUTOSCALE = _row(
+    "swarmd.autoscale",
+    COMMA_LIST,
+    'Scale by targets per task ("cpu=60%,memory=200M,connections=50,prometheus=QUERY")',
+    level=features.SCALING_LEVEL,
+)
+TIMETABLE = _row(
+    "swarmd.timetable",
+    SEMICOLON_LIST,
+    'Fewest replicas from each cron time on ("0 8 * * *=10; 0 18 * * *=2")',
+    level=features.SCALING_LEVEL,
+)
+MIN = _row(
+    "swarmd.min",
+    COUNT,
+    "Fewest replicas when autoscaling; with 0 an idle service stops",
+    default="1",
+)
+MAX = _row("swarmd.max", COUNT, "Most replicas when autoscaling")
+SCALE_UP_WINDOW = _row(
+    "swarmd.scale-up-window", TEXT, "Time that load must stay high before scaling up", default="0s"
+)
+SCALE_DOWN_WINDOW = _row(
+    "swarmd.scale-down-window",
+    TEXT,
+    "Time that load must stay low before scaling down",
+    default="5m",
+)
+SCALE_TOLERANCE = _row(
+    "swarmd.scale-tolerance", TEXT, "Deviation from a target that changes nothing", default="10%"
+)
+PROMETHEUS = _row("swarmd.prometheus", TEXT, "URL of the server for --autoscale prometheus=QUERY")
+
+# ---- images
+PRE_PULL = _row(
+    "swarmd.pre-pull",
+    DURATION,
+    'Pull the image before an update starts, for at most this long ("5m")',
+    level=features.IMAGES_LEVEL,
+)
+SHARE_IMAGE = _row(
+    "swarmd.share-image",
+    YES_NO,
+    "Copy the image from another node if a pull fails",
+    level=features.IMAGES_LEVEL,
+)
+PRUNE_IMAGES = _row(
+    "swarmd.prune-images",
+    number("(0?[1-9]|[1-9][0-9])%", "how full the disk may get, from 1% to 99%"),
+    'Remove unneeded images when a disk is fuller than this ("85%")',
+    level=features.IMAGES_LEVEL,
+)
+
+# ---- networks
+PORT_MAP = _row(
+    "swarmd.port-map",
+    PORT_PAIRS,
+    'Map ports of the virtual IP to other ports of the tasks ("80:8080")',
+    level=features.PORT_MAP_LEVEL,
+)
+PUBLISH_ON = _row(
+    "swarmd.publish-on",
+    COMMA_LIST,
+    "Addresses at which published ports answer; --publish writes it",
+    level=features.PORT_ADDRESSES_LEVEL,
+    has_flag=False,
+)
+IPV6_VIP = _row(
+    "swarmd.ipv6",
+    YES_NO,
+    "Add a virtual IPv6 address in dual-stack networks",
+    level=features.IPV6_VIP_LEVEL,
+)
 
 # ---- of the swarm
-#: The number of managers to maintain; without it only the operator changes roles.
-MANAGERS = "swarmd.managers"
-#: Each write waits for more than half of them.
-MOST_MANAGERS = 15
-#: A manager that is unreachable for this long counts as lost.
-MANAGER_GRACE = "swarmd.manager-grace"
-DEFAULT_MANAGER_GRACE = nanoseconds("5m")
-#: A manager must not be replaced because it restarts.
-LEAST_MANAGER_GRACE = nanoseconds("10s")
-
-#: `yes` or `no`: whether overlay networks that are made from now on are encrypted.
-ENCRYPT_DATA = "swarmd.encrypt-data"
+MANAGERS = _row(
+    "swarmd.managers",
+    MANAGER_COUNT,
+    "Number of managers to maintain: workers with the label swarmd.manager=yes replace lost ones (0: off)",
+    of="swarm",
+)
+MANAGER_GRACE = _row(
+    "swarmd.manager-grace",
+    GRACE,
+    "Time after which an unreachable manager counts as lost (s|m|h)",
+    default="5m",
+    of="swarm",
+)
+ENCRYPT_DATA = _row(
+    "swarmd.encrypt-data",
+    YES_NO,
+    "Encrypt traffic between nodes in overlay networks created from now on",
+    of="swarm",
+)
 
 # ---- of a node
-#: `yes` or `no`: whether it may become a manager by itself, and get the key that signs the swarm's certificates.
-STANDBY = "swarmd.manager"
-#: The node gets new tasks only of services that tolerate all of these: `gpu,billing`.
-TAINTS = "swarmd.taints"
+STANDBY = _row(
+    "swarmd.manager",
+    YES_NO,
+    "The node may be promoted automatically, and then gets the key of the swarm's CA",
+    of="node",
+    has_flag=False,
+)
+TAINTS = _row(
+    "swarmd.taints",
+    COMMA_LIST,
+    'The node gets new tasks only of services that tolerate all of these ("gpu,billing")',
+    of="node",
+    has_flag=False,
+)
 #: The prefix of a `home_label`.
 _HOME = "swarmd.home."
+
+
+def value(labels: Mapping[str, str], label: str) -> Any:
+    """A setting's value, or its default; None without either.
+
+    An invalid value counts as absent: it was written before the label had a meaning.
+    """
+    setting = SETTINGS[label]
+    if text := labels.get(label):
+        try:
+            return setting.type.parse(label, text)
+        except InvalidArgumentError:
+            pass
+    return setting.type.parse(label, setting.default) if setting.default else None
+
+
+def check_settings(labels: Mapping[str, str], of: str = "service") -> None:
+    """Raise InvalidArgumentError if a setting of a service, a node or the swarm is invalid."""
+    for setting in _given(labels, of):
+        setting.type.parse(setting.label, labels[setting.label])
+    if of == "service" and move_after(labels) and not is_sticky(labels):
+        raise InvalidArgumentError(f"label {MOVE_AFTER} needs {STICKY}=yes: add it, or omit both")
+
+
+def turned_on(labels: Mapping[str, str]) -> Iterator[Setting]:
+    """The settings in a service's labels that are neither off nor at their default."""
+    for setting in _given(labels, "service"):
+        if (found := value(labels, setting.label)) and found != value({}, setting.label):
+            yield setting
+
+
+def _given(labels: Mapping[str, str], of: str) -> Iterator[Setting]:
+    return (one for one in SETTINGS.values() if one.of == of and labels.get(one.label))
 
 
 def untolerated(node_labels: Mapping[str, str], service_labels: Mapping[str, str]) -> list[str]:
@@ -130,15 +324,15 @@ def home_service(label: str) -> str:
 
 def move_after(labels: Mapping[str, str]) -> int | None:
     """Nanoseconds that a sticky slot waits for a node that is down; None: for ever."""
-    return _valid_duration(labels, MOVE_AFTER)
+    return value(labels, MOVE_AFTER) or None
 
 
 def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
     """How many of `replicas` must keep running; None if the label is absent or invalid."""
-    try:
-        count = _share(labels, MIN_RUNNING, replicas)
-    except InvalidArgumentError:
-        return None  # written before the label had a meaning
+    if (share := value(labels, MIN_RUNNING)) is None:
+        return None
+    wanted, is_percentage = share
+    count: int = -(-wanted * replicas // _PERCENT) if is_percentage else min(wanted, replicas)
     # A sticky task has to stop before its replacement starts.
     return min(count, replicas - 1) if count and is_sticky(labels) else count
 
@@ -158,34 +352,32 @@ def autoscaled_hint(name: str) -> str:
 
 def rebalance_moves(labels: Mapping[str, str]) -> int:
     """How many tasks may move at once; 0 if the label is absent or invalid."""
-    text = labels.get(REBALANCE)
-    return int(text) if text and re.fullmatch("[0-9]{1,4}", text) else 0
+    return value(labels, REBALANCE) or 0
 
 
 def priority(labels: Mapping[str, str]) -> int:
     """The service's priority; 0 if the label is absent or invalid."""
-    text = labels.get(PRIORITY)
-    return int(text) if text and re.fullmatch("[0-9]{1,9}", text) else 0
+    return value(labels, PRIORITY) or 0
 
 
 def progress_deadline(labels: Mapping[str, str]) -> int | None:
     """An update's progress deadline in nanoseconds; None: it may wait for ever, as in Docker."""
-    return _valid_duration(labels, PROGRESS_DEADLINE)
+    return value(labels, PROGRESS_DEADLINE) or None
 
 
 def time_limit(labels: Mapping[str, str]) -> int:
     """Nanoseconds that a slot of a job may take; 0 if the label is absent or invalid."""
-    return _valid_duration(labels, TIME_LIMIT) or 0
+    return value(labels, TIME_LIMIT) or 0
 
 
 def restart_max_delay(labels: Mapping[str, str]) -> int:
     """Nanoseconds up to which the restart delay grows; 0 if the label is absent or invalid."""
-    return _valid_duration(labels, RESTART_MAX_DELAY) or 0
+    return value(labels, RESTART_MAX_DELAY) or 0
 
 
 def pre_pull_timeout(labels: Mapping[str, str]) -> int:
     """Nanoseconds that an update may wait for its image; 0 if the label is absent or invalid."""
-    return _valid_duration(labels, PRE_PULL) or 0
+    return value(labels, PRE_PULL) or 0
 
 
 def shares_image(labels: Mapping[str, str]) -> bool:
@@ -195,8 +387,7 @@ def shares_image(labels: Mapping[str, str]) -> bool:
 
 def prune_threshold(labels: Mapping[str, str]) -> int:
     """The percentage of the disk above which images are pruned; 0 for never."""
-    text = labels.get(PRUNE_IMAGES, "")
-    return int(text[:-1]) if re.fullmatch("[0-9]{1,2}%", text) else 0
+    return value(labels, PRUNE_IMAGES) or 0
 
 
 def has_ipv6_vip(labels: Mapping[str, str]) -> bool:
@@ -209,104 +400,17 @@ def has_ipv6_vip(labels: Mapping[str, str]) -> bool:
 
 def port_map(labels: Mapping[str, str]) -> tuple[tuple[str, int, int], ...]:
     """(protocol, port, target port) of each mapping; none if the label is absent or invalid."""
-    found: dict[tuple[str, int], int] = {}
-    for entry in labels.get(PORT_MAP, "").replace(",", " ").split():
-        match = re.fullmatch("([1-9][0-9]{0,4}):([1-9][0-9]{0,4})(?:/(tcp|udp))?", entry)
-        if match is None:
-            return ()
-        protocol, port, target = match[3] or "tcp", int(match[1]), int(match[2])
-        if max(port, target) > _LAST_PORT or found.setdefault((protocol, port), target) != target:
-            return ()
-    return tuple((*key, target) for key, target in found.items())
-
-
-def check_settings(labels: Mapping[str, str]) -> None:
-    """Raise InvalidArgumentError if a setting in a service's labels is invalid."""
-    _duration(labels, PROGRESS_DEADLINE)
-    _share(labels, MIN_RUNNING, 1)
-    _check_choice(labels, CATCH_UP)
-    _check_choice(labels, STICKY)
-    _check_choice(labels, ORDERED)
-    _duration(labels, PRE_PULL)
-    _duration(labels, TIME_LIMIT)
-    _duration(labels, RESTART_MAX_DELAY)
-    _check_choice(labels, ONE_SHOT)
-    _check_choice(labels, SHARE_IMAGE)
-    _check_choice(labels, IPV6_VIP)
-    if labels.get(PRUNE_IMAGES) and not prune_threshold(labels):
-        raise InvalidArgumentError(
-            f"label {PRUNE_IMAGES}={labels[PRUNE_IMAGES]}: write how full the disk may get, "
-            "from 1% to 99%"
-        )
-    if labels.get(PORT_MAP) and not port_map(labels):
-        raise InvalidArgumentError(
-            f"label {PORT_MAP}={labels[PORT_MAP]}: write PORT:TARGET once for each port, such as "
-            "80:8080,53:5353/udp"
-        )
-    if _duration(labels, MOVE_AFTER) and not is_sticky(labels):
-        raise InvalidArgumentError(f"label {MOVE_AFTER} needs {STICKY}=yes: add it, or omit both")
-    if labels.get(REBALANCE, "") not in ("", "0") and not rebalance_moves(labels):
-        raise InvalidArgumentError(
-            f"label {REBALANCE}={labels[REBALANCE]}: write how many tasks may move at once, such "
-            "as 1, or 0 to turn rebalancing off"
-        )
-    if labels.get(STRATEGY, "") not in ("", "spread", BINPACK, LEAST_LOAD):
-        raise InvalidArgumentError(
-            f"label {STRATEGY}={labels[STRATEGY]}: write spread, binpack or least-load"
-        )
-    if labels.get(PRIORITY, "") not in ("", "0") and not priority(labels):
-        raise InvalidArgumentError(
-            f"label {PRIORITY}={labels[PRIORITY]}: write a whole number from 0 to 999999999"
-        )
-
-
-def _share(labels: Mapping[str, str], name: str, whole: int) -> int | None:
-    """A count, or a percentage of the whole, rounded up; not more than the whole."""
-    text = labels.get(name, "")
-    if not text:
-        return None
-    number = text.removesuffix("%")
-    if not (number.isascii() and number.isdecimal() and len(number) <= _SHARE_DIGITS):
-        raise InvalidArgumentError(f"label {name}: {text} is neither a count nor a percentage")
-    if number == text:
-        return min(int(number), whole)
-    if int(number) > _PERCENT:
-        raise InvalidArgumentError(f"label {name}: {text} is more than 100%")
-    return -(-int(number) * whole // _PERCENT)
+    return value(labels, PORT_MAP) or ()
 
 
 def wanted_managers(labels: Mapping[str, str]) -> int:
     """The number of managers to maintain; 0 turns automatic promotion off."""
-    try:
-        return _managers(labels)
-    except InvalidArgumentError:
-        return 0  # written before the label had a meaning
+    return value(labels, MANAGERS) or 0
 
 
 def manager_grace(labels: Mapping[str, str]) -> int:
     """How long a manager may be unreachable before it counts as lost, in nanoseconds."""
-    try:
-        return _manager_grace(labels)
-    except InvalidArgumentError:
-        return DEFAULT_MANAGER_GRACE  # likewise
-
-
-def check_swarm_settings(labels: Mapping[str, str]) -> None:
-    """Raise InvalidArgumentError if a setting in the swarm's labels is invalid."""
-    _managers(labels)
-    _manager_grace(labels)
-    _check_choice(labels, ENCRYPT_DATA)
-
-
-def check_node_settings(labels: Mapping[str, str]) -> None:
-    """Raise InvalidArgumentError if a setting in a node's labels is invalid."""
-    _check_choice(labels, STANDBY)
-
-
-def _check_choice(labels: Mapping[str, str], name: str) -> None:
-    text = labels.get(name, "")
-    if text not in ("", "yes", "no"):
-        raise InvalidArgumentError(f"label {name}={text}: write yes or no")
+    return int(value(labels, MANAGER_GRACE))
 
 
 def encrypts_data(labels: Mapping[str, str]) -> bool:
@@ -314,43 +418,14 @@ def encrypts_data(labels: Mapping[str, str]) -> bool:
     return labels.get(ENCRYPT_DATA) == "yes"
 
 
-def _managers(labels: Mapping[str, str]) -> int:
-    text = labels.get(MANAGERS, "") or "0"
-    if not re.fullmatch("[0-9]{1,4}", text) or int(text) > MOST_MANAGERS:
-        raise InvalidArgumentError(
-            f"{text[:20]} managers cannot be kept: 3 or 5 fit most swarms, the maximum is "
-            f"{MOST_MANAGERS}, and 0 turns automatic replacement off"
-        )
-    return int(text)
+def check_swarm_settings(labels: Mapping[str, str]) -> None:
+    """`check_settings` for the swarm's labels."""
+    check_settings(labels, "swarm")
 
 
-def _manager_grace(labels: Mapping[str, str]) -> int:
-    grace = _duration(labels, MANAGER_GRACE)
-    if grace is not None and grace < LEAST_MANAGER_GRACE:
-        raise InvalidArgumentError(
-            f"a manager that restarts would be replaced after {labels[MANAGER_GRACE]}: give it "
-            f"{duration_text(LEAST_MANAGER_GRACE)} at least"
-        )
-    return grace or DEFAULT_MANAGER_GRACE
+def check_node_settings(labels: Mapping[str, str]) -> None:
+    """`check_settings` for a node's labels."""
+    check_settings(labels, "node")
 
 
-def _valid_duration(labels: Mapping[str, str], name: str) -> int | None:
-    try:
-        return _duration(labels, name)
-    except InvalidArgumentError:
-        return None  # written before the label had a meaning
-
-
-def _duration(labels: Mapping[str, str], name: str) -> int | None:
-    text = labels.get(name, "")
-    if not text:
-        return None
-    try:
-        found = nanoseconds(text)
-    except ValueError as error:
-        raise InvalidArgumentError(f"label {name}: {error}") from error
-    if found <= 0:
-        raise InvalidArgumentError(
-            f"label {name}: {text} is not a positive duration; omit the label instead"
-        )
-    return found
+DEFAULT_MANAGER_GRACE = manager_grace({})

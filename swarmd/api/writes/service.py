@@ -31,22 +31,16 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.model.autoscale import policy_of, read_policy
-from swarmd.model.constraints import parse, parse_preferences
+from swarmd.model.constraints import parse
 from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.features import (
-    ATTEMPTS_LEVEL,
     CONTAINER_OPTIONS_LEVEL,
-    IMAGES_LEVEL,
-    IPV6_VIP_LEVEL,
     JOBS_LEVEL,
     NAMED_UNITS_LEVEL,
     PAYLOADS_LEVEL,
     PLACEMENT_LEVEL,
-    PORT_MAP_LEVEL,
     RUNS_LEVEL,
     SCALING_LEVEL,
-    SCHEDULES_LEVEL,
-    STATEFUL_LEVEL,
     VIP_COUNTS_LEVEL,
 )
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
@@ -58,18 +52,7 @@ from swarmd.model.segments import clear_text_problem
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import (
     PUBLISH_ON,
-    SCHEDULE,
-    STRATEGY,
-    has_ipv6_vip,
-    is_stateful,
-    port_map,
-    pre_pull_timeout,
-    priority,
-    prune_threshold,
-    rebalance_moves,
-    restart_max_delay,
-    shares_image,
-    time_limit,
+    turned_on,
 )
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
@@ -206,8 +189,6 @@ def _good_scaled(view: View, service: Service, spec: ServiceSpec) -> list[Change
 
 
 def _check_label_levels(view: View, spec: ServiceSpec) -> None:
-    if spec.labels.get(SCHEDULE):
-        check_level(view, SCHEDULES_LEVEL, "schedules")
     if overlaps_runs(spec.labels):
         check_level(view, RUNS_LEVEL, "overlapping runs")
     if policy := policy_of(spec):
@@ -215,22 +196,12 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
         if policy.needs_vip_counts:
             check_level(view, VIP_COUNTS_LEVEL, "counting connections without a published port")
             read_policy(_resolved(view, spec))  # a node-local network has no virtual address
-    if rebalance_moves(spec.labels):
-        check_level(view, SCALING_LEVEL, "rebalancing")
-    _check_network_levels(view, spec)
-    if pre_pull_timeout(spec.labels) or shares_image(spec.labels) or prune_threshold(spec.labels):
-        check_level(view, IMAGES_LEVEL, "image settings")
-    if time_limit(spec.labels) or restart_max_delay(spec.labels):
-        check_level(view, ATTEMPTS_LEVEL, "time limits and growing restart delays")
-
-
-def _check_network_levels(view: View, spec: ServiceSpec) -> None:
-    if port_map(spec.labels):
-        check_level(view, PORT_MAP_LEVEL, "port maps")
     if spec.labels.get(PUBLISH_ON):
         check_port_addresses(view)
-    if has_ipv6_vip(spec.labels):
-        check_level(view, IPV6_VIP_LEVEL, "virtual IPv6 addresses")
+    service = view.service_named(spec.name)
+    stored = view.spec(service).labels if service else {}  # these may predate their meaning
+    for setting in turned_on(dict(spec.labels.items() - stored.items())):
+        check_level(view, setting.level, f"the label {setting.label}")
 
 
 def _kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:
@@ -330,20 +301,11 @@ def _check_placement_level(view: View, spec: ServiceSpec) -> None:
     for expression in spec.constraints:
         if parse(expression).is_extended:
             check_level(view, PLACEMENT_LEVEL, f"the constraint '{expression}'")
-    service = view.service_named(spec.name)
-    stored = view.spec(service).labels if service else {}  # these may predate their meaning
-    changed = dict(spec.labels.items() - stored.items())
-    if parse_preferences(changed) or changed.get(STRATEGY):
-        check_level(view, PLACEMENT_LEVEL, "weighted preferences and strategies")
-    if priority(spec.labels):
-        check_level(view, PLACEMENT_LEVEL, "priorities")
 
 
 def _check_relations(view: View, spec: ServiceSpec) -> None:
     if options_of(spec) != NO_OPTIONS:
         check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
-    if is_stateful(spec.labels):
-        check_level(view, STATEFUL_LEVEL, "sticky and ordered services")
     if problem := cycle_problem(view, spec):
         raise InvalidArgumentError(problem)
 

@@ -4,4 +4,5 @@ parse   numbers, sizes, times, pairs and references
 mounts  `--mount`, `--network`, `--secret` and `--config`
 ports   `--publish`
 ipam    the addresses of a new network
+settings the flags of the `swarmd.*` settings
 """

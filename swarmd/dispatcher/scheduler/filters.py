@@ -19,9 +19,10 @@ from swarmd.dispatcher.scheduler.topology import Tally
 from swarmd.lib.memo import Memo
 from swarmd.model.constraints import Term, placement_excess, spread_keys, topology_terms
 from swarmd.model.container_options import options_of
-from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL, feature_level_needed
+from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL
 from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
+from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label, priority, untolerated
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec

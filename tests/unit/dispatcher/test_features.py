@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from swarmd.agent.description import NodeFacts, describe
-from swarmd.model.features import FIRST_LEVEL, PAYLOADS_LEVEL, feature_level_needed
+from swarmd.model.features import FIRST_LEVEL, PAYLOADS_LEVEL
+from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ConfigReference, ContainerSpec, SecretReference, ServiceSpec
 from tests.unit.dispatcher.cluster import Cluster, spec

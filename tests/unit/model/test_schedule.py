@@ -7,6 +7,7 @@ import pytest
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.schedule import check_schedule, read_schedule
+from swarmd.model.settings import check_settings
 
 
 def due(expression: str, zone: str, since: str, count: int) -> list[str]:
@@ -79,6 +80,11 @@ def test_words_stand_for_what_many_mean() -> None:
     assert due("@Weekly", "UTC", "2026-12-22 12:00", 1) == ["2026-12-27 00:00 UTC"]
 
 
+def _check(labels: dict[str, str]) -> None:
+    check_settings(labels)
+    check_schedule(labels, is_job=True)
+
+
 @pytest.mark.parametrize(
     ("labels", "words"),
     [
@@ -95,7 +101,7 @@ def test_words_stand_for_what_many_mean() -> None:
 def test_what_means_nothing_is_refused(labels: dict[str, str], words: str) -> None:
     named = {f"swarmd.{name}": value for name, value in labels.items()}
     with pytest.raises(InvalidArgumentError, match=words):
-        check_schedule(named, is_job=True)
+        _check(named)
 
 
 def test_a_service_that_runs_on_has_no_schedule() -> None:

@@ -13,6 +13,7 @@ import click
 
 from swarmd.cli.command import Command, Parsed
 from swarmd.cli.flags import mounts, parse, ports
+from swarmd.cli.flags.settings import setting_options
 
 Kind = tuple[str, Callable[[str], Any]]
 
@@ -43,12 +44,6 @@ _COMMON_SWITCHES = (
     ),
     ("--no-healthcheck", "Disable any container-specified HEALTHCHECK"),
     ("-t --tty", "Allocate a pseudo-TTY"),
-    ("--sticky", "Keep each slot on the node where it was first placed"),
-    ("--share-image", "Copy the image from another node if a pull fails"),
-    ("--ipv6", "Add a virtual IPv6 address in dual-stack networks"),
-    ("--one-shot", "Tasks do their work and exit; an update waits for that"),
-    ("--ordered", "Start slots in ascending order, and scale down in descending order"),
-    ("--catch-up", "Start a missed run of a scheduled job late"),
     ("--read-only", "Mount the container's root filesystem as read only"),
     (
         "--init",
@@ -93,8 +88,6 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
         'Restart when condition is met ("none", "on-failure", "any")',
     ),
     ("--restart-delay", _DURATION, "Delay between restart attempts (ns|us|ms|s|m|h)"),
-    ("--restart-max-delay", _TEXT, 'Double the delay with each crash in a row, up to this ("5m")'),
-    ("--time-limit", _TEXT, 'Fail a job that has not completed after this long ("30m")'),
     ("--restart-max-attempts", _UINT, "Maximum number of restarts before giving up"),
     (
         "--restart-window",
@@ -119,47 +112,6 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ),
     ("--update-max-failure-ratio", _FLOAT, "Failure rate to tolerate during an update"),
     ("--update-order", _TEXT, 'Update order ("start-first", "stop-first")'),
-    (
-        "--progress-deadline",
-        _POSITIVE,
-        "An update fails if no task starts running within this time (ms|s|m|h)",
-    ),
-    (
-        "--move-after",
-        _TEXT,
-        "Move a sticky slot, without its data, once its node is down this long",
-    ),
-    (
-        "--min-running",
-        _TEXT,
-        "Minimum tasks kept running during a drain, update or rollback (2, 50%)",
-    ),
-    (
-        "--strategy",
-        _TEXT,
-        'How tasks fill nodes ("spread", "binpack", "least-load") (default "spread")',
-    ),
-    (
-        "--priority",
-        _TEXT,
-        "Tasks that fit on no node preempt those of a lower priority (default 0)",
-    ),
-    ("--min", _UINT, "Fewest replicas when autoscaling; with 0 an idle service stops (default 1)"),
-    ("--max", _UINT, "Most replicas when autoscaling"),
-    ("--scale-up-window", _TEXT, "Time that load must stay high before scaling up (default 0s)"),
-    ("--scale-down-window", _TEXT, "Time that load must stay low before scaling down (default 5m)"),
-    ("--scale-tolerance", _TEXT, "Deviation from a target that changes nothing (default 10%)"),
-    ("--prometheus", _TEXT, "URL of the server for --autoscale prometheus=QUERY"),
-    ("--pre-pull", _TEXT, 'Pull the image before an update starts, for at most this long ("5m")'),
-    ("--prune-images", _TEXT, 'Remove unneeded images when a disk is fuller than this ("85%")'),
-    ("--rebalance", _UINT, "Tasks that may move at once to even out the nodes (default 0: off)"),
-    ("--schedule", _TEXT, 'When a job runs: cron\'s five fields ("0 3 * * *"), or "@daily"'),
-    ("--time-zone", _TEXT, 'Time zone of the schedule, as "Europe/Berlin" (default "UTC")'),
-    (
-        "--concurrency",
-        _TEXT,
-        'What to do if a run is due while another is active ("forbid": skip it, "replace", "allow")',
-    ),
     (
         "--rollback-parallelism",
         _UINT,
@@ -206,16 +158,6 @@ _COMMON_LISTS: tuple[tuple[str, Kind, str], ...] = (
     ("--cap-add", _LIST, "Add Linux capabilities"),
     ("--cap-drop", _LIST, "Drop Linux capabilities"),
     ("--log-opt", _LIST, "Logging driver options"),
-    ("--depends-on", _LIST, 'Services that tasks wait for ("cache,db:healthy,migrate:completed")'),
-    ("--prefer", _LIST, 'Weighted node preferences ("50: node.labels.disk==ssd; 10: …")'),
-    ("--tolerate", _LIST, 'Node taints that the service tolerates ("gpu,billing", "*")'),
-    (
-        "--autoscale",
-        _LIST,
-        'Scale by targets per task ("cpu=60%,memory=200M,connections=50,prometheus=QUERY")',
-    ),
-    ("--timetable", _LIST, 'Fewest replicas from each cron time on ("0 8 * * *=10; 0 18 * * *=2")'),
-    ("--port-map", _LIST, 'Map ports of the virtual IP to other ports of the tasks ("80:8080")'),
 )
 
 #: In `update`: --NAME-add and --NAME-rm; the kind is that of what is added.
@@ -304,6 +246,8 @@ def _common() -> Iterable[click.Option]:
         yield _value(*row)
     for row in _COMMON_LISTS:
         yield _value(*row, is_list=True)
+    for flag, arguments in setting_options("service"):
+        yield click.Option([flag], **arguments)
 
 
 def _pairs() -> Iterable[click.Option]:

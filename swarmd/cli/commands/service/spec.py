@@ -10,47 +10,14 @@ from itertools import chain
 from typing import Any
 
 from swarmd.cli.flags.parse import key_values, swarm_hosts
+from swarmd.cli.flags.settings import setting_labels
 from swarmd.cli.format.tables import Json
 from swarmd.defaults import RESTART_DELAY, UPDATE_MONITOR, UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.golang import duration_text
 from swarmd.model.capabilities import effective_capabilities
 from swarmd.model.per_slot import expand_per_slot
 from swarmd.model.port_addresses import to_label
-from swarmd.model.settings import (
-    AUTOSCALE,
-    CATCH_UP,
-    CONCURRENCY,
-    DEPENDS_ON,
-    IPV6_VIP,
-    MAX,
-    MIN,
-    MIN_RUNNING,
-    MOVE_AFTER,
-    ONE_SHOT,
-    ORDERED,
-    PORT_MAP,
-    PRE_PULL,
-    PREFER,
-    PRIORITY,
-    PROGRESS_DEADLINE,
-    PROMETHEUS,
-    PRUNE_IMAGES,
-    PUBLISH_ON,
-    REBALANCE,
-    RESTART_MAX_DELAY,
-    SCALE_DOWN_WINDOW,
-    SCALE_TOLERANCE,
-    SCALE_UP_WINDOW,
-    SCHEDULE,
-    SHARE_IMAGE,
-    STICKY,
-    STRATEGY,
-    TIME_LIMIT,
-    TIME_ZONE,
-    TIMETABLE,
-    TOLERATE,
-)
+from swarmd.model.settings import PUBLISH_ON
 
 #: Values by flag, "-" written "_"; None or empty if not given.
 Flags = Mapping[str, Any]
@@ -103,7 +70,7 @@ def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str
     rollback = policy(flags, "rollback_")
     if (update or rollback) and any(job in mode for job in JOB_MODES):
         raise InvalidArgumentError("update and rollback configuration is not supported for jobs")
-    labels = key_values(flags["label"]) | settings(flags)
+    labels = key_values(flags["label"]) | setting_labels("service", flags)
     ports, label = to_label(chain.from_iterable(flags["publish"]), labels.get(PUBLISH_ON, ""))
     spec = {
         **given(Name=flags.get("name")),
@@ -117,63 +84,6 @@ def create_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence[str
         },
     }
     return expand_per_slot(spec)
-
-
-#: Flag → the label that has its value.
-_AS_GIVEN = {
-    "min_running": MIN_RUNNING,
-    "move_after": MOVE_AFTER,
-    "time_limit": TIME_LIMIT,
-    "restart_max_delay": RESTART_MAX_DELAY,
-    "strategy": STRATEGY,
-    "priority": PRIORITY,
-    "min": MIN,
-    "max": MAX,
-    "scale_up_window": SCALE_UP_WINDOW,
-    "scale_down_window": SCALE_DOWN_WINDOW,
-    "scale_tolerance": SCALE_TOLERANCE,
-    "prometheus": PROMETHEUS,
-    "rebalance": REBALANCE,
-    "pre_pull": PRE_PULL,
-    "prune_images": PRUNE_IMAGES,
-    "schedule": SCHEDULE,
-    "time_zone": TIME_ZONE,
-    "concurrency": CONCURRENCY,
-}
-#: Flag that may be repeated → the label that lists its values, and their separator.
-_LISTED = {
-    "depends_on": (DEPENDS_ON, ","),
-    "prefer": (PREFER, ";"),
-    "tolerate": (TOLERATE, ","),
-    "autoscale": (AUTOSCALE, ","),
-    "timetable": (TIMETABLE, ";"),
-    "port_map": (PORT_MAP, ","),
-}
-
-
-def settings(flags: Flags) -> dict[str, str]:
-    """The labels for settings that Docker's API has no field for (`model.settings`)."""
-    deadline, words = flags.get("progress_deadline"), {True: "yes", False: "no", None: None}
-    found = {
-        PROGRESS_DEADLINE: None if deadline is None else duration_text(deadline),
-        CATCH_UP: words[flags.get("catch_up")],
-        STICKY: words[flags.get("sticky")],
-        SHARE_IMAGE: words[flags.get("share_image")],
-        IPV6_VIP: words[flags.get("ipv6")],
-        ORDERED: words[flags.get("ordered")],
-        ONE_SHOT: words[flags.get("one_shot")],
-        **{label: flags.get(flag) for flag, label in _AS_GIVEN.items()},
-        **{label: _joined(flags.get(flag), between) for flag, (label, between) in _LISTED.items()},
-    }
-    return {label: str(value) for label, value in found.items() if value is not None}
-
-
-def _joined(values: Sequence[str] | None, separator: str) -> str | None:
-    """A Prometheus query goes last, because it takes the rest of its label."""
-    if not values:
-        return None
-    ordered = sorted(filter(None, values), key=lambda value: "prometheus=" in value)
-    return separator.join(ordered)
 
 
 def given(**members: object) -> Json:

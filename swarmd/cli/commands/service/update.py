@@ -16,9 +16,9 @@ from swarmd.cli.commands.service.spec import (
     UPDATE_FLAGS,
     Flags,
     asked,
-    settings,
 )
 from swarmd.cli.flags.parse import key_values, swarm_hosts
+from swarmd.cli.flags.settings import setting_labels
 from swarmd.cli.format.tables import Json
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.capabilities import capabilities
@@ -53,7 +53,7 @@ def updated_spec(spec: Json, flags: Flags) -> Json:
     template = new["TaskTemplate"]
     container = template.setdefault("ContainerSpec", {})
     container |= asked(flags, _PLAIN)
-    new["Labels"] = _labels(new.get("Labels"), flags, "label") | settings(flags)
+    new["Labels"] = _labels(new.get("Labels"), flags, "label") | setting_labels("service", flags)
     container["Labels"] = _labels(container.get("Labels"), flags, "container_label")
     for part, changes in (
         (container, _CONTAINER_CHANGES),

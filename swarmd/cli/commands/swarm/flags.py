@@ -6,13 +6,12 @@ from typing import Any
 
 import click
 
-from swarmd.cli.command import Parsed, switch
+from swarmd.cli.command import Parsed
 from swarmd.cli.flags.parse import csv_fields, duration, integer, unsigned
+from swarmd.cli.flags.settings import setting_labels, setting_options
 from swarmd.cli.format.tables import Json
 from swarmd.defaults import NODE_PORT
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.golang import duration_text
-from swarmd.model.settings import ENCRYPT_DATA, MANAGER_GRACE, MANAGERS
 
 AVAILABILITIES = ("active", "pause", "drain")
 
@@ -40,22 +39,7 @@ def swarm_flags(function: Callable[..., Any]) -> Callable[..., Any]:
             type=Parsed("uint", unsigned),
             help="Number of log entries between Raft snapshots (default 10000)",
         ),
-        click.option(
-            "--managers",
-            type=Parsed("uint", unsigned),
-            help="Number of managers to maintain: workers with the label swarmd.manager=yes "
-            "replace lost ones (0: off)",
-        ),
-        click.option(
-            "--manager-grace",
-            type=Parsed("duration", duration),
-            help="Time after which an unreachable manager counts as lost (s|m|h) (default 5m0s)",
-        ),
-        switch(
-            "--encrypt-data",
-            default=None,
-            text="Encrypt traffic between nodes in overlay networks created from now on",
-        ),
+        *(click.option(flag, **arguments) for flag, arguments in setting_options("swarm")),
     ):
         function = option(function)
     return ca_flags(function)
@@ -95,20 +79,9 @@ def merged_spec(spec: Json, flags: Mapping[str, Any]) -> Json:
         value = flags.get(flag)
         if value is not None and value != ():
             new[part] = {**(new.get(part) or {}), member: value}
-    if labels := _labels(flags):
+    if labels := setting_labels("swarm", flags):
         new["Labels"] = {**(new.get("Labels") or {}), **labels}
     return new
-
-
-def _labels(flags: Mapping[str, Any]) -> dict[str, str]:
-    """What Docker has no place for (`model.settings`)."""
-    managers, grace = flags.get("managers"), flags.get("manager_grace")
-    encrypts = flags.get("encrypt_data")
-    return {
-        **({} if managers is None else {MANAGERS: str(managers)}),
-        **({} if grace is None else {MANAGER_GRACE: duration_text(grace)}),
-        **({} if encrypts is None else {ENCRYPT_DATA: "yes" if encrypts else "no"}),
-    }
 
 
 def availability(text: str | None) -> Json:

@@ -117,5 +117,5 @@ async def test_a_vip_setting_is_refused_while_a_manager_would_ignore_it(api: Api
     await api.create(service())
     cluster = replace(api.cluster.view().cluster, feature_level=6)
     await api.cluster.commit(PutCluster(record=cluster))
-    assert "port maps" in (await update(api, 1, {"swarmd.port-map": "80:8080"}))["message"]
-    assert "IPv6" in (await update(api, 1, {"swarmd.ipv6": "yes"}))["message"]
+    assert "port-map" in (await update(api, 1, {"swarmd.port-map": "80:8080"}))["message"]
+    assert "ipv6" in (await update(api, 1, {"swarmd.ipv6": "yes"}))["message"]

@@ -5,7 +5,8 @@ import random
 import pytest
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.features import STATEFUL_LEVEL, feature_level_needed
+from swarmd.model.features import STATEFUL_LEVEL
+from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.settings import MIN_RUNNING, MOVE_AFTER, ORDERED, STICKY, home_label
 from swarmd.model.spec import (

@@ -3,6 +3,8 @@
 import pytest
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.setting_types import Setting
+from swarmd.model.settings import SETTINGS, check_settings, turned_on, value
 from tests.unit.cli.commands.service.test_spec import container, created, updated
 
 VALUES = {
@@ -52,3 +54,11 @@ def test_a_mount_per_slot_numbers_the_volume_and_the_hostname() -> None:
 def test_only_a_named_volume_can_be_per_slot(mount: str) -> None:
     with pytest.raises(InvalidArgumentError, match="mount /data: per takes only the value slot"):
         created(f"--mount target=/data,{mount}")
+
+
+@pytest.mark.parametrize("setting", SETTINGS.values(), ids=SETTINGS)
+def test_a_default_is_valid_and_turns_nothing_on(setting: Setting) -> None:
+    labels = {setting.label: setting.default}
+    check_settings(labels, setting.of)
+    assert value(labels, setting.label) == value({}, setting.label)
+    assert list(turned_on(labels)) == []

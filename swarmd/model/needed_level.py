@@ -1,0 +1,43 @@
+"""The feature level that a node needs for a spec: a task runs only on nodes that support all of it."""
+
+import re
+
+from swarmd.model.container_options import NO_OPTIONS, options_of
+from swarmd.model.features import (
+    CONTAINER_OPTIONS_LEVEL,
+    ENCRYPTION_LEVEL,
+    FIRST_LEVEL,
+    JOBS_LEVEL,
+    NODE_LOCAL_LEVEL,
+    PAYLOADS_LEVEL,
+    PORT_ADDRESSES_LEVEL,
+    STATEFUL_LEVEL,
+)
+from swarmd.model.port_addresses import host_bindings
+from swarmd.model.spec import ServiceSpec
+
+_ORDINAL = re.compile(r"\{\{[^{}]*(?<![\w.$\"-])ordinal\b")
+
+
+def feature_level_needed(spec: ServiceSpec) -> int:
+    """The lowest feature level that a node needs to run this spec's tasks."""
+    container = spec.task_template.container_spec
+    has_files = container is not None and bool(container.secrets or container.configs)
+    has_local = any(network.node_local for network in spec.task_template.networks)
+    return max(
+        PAYLOADS_LEVEL if has_files else FIRST_LEVEL,
+        JOBS_LEVEL if spec.mode.kind.is_job else FIRST_LEVEL,
+        NODE_LOCAL_LEVEL if has_local else FIRST_LEVEL,
+        CONTAINER_OPTIONS_LEVEL if options_of(spec) != NO_OPTIONS else FIRST_LEVEL,
+        STATEFUL_LEVEL if _uses_ordinal(spec) else FIRST_LEVEL,
+        PORT_ADDRESSES_LEVEL if host_bindings(spec) else FIRST_LEVEL,
+        ENCRYPTION_LEVEL if spec.is_encrypted else FIRST_LEVEL,
+    )
+
+
+def _uses_ordinal(spec: ServiceSpec) -> bool:
+    container = spec.task_template.container_spec
+    if container is None:
+        return False
+    texts = (container.hostname, *container.env, *(mount.source for mount in container.mounts))
+    return any(map(_ORDINAL.search, texts))

@@ -1,0 +1,142 @@
+"""What a row in the table of settings is, and the types of their values."""
+
+import re
+from collections.abc import Callable
+from typing import Any, Literal, NamedTuple
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.golang import duration_text, nanoseconds
+
+#: Each write waits for more than half of them.
+MOST_MANAGERS = 15
+#: A manager must not be replaced because it restarts.
+LEAST_MANAGER_GRACE = nanoseconds("10s")
+_LAST_PORT = 65535
+_PERCENT = 100
+_SHARE_DIGITS = 9
+
+
+class ValueType(NamedTuple):
+    """How a setting's text is read, and how its flag takes it."""
+
+    #: (label, text that is not empty) → value.  Raises InvalidArgumentError, which names the remedy.
+    parse: Callable[[str, str], Any]
+    flag: Literal["text", "switch", "uint", "duration", "list"] = "text"
+    #: stands between the values of a repeated flag
+    separator: str = ""
+
+
+class Setting(NamedTuple):
+    """One `swarmd.*` label."""
+
+    label: str
+    type: ValueType
+    #: of its flag, and its line in docs/settings.md
+    help: str
+    #: the text that applies if the label is absent
+    default: str = ""
+    #: the feature level that managers need before it may be turned on; 0 = none
+    level: int = 0
+    of: Literal["service", "node", "swarm"] = "service"
+    has_flag: bool = True
+
+    @property
+    def flag(self) -> str:
+        """`--min-running`, for `swarmd.min-running`."""
+        return "--" + self.label.partition(".")[2]
+
+
+def _refusal(label: str, text: str, advice: str) -> InvalidArgumentError:
+    return InvalidArgumentError(f"label {label}={text}: write {advice}")
+
+
+def one_of(*words: str) -> ValueType:
+    """One of these words."""
+
+    def parse(label: str, text: str) -> str:
+        if text not in words:
+            raise _refusal(label, text, f"{', '.join(words[:-1])} or {words[-1]}")
+        return text
+
+    return ValueType(parse)
+
+
+def number(pattern: str, advice: str, flag: Literal["text", "uint"] = "text") -> ValueType:
+    """A whole number, or a percentage, whose text matches `pattern`."""
+
+    def parse(label: str, text: str) -> int:
+        if not re.fullmatch(pattern, text):
+            raise _refusal(label, text, advice)
+        return int(text.removesuffix("%"))
+
+    return ValueType(parse, flag)
+
+
+def _duration(label: str, text: str) -> int:
+    try:
+        found = nanoseconds(text)
+    except ValueError as error:
+        raise InvalidArgumentError(f"label {label}: {error}") from error
+    if found <= 0:
+        raise InvalidArgumentError(
+            f"label {label}: {text} is not a positive duration; omit the label instead"
+        )
+    return found
+
+
+def _share(label: str, text: str) -> tuple[int, bool]:
+    digits = text.removesuffix("%")
+    if not (digits.isascii() and digits.isdecimal() and len(digits) <= _SHARE_DIGITS):
+        raise InvalidArgumentError(f"label {label}: {text} is neither a count nor a percentage")
+    if digits != text and int(digits) > _PERCENT:
+        raise InvalidArgumentError(f"label {label}: {text} is more than 100%")
+    return int(digits), digits != text
+
+
+def _port_map(label: str, text: str) -> tuple[tuple[str, int, int], ...]:
+    refusal = _refusal(label, text, "PORT:TARGET once for each port, such as 80:8080,53:5353/udp")
+    found: dict[tuple[str, int], int] = {}
+    for entry in text.replace(",", " ").split() or [""]:
+        match = re.fullmatch("([1-9][0-9]{0,4}):([1-9][0-9]{0,4})(?:/(tcp|udp))?", entry)
+        if match is None:
+            raise refusal
+        protocol, port, target = match[3] or "tcp", int(match[1]), int(match[2])
+        if max(port, target) > _LAST_PORT or found.setdefault((protocol, port), target) != target:
+            raise refusal
+    return tuple((*key, target) for key, target in found.items())
+
+
+def _manager_count(_label: str, text: str) -> int:
+    if not re.fullmatch("[0-9]{1,4}", text) or int(text) > MOST_MANAGERS:
+        raise InvalidArgumentError(
+            f"{text[:20]} managers cannot be kept: 3 or 5 fit most swarms, the maximum is "
+            f"{MOST_MANAGERS}, and 0 turns automatic replacement off"
+        )
+    return int(text)
+
+
+def _manager_grace(label: str, text: str) -> int:
+    grace = _duration(label, text)
+    if grace < LEAST_MANAGER_GRACE:
+        raise InvalidArgumentError(
+            f"a manager that restarts would be replaced after {text}: give it "
+            f"{duration_text(LEAST_MANAGER_GRACE)} at least"
+        )
+    return grace
+
+
+_YES_OR_NO = one_of("yes", "no")
+YES_NO = ValueType(lambda label, text: _YES_OR_NO.parse(label, text) == "yes", "switch")
+#: In nanoseconds.
+DURATION = ValueType(_duration)
+#: (number, whether it is a percentage)
+SHARE = ValueType(_share)
+#: (protocol, port, target port) of each mapping
+PORT_PAIRS = ValueType(_port_map, "list", ",")
+MANAGER_COUNT = ValueType(_manager_count, "uint")
+GRACE = ValueType(_manager_grace, "duration")
+#: These are checked by the modules that read them, which need the rest of the spec.
+TEXT = ValueType(lambda _label, text: text)
+COUNT = TEXT._replace(flag="uint")
+COMMA_LIST = TEXT._replace(flag="list", separator=",")
+SEMICOLON_LIST = TEXT._replace(flag="list", separator=";")
