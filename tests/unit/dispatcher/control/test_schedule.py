@@ -147,7 +147,7 @@ def test_an_older_manager_would_run_it_at_once_so_it_is_refused_until_all_are_up
     record = msgspec.structs.replace(cluster.tables.cluster, feature_level=4)
     cluster.commit(PutCluster(record=record))
     decide = decide_service.create("r", nightly(), "")
-    with pytest.raises(PreconditionError, match="swarmd.schedule"):
+    with pytest.raises(PreconditionError, match=r"swarmd\.schedule"):
         decide(cluster.tables.view(), cluster.now)
 
 

@@ -8,6 +8,7 @@ import pytest
 from swarmd.dispatcher.scheduler import place
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.explain.task import explain_task
+from swarmd.model.constraints import parse_preferences
 from swarmd.model.node import Availability
 from swarmd.model.settings import PREFER, STRATEGY, TAINTS, TOLERATE
 from swarmd.model.spec import (
@@ -187,7 +188,7 @@ def test_preferred_nodes_fill_first_by_weight(cluster: Checked) -> None:
     assert [task.node_id for task in cluster.tasks()] == ["n5", "n5", "n4", "n4", "n2"]
     assert "preferences" in explain_task(cluster.tables, cluster.tasks()[0]).placement[-1]
     with pytest.raises(SwarmError, match="only in --constraint"):
-        cluster.ask(spec(labels={PREFER: "node.id UNIQUE"}))
+        parse_preferences({PREFER: "node.id UNIQUE"})
 
 
 def test_bin_packing_fills_one_node_after_another(cluster: Checked) -> None:
