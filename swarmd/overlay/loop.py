@@ -204,7 +204,7 @@ class OverlayLoop:
         """One look and what follows from it; the pause before the next."""
         pause_s, began = AGAIN_S, asyncio.get_running_loop().time()
         try:
-            # `look` may forget them in the middle of the round.
+            # `resync` may forget them in the middle of the round.
             quirks = self._quirks
             if quirks is None:
                 self._quirks = quirks = quirks_of(await self._engine.info())

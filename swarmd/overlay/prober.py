@@ -1,4 +1,4 @@
-"""Probes the other nodes through the cluster's networks, as the core (`ways`) decides."""
+"""Probes the other nodes through the cluster's networks, as the core (`reachability`) decides."""
 
 import asyncio
 import logging

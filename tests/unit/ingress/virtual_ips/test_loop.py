@@ -35,7 +35,7 @@ class Sender(Recorder):
 
 
 class Inherited(Recorder):
-    """Has the tables that an earlier daemon left, and lists the set of `lingering` if it is there."""
+    """Has the tables that an earlier daemon left, and lists the set of `udp_flows` if it is there."""
 
     def __init__(self, tables: dict[int, str]) -> None:
         super().__init__()
