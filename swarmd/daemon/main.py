@@ -63,6 +63,10 @@ from swarmd.ports.bundle import Ports
 
 log = logging.getLogger(__name__)
 
+#: The wait for the engine's API version at the start.  A request waits only briefly for it, and then
+#: guesses one, which an older engine refuses.
+_FIRST_LOOK_S = 15.0
+
 
 def main(config: DaemonConfig) -> int:
     """Run until SIGTERM or SIGINT and return the exit status.  Fatal errors are logged."""
@@ -158,6 +162,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
                 ports, settings, default_advertise_address=config.swarm_default_advertise_addr
             )
             if await _has_started(daemon, stop):
+                await upstream.refresh(_FIRST_LOOK_S)
                 await _serve(config, daemon, upstream, stop, held)
     finally:
         await upstream.close()

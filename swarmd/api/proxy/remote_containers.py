@@ -29,7 +29,7 @@ _ASKED = frozenset(
 #: What `docker inspect` asks the engine for, if no container has the name.
 _ENGINE_OBJECTS = {"image": "/images/{}/json", "network": "/networks/{}", "volume": "/volumes/{}"}
 #: How long another node's first answer is waited for, to learn its version.
-_GLANCE_S = 3.0
+_GLANCE_S = 15.0
 #: Characters of a container's id.
 _WHOLE_ID = 64
 #: So many answers are kept in mind.

@@ -9,9 +9,13 @@ import sys
 from pathlib import Path
 
 import pytest
+from aiohttp import web
 
-from swarmd.daemon import systemd
+from swarmd.api.proxy.upstream import Upstream
+from swarmd.config import DaemonConfig
+from swarmd.daemon import main, systemd
 from tests.beside import beside
+from tests.unit.engine.fake import FakeEngine, says
 
 _CRASH = """
 import os, resource
@@ -69,3 +73,27 @@ main()
 def test_no_command_dumps_its_memory(shell: str, said: str) -> None:
     command = [sys.executable, "-c", _COMMAND, "--version", shell]
     assert said in subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+
+async def test_the_daemon_knows_a_slow_engines_version_before_it_serves(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Else its first answers guess a version, and an older engine refuses that."""
+
+    async def slowly(_request: web.BaseRequest) -> web.StreamResponse:
+        await asyncio.sleep(1.2)
+        return says('{"MinAPIVersion":"1.24"}')
+
+    async def start(_daemon: object) -> None:
+        pass
+
+    async def serve(_config: object, _daemon: object, upstream: Upstream, *_: object) -> None:
+        offered.append(str(upstream.facts.offered))
+
+    engine, offered = FakeEngine(api="1.45"), []
+    engine.on("GET /version", lambda: slowly)
+    monkeypatch.setattr(main.Daemon, "start", start)
+    monkeypatch.setattr(main, "_serve", serve)
+    async with engine.at(tmp_path / "engine.sock") as path:
+        await main.run(DaemonConfig(engine=f"unix://{path}", state_dir=str(tmp_path / "state")))
+    assert offered == ["1.45"]
