@@ -5,7 +5,7 @@ PYTHON ?= python3
 VENV ?= .venv
 BIN = $(VENV)/bin
 
-.PHONY: demo demo-down package package-arm64 check test lint seeds setup system clean
+.PHONY: demo demo-down package package-arm64 check test booted lint seeds setup system clean
 
 demo: system setup
 	@$(BIN)/python -m tools.demo up
@@ -44,6 +44,23 @@ lint: setup
 seeds: setup
 	$(BIN)/python -m swarmd.sim --seeds 50
 
+# The package on a virtual machine with Debian 13, as a node of a swarm.
+booted: system setup package .engine/bin/docker-compose .machine/trixie/disk .machine/released/built
+	@tools/system booted
+	$(BIN)/python -m pytest --exitfirst --verbose -rP tests/machine
+
+.machine/trixie/disk: tools/get-machine
+	@tools/system booted
+	tools/get-machine $(@D)
+
+# The package of the latest release, which the machine is upgraded from.
+RELEASED = 2a29bf8
+.machine/released/built: | package
+	rm -rf $(@D) && mkdir -p $(@D)
+	git archive $(RELEASED) | tar -C $(@D) -x
+	cd $(@D) && PYTHONPATH=$$PWD tools/package $(abspath $(VENV)) dist
+	@touch $@
+
 # A current engine beside the system's, for the real tests.
 .engine/bin/docker-compose: | system
 	tools/get-engine .engine
@@ -77,4 +94,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .engine .cli .traefik .firewalls .images dist
+	rm -rf $(VENV) .engine .cli .traefik .firewalls .images .machine dist

@@ -5,6 +5,8 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 pytest_plugins = ["tests.time_limit"]
+#: It boots a machine, mostly in emulation: only `make booted` runs it.
+collect_ignore = ["machine"]
 
 _UNHURRIED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
 settings.register_profile("seeded", _UNHURRIED, derandomize=True, database=None)

@@ -139,6 +139,12 @@ class Lab:
                 self._lock_path.unlink()
                 self.folder.parent.rmdir()
 
+    def add_tap(self, host: str) -> tuple[str, str]:
+        """Namespace and name of a tap device, for a virtual machine in the place of a host."""
+        self.poweroff(host)
+        underlay = self._underlay()
+        return underlay.netns, underlay.add_tap(host)
+
     # -- what is there
 
     def names(self, *patterns: str) -> list[str]:

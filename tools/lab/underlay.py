@@ -88,6 +88,15 @@ class Underlay:
         command = f"echo {value} >/proc/sys/net/ipv4/ip_forward"
         sh("nsenter", f"--net=/run/netns/{host}", "sh", "-c", command)
 
+    def add_tap(self, host: str) -> str:
+        """A cable for a virtual machine, in the place of the host's; returns the device's name."""
+        self.unplug(host)
+        self._await_no_cable(host)
+        tap = f"p{host}"
+        lines = [f"tuntap add {tap} mode tap", f"link set {tap} mtu {self._mtu} master br0 up"]
+        ip_batch(lines, self.netns)
+        return tap
+
     def unplug(self, host: str) -> None:
         """The host's namespace and its cable; no error if they are gone."""
         sh("ip", "netns", "del", host, is_checked=False)

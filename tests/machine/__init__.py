@@ -1,0 +1,1 @@
+"""The package on a booted machine: `make booted`."""

@@ -1,0 +1,57 @@
+"""Two managers of the lab, a client outside, and the virtual machine as host 3."""
+
+import os
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.real.conftest import engine_bin
+from tests.real.swarm import RealSwarm
+from tools.lab.lab import EngineOptions, Lab
+from tools.lab.machine import Machine
+
+__all__ = ["engine_bin"]
+
+#: The managers' swarmd.  An emulated daemon stalls for seconds, and a leader would mark it down.
+PATIENT = f"""#!{sys.executable}
+import runpy
+from swarmd.dispatcher import sessions
+sessions.CONFIRM_S *= 30
+runpy.run_module("swarmd", run_name="__main__")
+"""
+
+
+@pytest.fixture(scope="session")
+def swarm(engine_bin: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealSwarm]:
+    lab = Lab(os.environ.get("SWARMD_TEST_LAB", "boot"))
+    lab.destroy()  # what an interrupted run left
+    try:
+        lab.create(2, engine=EngineOptions(program=str(engine_bin / "dockerd")))
+        lab.create(4)
+        folder = tmp_path_factory.mktemp("swarm")
+        made = RealSwarm(lab, engine_bin / "docker", folder, nodes=2)
+        (folder / "patient").write_text(PATIENT)
+        (folder / "patient").chmod(0o755)
+        for daemon in made.daemons.values():
+            daemon.binary = folder / "patient"
+        made.form(managers=2)
+        yield made
+    finally:
+        lab.destroy()
+
+
+@pytest.fixture(scope="session")
+def machine(swarm: RealSwarm) -> Iterator[Machine]:
+    """Just switched on."""
+    files = Path(__file__).parents[2] / ".machine/trixie"
+    if not (files / "disk").exists():
+        pytest.fail(f"no disk in {files}: run `make booted`")
+    made = Machine(swarm.lab, files, swarm.host(3), client=swarm.host(4))
+    made.power_on()
+    try:
+        yield made
+    finally:
+        (files / "console").write_text(made.console())
+        made.end()
