@@ -333,7 +333,7 @@ def test_newer_keys_that_mean_something_in_a_swarm_are_taken() -> None:
             4,
             (
                 "service web: credential_spec.config: a credential spec that is a config is not "
-                "supported yet: name a file or a registry"
+                "supported yet: remove it, as it is only for Windows"
             ),
         ),
         (
