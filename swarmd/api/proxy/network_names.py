@@ -129,7 +129,7 @@ def _end(bridge: str, end: Document, known: Known | None) -> tuple[str, Document
     links = read(end.get("Links"), list[str])
     if links:
         own = [link for link in links if not link.startswith(f"{NOBODY}:")]
-        end = merged(end, ConnectionPool=own or None)
+        end = merged(end, Links=own or None)
     return known.name, merged(end, NetworkID=known.id)
 
 

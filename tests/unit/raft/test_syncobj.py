@@ -56,7 +56,7 @@ def test_one_module_imports_it() -> None:
             for line in path.read_text("utf-8").splitlines()
         )
     ]
-    assert importers == ["pysyncobj.py"]
+    assert importers == ["syncobj.py"]
 
 
 def test_no_pickle_is_made_or_read(monkeypatch: pytest.MonkeyPatch) -> None:
