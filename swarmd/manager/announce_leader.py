@@ -3,7 +3,7 @@
 A worker knows only the old managers, which may be gone.  A former manager knows its former peers,
 and may be their leader.  So the leader calls each node until it connects.  Managers that joined
 after a backup have no record; the nodes that followed them report them.  If a leader of an earlier
-life summons this one, it is summoned in return.
+epoch announces itself to this one, it is told in return.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 
 AGAIN_S: Seconds = 2.0
 
-#: Maximum number of managers without a record that are summoned too.
+#: Maximum number of managers without a record that are told too.
 MOST_UNKNOWN = 16
 
 #: Tells the node at a host.  Raises SwarmError or ConnectionError.
@@ -60,7 +60,7 @@ class LeaderAnnouncer:
         self, host: str, announcement: LeaderAnnouncement, known: Collection[str]
     ) -> None:
         try:
-            summoned = await self._announce(host, announcement)
+            reply = await self._announce(host, announcement)
         except (SwarmError, ConnectionError) as error:
             log.debug(
                 "could not send the managers' addresses to a node",
@@ -68,12 +68,12 @@ class LeaderAnnouncer:
             )
             return
         self._unknown.discard(host)
-        for manager in summoned.managers:
+        for manager in reply.managers:
             other = ip_in(manager.address)
             if other and other not in known:
                 self.hear_of(other)
 
     def hear_of(self, host: str) -> None:
-        """Also summon `host`, which is or was a leader in another epoch of the swarm."""
+        """Also tell `host`, which is or was a leader in another epoch of the swarm."""
         if len(self._unknown) < MOST_UNKNOWN:
             self._unknown.add(host)

@@ -47,7 +47,7 @@ def _without_revisions(spec: ServiceSpec) -> ServiceSpec:
 def in_one_order(spec: ServiceSpec) -> ServiceSpec:
     """The spec with all lists sorted whose order does not affect the container.
 
-    Memo, because each round of an update compares its specs several times.
+    Memoised, because each round of an update compares its specs several times.
     """
     endpoint = spec.endpoint_spec
     return msgspec.structs.replace(

@@ -46,7 +46,7 @@ FORWARD = "api.forward"
 STEP = "raft.step"
 #: not a call: the permission to connect to a node's API
 VISIT = "api.visit"
-#: not a call: the permission that a node needs to be summoned
+#: not a call: the permission that a node needs to be told the leader's address
 FOUND = "node.found"
 
 RULES: Mapping[str, Access] = {

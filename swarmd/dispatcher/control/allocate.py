@@ -105,7 +105,7 @@ def allocate_service(view: View, service: Service, now: Timestamp) -> list[Chang
 
 @Memo
 def _is_in_mesh(spec: ServiceSpec) -> bool:
-    """Memo, because each task asks, and there may be thousands of ports."""
+    """Memoised, because each task asks, and there may be thousands of ports."""
     return any(port.is_ingress for port in spec.ports)
 
 

@@ -178,7 +178,7 @@ def priority_of(view: View, service_id: ServiceID) -> int:
 
 @Memo
 def host_ports(spec: ServiceSpec) -> frozenset[tuple[str, int]]:
-    """(protocol, port) of fixed host-mode ports.  Memo, because there may be thousands."""
+    """(protocol, port) of fixed host-mode ports.  Memoised, because there may be thousands."""
     return frozenset(
         (port.protocol, port.published_port)
         for port in spec.ports
