@@ -25,7 +25,9 @@ def refuse_not_yet(loaded: Loaded) -> None:
 def _refuse_service(loaded: Loaded, name: str, service: model.Service) -> None:
     if "config" in service.get("credential_spec", {}):
         at = loaded.place("services", name, "credential_spec", "config")
-        raise _unsupported(at, "a credential spec that is a config", "remove it, as it is only for Windows")
+        raise _unsupported(
+            at, "a credential spec that is a config", "remove it, as it is only for Windows"
+        )
 
 
 def _unsupported(at: Place, what: str, advice: str) -> NotYetError:
