@@ -169,7 +169,7 @@ def _global(tasks: Sequence[Json], active: set[str], *, is_rolling_back: bool) -
 
 
 def _job(service: Json, tasks: Sequence[Json]) -> Progress:
-    """Slots that have completed, those at work, and those whose restart policy ended them."""
+    """Slots that have completed, those at work, and those that are not retried."""
     iteration = run_of(service.get("JobStatus"))
     mode = service["Spec"]["Mode"].get("ReplicatedJob")
     own = [task for task in tasks if run_of(task) == iteration]
@@ -191,8 +191,8 @@ def _job(service: Json, tasks: Sequence[Json]) -> Progress:
     lost = sum(map(_is_given_up, slots.values()))
     if lost and completed + lost >= total:
         error = (
-            f"job ended with {completed} out of {total} complete: its restart policy does not "
-            "allow retrying the failed tasks"
+            f"job ended with {completed} out of {total} complete: its restart policy or time limit "
+            f"allows no retry.  More: swarmd service explain {service['Spec']['Name']}"
         )
         return Progress(tuple(lines), is_done=False, error=error)
     return Progress(tuple(lines), is_done=completed >= total)
