@@ -76,7 +76,7 @@ def _duration(label: str, text: str) -> int:
     try:
         found = nanoseconds(text)
     except ValueError as error:
-        raise InvalidArgumentError(f"label {label}: {error}") from error
+        raise InvalidArgumentError(f"label {label}: {error}; write it as 90s or 1h30m") from error
     if found <= 0:
         raise InvalidArgumentError(
             f"label {label}: {text} is not a positive duration; omit the label instead"

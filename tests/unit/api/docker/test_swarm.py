@@ -160,7 +160,8 @@ async def test_a_join_token_is_rotated_alone(api: Api, flag: str, changed: str, 
         (
             {"Labels": {"swarmd.manager-grace": "5"}},
             400,
-            INVALID + 'label swarmd.manager-grace: time: missing unit in duration "5"',
+            INVALID + 'label swarmd.manager-grace: time: missing unit in duration "5"; '
+            "write it as 90s or 1h30m",
         ),
         (
             {"Labels": {"swarmd.manager-grace": "1s"}},
