@@ -1,6 +1,42 @@
 """swarmd: Docker Swarm mode as one daemon beside a stock Docker Engine.
 
 Read `docs/architecture.md` for the design and the layers of packages, `docs/words.md` for the terms.
+Each package's `__init__.py` lists its modules.
+
+    cli         the command line: commands, flags, and all that they print
+    console     the web console
+    daemon      the daemon's process; `swarm init`, `join` and `leave`
+    node        what runs on every host, such as the renewal of its certificate
+    manager     what a manager adds: the store, the CA's server, the leader's loops
+    api         Docker's HTTP API, also for containers on other nodes
+    dispatcher  the leader's decisions: replicas, updates, jobs, placement
+    agent       runs a node's tasks as containers
+
+    stacks      revisions of stacks, and the outcome of a deployment
+    compose     reads Compose files
+    importing   converts files of Kubernetes and Marathon
+    explain     answers to "why?" and "what if?"
+    doctor      checks of hosts, and of the paths between them
+    autoscale   chooses the number of replicas, and wakes services at zero
+    usage       measures what tasks and nodes use
+    images      pulls, copies and prunes images
+
+    dataplane   applies a node's networks, with the next three
+    overlay     bridges and VXLAN
+    ingress     nftables rules of published ports and virtual addresses
+    dns         answers the DNS queries of containers
+
+    store raft  the replicated records, and their log
+    gossip      detects failed nodes
+    ca          rules of tokens and certificates
+    peers net   calls between nodes, and their connections
+    engine      the client of the Docker Engine
+    wire        Docker's JSON
+    model       the records and specs; `model.settings` has the settings that Docker lacks
+    ports       the Protocols of all I/O; published ports are in `ingress`
+    linux       disk, clock, netlink, nftables
+    sim         the simulator
+    lib         helpers that know nothing of swarms
 """
 
 from swarmd import moved

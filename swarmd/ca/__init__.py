@@ -6,7 +6,7 @@
     rotate      the steps of a root rotation (pure)
     authorize   which roles may call which methods (pure)
     former      removed and demoted nodes whose certificates are still valid (pure)
-    renew       when a certificate is to be renewed (pure)
+    renew       when a certificate is to be renewed (pure); `node.certificate_renewal` does it
     cfssl       requests to an external CA, and its responses (pure)
     own_root    validates a user's root certificate (pure)
     crypto      the Crypto port: keys, certificates, encryption

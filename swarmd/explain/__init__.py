@@ -1,5 +1,7 @@
 """Answers to "why?" and "what if?", computed from the records.  All modules are pure.
 
+`cli.commands.explain` lays out the text of `service explain` and `task explain`.
+
 service       why a service has not converged
 task          why a task is on its node, and the history of its slot
 forecast      predicts the effect of changes

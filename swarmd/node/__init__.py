@@ -1,4 +1,4 @@
-"""What runs on every host of a swarm.
+"""What runs on every host of a swarm.  Joining and leaving are in `daemon.lifecycle`.
 
 node                 puts the agent, gossip, the data plane and the manager together
 settings             what a node is started with

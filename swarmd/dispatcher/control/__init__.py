@@ -10,19 +10,19 @@ reasons          attaches reasons to changes
 slots            groups a service's tasks by slot
 replicated       keeps the number of replicas
 global_services  keeps one task per node
-jobs             runs tasks to completion
+jobs             runs tasks to completion; schedules and time limits
 enforce          stops tasks whose node no longer fits, orphans those whose node is gone
 drain            moves tasks off a draining node
 rebalance        moves tasks to nodes that have less than their share
 preempt          stops tasks of lower priority to make room
 homes            binds the slots of sticky services to nodes
 restart          replaces tasks that ended
-update           rolling updates
+update           rolling updates; decides whether a failed one pauses or rolls back
 outdated         finds the slots that an update has yet to replace
 monitor          judges the tasks of an update
 prove            records that a version has worked
 versions         the last good version, and what a new one inherits
-rollback         returns to an earlier version
+rollback         makes the change back to an earlier version, and says what prevents it
 logins           the newest credentials for each registry
 revisions        updates services when their secrets and configs change
 allocate         assigns VNIs, subnets, addresses and ports
