@@ -155,7 +155,7 @@ def test_the_ingress_network_leaves_its_founders_host_the_subnets_of_its_links(
         assert await scene.world.until(lambda: "10.0.0.0/16" in known(), 2)
         links["br1"] = Link(name="br-89ab01234567", subnets=("10.2.0.1/32",))
         assert daemon.node is not None
-        daemon.node.planes.look()
+        daemon.node.planes.resync()
         assert await scene.world.until(lambda: "10.2.0.1/32" in known(), 2)
 
     scene.run(story())

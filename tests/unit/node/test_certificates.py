@@ -150,7 +150,7 @@ def test_whoever_shows_no_certificate_may_not_stay(scene: Scene) -> None:
         node_shown = Peer(node_id="w", role="worker", cluster_id=node.identity.cluster_id)
         _, member = pipe(client=node_shown, server=Peer())
         async with asyncio.TaskGroup() as group:
-            held = [group.create_task(node._incoming._accept(end)) for end in (stranger, member)]
+            held = [group.create_task(node._listener._accept(end)) for end in (stranger, member)]
             await asyncio.sleep(STRANGER_S - 2)
             seen = [stranger.is_closed]
             await asyncio.sleep(4)

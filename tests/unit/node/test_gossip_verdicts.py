@@ -24,7 +24,7 @@ def test_repeated_reports_of_a_death_are_verified(swarm, role, lie):
         async def is_believed():
             hearer._gossip_changed(row.seen_as(lie))
             await asyncio.sleep(3 * VERIFY_S)
-            is_dead = row.node_id in hearer.planes._serving._dead
+            is_dead = row.node_id in hearer.planes._backends._dead
             hearer._gossip_changed(row)
             return is_dead
 
@@ -32,7 +32,7 @@ def test_repeated_reports_of_a_death_are_verified(swarm, role, lie):
             await asyncio.sleep(pause_s)
             believed = [await is_believed() for _ in range(UNCHECKED + 2)]
             assert believed == [True] * UNCHECKED + [False] * 2
-        victim._incoming.close()
+        victim._listener.close()
         assert await is_believed()
 
     swarm.loop.run_until_complete(story())

@@ -54,7 +54,7 @@ async def refusal(node: Node, peer: Peer, method: str) -> str:
     """What somebody is told who makes that call; empty if it was not about who he is."""
     near, far = pipe(client=peer, server=Peer())
     async with asyncio.TaskGroup() as group:
-        serving = group.create_task(node._incoming._accept(far))
+        serving = group.create_task(node._listener._accept(far))
         near.send(methods.RPC)
         try:
             async with RpcConnection(near) as link:
@@ -110,7 +110,7 @@ def test_nobody_but_a_manager_speaks_raft(scene: Scene, who: Callable[[Node], Pe
         near.send(methods.RAFT)
         near.send(b"a member that nobody knows")
         async with asyncio.timeout(5):
-            await node._incoming._accept(far)
+            await node._listener._accept(far)
         assert far.is_closed
         assert far.inbox, "what it claims to be was not even read"
 
@@ -123,7 +123,7 @@ def test_a_manager_speaks_raft(scene: Scene) -> None:
         near.send(methods.RAFT)
         near.send(b"a member that nobody knows")
         async with asyncio.TaskGroup() as group:
-            task = group.create_task(node._incoming._accept(far))
+            task = group.create_task(node._listener._accept(far))
             await asyncio.sleep(1)
             assert not far.is_closed
             assert not far.inbox
@@ -153,7 +153,7 @@ def test_live_connections_end_when_their_node_is_removed_or_its_certificate_ends
             return [name for name, end in ends.items() if not end.is_closed]
 
         async with asyncio.TaskGroup() as group:
-            held = [group.create_task(node._incoming._accept(end)) for end in ends.values()]
+            held = [group.create_task(node._listener._accept(end)) for end in ends.values()]
             await asyncio.sleep(JUDGE_S + 0.5)
             assert open_ones() == ["stays", "ends", "goes"]
             await asyncio.sleep(JUDGE_S + 1)
