@@ -20,7 +20,7 @@ from click.core import ParameterSource
 from swarmd.errors import InvalidArgumentError, SwarmError
 
 if TYPE_CHECKING:
-    from swarmd.cli.client import Client
+    from swarmd.client.http import Client
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -63,7 +63,7 @@ class Session:
         """The daemon's client, imported on first use so that `--help` stays fast."""
         if self._given is not None:
             return self._given
-        from swarmd.cli.client import Client  # noqa: PLC0415 - see above
+        from swarmd.client.http import Client  # noqa: PLC0415 - see above
 
         return Client(self.host)
 

@@ -57,6 +57,7 @@ _GROUPS = {
     ),
     "completion": ("swarmd.cli.commands.completion:completion", "Print a shell completion script"),
     "daemon": ("swarmd.cli.commands.daemon:daemon", "Run the daemon beside this machine's engine"),
+    "planner": ("swarmd.cli.commands.background:planner", ""),
     "relay": ("swarmd.cli.commands.background:relay", ""),
     "resolver": ("swarmd.cli.commands.background:resolver", ""),
 }
@@ -331,7 +332,7 @@ def run(args: list[str]) -> int:
     except SwarmError as error:
         return _failed(str(error), 1)
     except OSError as error:
-        from swarmd.cli.files import explained  # noqa: PLC0415 - most commands meet no such error
+        from swarmd.client.files import explained  # noqa: PLC0415 - most commands meet no such error
 
         return _failed(explained(error), 1)
     except (KeyboardInterrupt, click.Abort):

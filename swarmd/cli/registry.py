@@ -1,9 +1,4 @@
-"""Registries: credentials for the agents' pulls, and an image's digest before it is deployed.
-
-A digest pins the image, so that every node runs the same one whatever happens to the tag.  If the
-registry cannot be asked, the service is deployed all the same, unpinned, with Docker's warning
-and the reason.
-"""
+"""The credentials of `docker login`, for the agents' pulls."""
 
 import base64
 import json
@@ -11,14 +6,9 @@ import os
 
 import click
 
-from swarmd.cli.client import ApiError, Client, path
-from swarmd.cli.format.tables import Json, image_name
 from swarmd.errors import UnavailableError
-from swarmd.lib.printable import one_line
-from swarmd.model.logins import login_advice
 from swarmd.model.names import registry_of
 
-_ARM = "arm"
 #: What an engine reads of them.
 _CREDENTIALS = ("username", "password", "identitytoken", "serveraddress")
 
@@ -68,81 +58,3 @@ def _from_variable() -> dict[str, dict[str, str]]:
         )
         return {}
     return found
-
-
-def tagged(spec: Json) -> Json:
-    """The spec with its image's short name, and ":latest" added if it has no tag or digest."""
-    image = image_name(spec["TaskTemplate"]["ContainerSpec"].get("Image", ""), keeps_digest=True)
-    is_bare = image and "@" not in image and ":" not in image.rpartition("/")[2]
-    return _with_image(spec, f"{image}:latest" if is_bare else image)
-
-
-class Digests:
-    """Pins the images of one command.  It asks once for each image, and gives each reason once."""
-
-    def __init__(self, client: Client) -> None:
-        self._client = client
-        #: image → the registry's answer; None if there was none
-        self._found: dict[str, Json | None] = {}
-        self._told: set[str] = set()
-
-    def pinned(self, spec: Json, headers: dict[str, str]) -> tuple[Json, str]:
-        """The tagged spec with its image's digest and platforms, and a warning or ""."""
-        spec, warning = tagged(spec), ""
-        template = spec["TaskTemplate"]
-        name = template["ContainerSpec"]["Image"]
-        # No registry knows an image id.
-        if name not in self._found and not name.startswith("sha256:"):
-            warning = self._ask(name, headers)
-        found = self._found.get(name)
-        if found is None:
-            return spec, warning
-        placement = {**(template.get("Placement") or {}), "Platforms": _platforms(found)}
-        changed = _with_image(
-            spec, name if "@" in name else f"{name}@{found['Descriptor']['digest']}"
-        )
-        return {**changed, "TaskTemplate": {**changed["TaskTemplate"], "Placement": placement}}, ""
-
-    def _ask(self, image: str, headers: dict[str, str]) -> str:
-        """Note what the registry says of an image; the warning if it says nothing."""
-        self._found[image] = None
-        try:
-            answer = self._client.call("GET", path("distribution", image, "json"), headers=headers)
-            self._found[image] = json.loads(answer.read())
-        except (ApiError, UnavailableError) as error:
-            reason = one_line(error.message if isinstance(error, ApiError) else str(error))
-            advice = login_advice(reason, image, has_login=bool(headers))
-            if (advice or reason) in self._told:
-                return f"image {image} could not be accessed either, for the same reason."
-            self._told.add(advice or reason)
-            return f"{_warning(image)}Reason: {reason}\n{advice}".rstrip() + "\n"
-        return ""
-
-
-def _with_image(spec: Json, image: str) -> Json:
-    template = spec["TaskTemplate"]
-    container = {**template["ContainerSpec"], "Image": image}
-    return {**spec, "TaskTemplate": {**template, "ContainerSpec": container}}
-
-
-def _platforms(found: Json) -> list[Json]:
-    # Variants of arm are not told apart by nodes (moby#34875), so any of them will do.
-    return [
-        {
-            "Architecture": ""
-            if platform.get("architecture") == _ARM
-            else platform["architecture"],
-            "OS": platform["os"],
-        }
-        for platform in found.get("Platforms") or ()
-    ]
-
-
-def _warning(image: str) -> str:
-    return (
-        f"image {image} could not be accessed on a registry to record\n"
-        "its digest. Each node will access "
-        f"{image} independently,\n"
-        "possibly leading to different nodes running different\n"
-        "versions of the image.\n"
-    )

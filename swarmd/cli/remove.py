@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable
 
 import click
 
-from swarmd.cli.client import ApiError
 from swarmd.cli.command import SeveralError
+from swarmd.client.http import ApiError
 
 
 def remove_each(references: Iterable[str], remove: Callable[[str], None]) -> None:

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 
 import click
 
-from swarmd.cli.client import Client, filters, path
 from swarmd.cli.format.progress import Line, Progress, given_up, progress, run_of, run_progress
 from swarmd.cli.format.tables import Json
+from swarmd.client.http import Client, filters, path
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 

@@ -12,5 +12,6 @@ The browser never reaches that API.  It gets the few calls of `server`, each wit
     details    what a page loads on demand
     actions    scale, update, restart, roll back and drain, each with its plan
     stacks     deploys uploaded Compose files, and rolls stacks back
+    planner    plans an upload with `swarmd.deploy`, in a process with limits
     logs terminal    the two streams from containers
 """

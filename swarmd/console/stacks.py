@@ -1,7 +1,7 @@
 """Deploys uploaded Compose files, and rolls stacks back.
 
-`swarmd stack plan` reads an upload in a private directory, so a file means the same here as on the
-command line.  It sees none of the console's variables.  Deploying applies the plan that it saved.
+`planner` reads an upload in a private directory, with the same steps as the command line.
+Deploying applies the plan that it saved.
 """
 
 import asyncio
@@ -10,7 +10,6 @@ import hashlib
 import logging
 import os
 import re
-import resource
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -21,6 +20,7 @@ from urllib.parse import quote
 import msgspec
 
 from swarmd.console.client import ID, Client, HttpError, Json
+from swarmd.linux.background import own_command
 from swarmd.model.user import User
 
 log = logging.getLogger(__name__)
@@ -30,8 +30,6 @@ _MEMORY = "/dev/shm"  # noqa: S108 - only as the parent of a private directory
 _TIMEOUT_S = 300
 #: What planning may allocate: it runs on a manager.
 _MEMORY_BYTES = 1 << 30
-#: The second is the exit status of a plan with changes.
-_SUCCESS = (0, 2)
 
 
 class StackChange(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,12 +61,14 @@ class StackRollback(StackChange, frozen=True, kw_only=True):
 
 async def plan(client: Client, _user: User, upload: Upload) -> Json:
     """What deploying would change."""
-    with _unpacked(upload) as folder, tempfile.NamedTemporaryFile("r", dir=_MEMORY) as id_file:
-        output, notes = await _run_plan(client.host, upload, folder, id_file.name)
-        saved = id_file.read()
-    if folder in output:
+    with _unpacked(upload) as folder:
+        found = msgspec.json.decode(await _run_planner(client.host, upload, folder))
+    notes = "\n".join(found["notes"]).replace(f"{folder}/", "").strip()
+    if found["plan"] is None:
+        raise HttpError(400, notes)
+    differences, saved = found["plan"]["Differences"], found["plan"].get("ID", "")
+    if folder.encode() in msgspec.json.encode(differences):
         raise HttpError(400, "An uploaded file cannot mount a relative path. Use an absolute path.")
-    differences = msgspec.json.decode(output)
     if not saved and any(one["Action"] for one in differences):
         raise HttpError(409, f"{notes}\nDeploy this file with swarmd stack deploy.")
     # Services with the same image repeat its warning.
@@ -148,41 +148,45 @@ def _unpacked(upload: Upload) -> Iterator[str]:
         yield folder
 
 
-def _swarmd(host: str) -> tuple[list[str], dict[str, str]]:
-    """Arguments and environment that run this swarmd from another directory."""
+def _absolute(host: str) -> str:
+    """The daemon's address from another directory."""
     if host.startswith("unix://"):
-        host = f"unix://{Path(host.removeprefix('unix://')).absolute()}"
-    if getattr(sys, "frozen", False):
-        return [sys.executable, "--host", host], {}
-    # -P and absolute paths: Python must not import an uploaded file.
-    paths = os.pathsep.join(str(Path(one).absolute()) for one in sys.path)
-    return [sys.executable, "-P", "-m", "swarmd", "--host", host], {"PYTHONPATH": paths}
+        return f"unix://{Path(host.removeprefix('unix://')).absolute()}"
+    return host
 
 
-async def _run_plan(host: str, upload: Upload, folder: str, id_file: str) -> tuple[str, str]:
-    """The command's standard output and standard error."""
-    program, environment = _swarmd(host)
-    flags = ("--json", f"--compose-file={upload.main}", f"--prune={upload.prune}")
+def _environment() -> dict[str, str]:
+    """With absolute paths: Python must not import an uploaded file."""
+    return {"PYTHONPATH": os.pathsep.join(str(Path(one).absolute()) for one in sys.path)}
+
+
+async def _run_planner(host: str, upload: Upload, folder: str) -> bytes:
+    """What `planner.main` prints."""
+    asked = {
+        "host": _absolute(host),
+        "stack": upload.stack,
+        "file": upload.main,
+        "prune": upload.prune,
+        "memory_bytes": _MEMORY_BYTES,
+    }
     process = await asyncio.create_subprocess_exec(
-        *(*program, "stack", "plan", *flags, f"--id-file={id_file}", upload.stack),
+        *own_command("planner"),
         cwd=folder,
-        env=environment,
-        stdin=asyncio.subprocess.DEVNULL,
+        env=_environment(),
+        stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
     )
     try:
-        with contextlib.suppress(ProcessLookupError):  # it has already ended
-            resource.prlimit(process.pid, resource.RLIMIT_DATA, (_MEMORY_BYTES, _MEMORY_BYTES))
         async with asyncio.timeout(_TIMEOUT_S):
-            output, errors = await process.communicate()
+            output, _ = await process.communicate(msgspec.json.encode(asked))
     except TimeoutError:
         raise HttpError(504, f"Planning took more than {_TIMEOUT_S} seconds.") from None
     finally:
         if process.returncode is None:
             process.kill()
             await process.wait()
-    notes = errors.decode(errors="replace").replace(f"{folder}/", "").strip()
-    if process.returncode not in _SUCCESS:
-        raise HttpError(400, notes)
-    return output.decode(), notes
+    if process.returncode:
+        raise HttpError(
+            500, f"Planning failed with exit status {process.returncode}. See the console's log."
+        )
+    return output

@@ -11,5 +11,5 @@ docker_cli                       commands that the docker CLI carries out on swa
 front front_units                make the docker CLI see the swarm without -H
 console console_run              the web console
 completion                       scripts for shells, and what they ask for at the tab key
-daemon background                the daemon, and its helper processes
+daemon background                the daemon; its helper processes, and the console's
 """

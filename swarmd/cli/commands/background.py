@@ -1,4 +1,4 @@
-"""`swarmd relay` and `swarmd resolver`: internal commands whose processes outlive the daemon."""
+"""Internal commands: they start the processes that the daemon and the console need beside them."""
 
 from pathlib import Path
 
@@ -26,3 +26,12 @@ def resolver(session: Session, args: list[str]) -> None:
     from swarmd.dns import standby  # noqa: PLC0415 - imports asyncio
 
     standby.start(Path(args[0]))
+
+
+@command("planner")
+def planner(session: Session, args: list[str]) -> None:
+    """Plan a file that was uploaded to the console."""
+    del session, args
+    from swarmd.console import planner as process  # noqa: PLC0415 - imports yaml
+
+    process.main()

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from swarmd.cli.client import Client
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.swarm.ca import start_rotation
-from swarmd.cli.files import text
+from swarmd.client.files import text
+from swarmd.client.http import Client
 from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
 
 if TYPE_CHECKING:

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable, Mapping
 import click
 from click.shell_completion import CompletionItem, ShellComplete, get_completion_class
 
-from swarmd.cli.client import Client
 from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, Session, UsageError, command
 from swarmd.cli.completer import Expected, expected, read
 from swarmd.cli.format.tables import Json
+from swarmd.client.http import Client
 from swarmd.defaults import API_HOST
 from swarmd.errors import SwarmError
 from swarmd.model.names import NAMESPACE_LABEL

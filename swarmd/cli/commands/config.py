@@ -34,7 +34,7 @@ def create(
     session: Session, args: list[str], *, label: Sequence[str], template_driver: str
 ) -> None:
     """Create a config from a file or STDIN."""
-    from swarmd.cli.files import payload_data  # noqa: PLC0415 - keep `ls` lean
+    from swarmd.client.files import payload_data  # noqa: PLC0415 - keep `ls` lean
 
     name, file = args
     try:

@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from swarmd.cli.client import Client
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.format.tables import Json
+from swarmd.client.http import Client
 from swarmd.defaults import ENGINE_HOST
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line

@@ -6,9 +6,9 @@ from itertools import groupby
 
 import click
 
-from swarmd.cli.client import quoted
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.format.tables import Json, age, short_id, table, utc_now
+from swarmd.client.http import quoted
 from swarmd.lib.printable import one_line
 
 #: So many nodes that say the same are named.

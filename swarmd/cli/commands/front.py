@@ -11,10 +11,10 @@ from pathlib import Path
 
 import click
 
-from swarmd.cli.client import Client
 from swarmd.cli.command import Session, SeveralError, command
 from swarmd.cli.commands.front_units import DOCKER, DROP_INS, FALLBACK, NAMES, SCRIPT, SOCKET, units
 from swarmd.cli.format.tables import Json
+from swarmd.client.http import Client
 from swarmd.errors import NotPermittedError, PreconditionError, SwarmError, UnavailableError
 
 _UNITS = Path("/etc/systemd/system")

@@ -7,10 +7,10 @@ from typing import Any
 
 import click
 
-from swarmd.cli.client import Client
 from swarmd.cli.command import Session, command, repeated, switch
 from swarmd.cli.flags import parse
 from swarmd.cli.format.tables import Json, natural_key, parse_time, table
+from swarmd.client.http import Client
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import click
 
-from swarmd.cli.client import ApiError, Client, path
 from swarmd.cli.command import Session, command, switch
-from swarmd.cli.files import STDIN, text
+from swarmd.client.files import STDIN, text
+from swarmd.client.http import ApiError, Client, path
 from swarmd.defaults import API_HOST, ENGINE_HOST
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
 from swarmd.importing.listed import check_lists, used_networks

@@ -6,7 +6,6 @@ from typing import Any
 
 import click
 
-from swarmd.cli.client import ApiError, filters, path
 from swarmd.cli.command import (
     FORMAT_HELP,
     Command,
@@ -20,6 +19,7 @@ from swarmd.cli.flags.parse import key_values, label
 from swarmd.cli.format.listing import LabelsCell, Row, filter_value, listed, parsed_filters
 from swarmd.cli.format.tables import Json, go_time, json_text, natural_key, short_id
 from swarmd.cli.remove import remove_each
+from swarmd.client.http import ApiError, filters, path
 from swarmd.lib.printable import one_line
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.Scope}}"

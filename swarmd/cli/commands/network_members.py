@@ -4,9 +4,9 @@ from typing import Any
 
 import click
 
-from swarmd.cli.client import path
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.cli.flags.parse import integer, key_values
+from swarmd.client.http import path
 
 
 @command("connect", "NETWORK CONTAINER", count=(2, 2))

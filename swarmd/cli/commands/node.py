@@ -5,7 +5,6 @@ from collections.abc import Callable, Sequence
 
 import click
 
-from swarmd.cli.client import ApiError, filters, path
 from swarmd.cli.command import (
     FORMAT_HELP,
     Parsed,
@@ -22,6 +21,7 @@ from swarmd.cli.format.tables import Json, capitalized, natural_key, utc_now
 from swarmd.cli.format.tasks import Names, print_tasks
 from swarmd.cli.plan.dry_run import plannable
 from swarmd.cli.remove import remove_each
+from swarmd.client.http import ApiError, filters, path
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.model.settings import STANDBY, wanted_managers
 

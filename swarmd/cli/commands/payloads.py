@@ -6,13 +6,13 @@ from http import HTTPStatus
 
 import click
 
-from swarmd.cli.client import ApiError, Client, filters, path
 from swarmd.cli.command import FORMAT_HELP, Command, Parsed, Session, command, repeated, switch
 from swarmd.cli.flags.parse import key_values
 from swarmd.cli.format.listing import LabelsCell, Row, filter_value, listed, parsed_filters
 from swarmd.cli.format.tables import Json, age, capitalized, go_time, natural_key, utc_now
-from swarmd.cli.payload_refs import name_of
 from swarmd.cli.remove import remove_each
+from swarmd.client.http import ApiError, Client, filters, path
+from swarmd.client.payload_refs import name_of
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import in_values
 
@@ -83,7 +83,7 @@ def update_command(kind: str) -> Command:
         ),
     )
     def update(session: Session, args: list[str]) -> None:
-        from swarmd.cli.files import payload_data  # noqa: PLC0415 - keep `ls` lean
+        from swarmd.client.files import payload_data  # noqa: PLC0415 - keep `ls` lean
 
         reference, file = args
         _replace_data(session.client, kind, reference, payload_data(file, kind))

@@ -4,9 +4,9 @@ import sys
 
 import click
 
-from swarmd.cli.client import ApiError, Client
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.format.tables import Json
+from swarmd.client.http import ApiError, Client
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.wire.errors import IS_REMOVED, NO_LEADER_WARNING, NOT_LOST
 

@@ -33,7 +33,7 @@ def create(
     session: Session, args: list[str], *, driver: str, label: Sequence[str], template_driver: str
 ) -> None:
     """Create a secret from a file or STDIN as content."""
-    from swarmd.cli.files import payload_data  # noqa: PLC0415 - keep `ls` lean
+    from swarmd.client.files import payload_data  # noqa: PLC0415 - keep `ls` lean
 
     name, *files = args
     if driver and files:

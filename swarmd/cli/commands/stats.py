@@ -8,8 +8,8 @@ import time
 
 import click
 
-from swarmd.cli.client import Client
 from swarmd.cli.format.tables import natural_key, table
+from swarmd.client.http import Client
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 

@@ -6,8 +6,8 @@ import sys
 
 import click
 
-from swarmd.cli.client import path
 from swarmd.cli.command import Session, command, switch
+from swarmd.client.http import path
 from swarmd.console import passwords
 from swarmd.errors import InvalidArgumentError
 

@@ -10,7 +10,7 @@ import click
 
 from swarmd.cli.command import Session, command, repeated, switch
 from swarmd.cli.format.tables import Json
-from swarmd.cli.plan.client import PlannedClient
+from swarmd.client.planned import PlannedClient
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
 

@@ -133,12 +133,12 @@ def utc_now() -> float:
     return datetime.now(UTC).timestamp()  # noqa: TID251 - the process is over before a port pays
 
 
-def image_name(image: str, *, keeps_digest: bool = False) -> str:
-    """The image's short name.  A digest after a tag is dropped, unless `keeps_digest`."""
+def image_name(image: str) -> str:
+    """The image's short name.  A digest after a tag is dropped."""
     image = familiar_image(image)
     name, _, digest = image.partition("@")
     is_tagged = ":" in name.rpartition("/")[2]
-    return image if digest and (keeps_digest or not is_tagged) else name
+    return image if digest and not is_tagged else name
 
 
 def json_text(value: object, *, indent: int | None = None) -> str:

@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 
 import click
 
-from swarmd.cli.client import Client, path
 from swarmd.cli.format.listing import Row, listed
 from swarmd.cli.format.tables import (
     Json,
@@ -20,6 +19,7 @@ from swarmd.cli.format.tables import (
     parse_time,
     short_id,
 )
+from swarmd.client.http import Client, path
 from swarmd.lib.printable import one_line
 from swarmd.model.port_addresses import bracketed
 

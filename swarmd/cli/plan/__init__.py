@@ -1,7 +1,7 @@
 """Dry runs: a command runs unchanged, with a client that only plans its writes.
 
 dry_run        the flag
-client         that client
-backup_client  one that asks a backup file instead of a daemon
+run            runs the command, and prints its plan
+backup_client  a client that asks a backup file instead of a daemon
 differences    prints what would change
 """

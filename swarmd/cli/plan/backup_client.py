@@ -9,9 +9,9 @@ from pathlib import Path
 from swarmd.api.extensions.offline import Offline
 from swarmd.api.message import Request
 from swarmd.ca.crypto import X509Crypto
-from swarmd.cli.client import ApiError, Client, Response
 from swarmd.cli.commands.backup import read_backup
-from swarmd.cli.plan.client import JsonResponse, PlannedClient
+from swarmd.client.http import ApiError, Client, Response
+from swarmd.client.planned import JsonResponse, PlannedClient
 from swarmd.engine.version import NEWEST_API
 from swarmd.errors import InvalidArgumentError, WireError
 from swarmd.store.apply import restore

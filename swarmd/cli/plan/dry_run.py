@@ -19,7 +19,7 @@ def plannable(command: Command) -> Command:
             if is_json:
                 raise InvalidArgumentError("--json requires --dry-run")
             return run(session, args, **flags)
-        from swarmd.cli.plan.client import plan  # noqa: PLC0415 - who acts needs none of it
+        from swarmd.cli.plan.run import plan  # noqa: PLC0415 - who acts needs none of it
 
         if "detach" in flags:
             flags["detach"] = True  # there is nothing to wait for

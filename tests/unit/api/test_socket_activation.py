@@ -116,7 +116,7 @@ async def test_a_held_socket_is_served_once_and_its_file_outlives_the_server(
 
 def test_who_waits_for_a_daemon_that_cannot_start_is_told_why(held: Inherited) -> None:
     host = held.host
-    code = f"from swarmd.cli.client import Client; Client({host!r}).get('/info')"
+    code = f"from swarmd.client.http import Client; Client({host!r}).get('/info')"
     with closing(socket.socket(socket.AF_UNIX)) as silent:
         silent.connect(host.removeprefix("unix://"))
         with subprocess.Popen([sys.executable, "-c", code], stderr=subprocess.PIPE) as asking:

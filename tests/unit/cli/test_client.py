@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.cli.client import ApiError, Client, path, quoted
+from swarmd.client.http import ApiError, Client, path, quoted
 from swarmd.errors import InvalidArgumentError, UnavailableError
 from tests.unit.cli.canned import Answer, serving
 
@@ -55,7 +55,7 @@ def test_who_may_not_use_the_socket_is_told_who_may(monkeypatch: pytest.MonkeyPa
     def connect(*_: object) -> None:
         raise PermissionError
 
-    monkeypatch.setattr("swarmd.cli.client._connected_unix", connect)
+    monkeypatch.setattr("swarmd.client.http._connected_unix", connect)
     with pytest.raises(
         UnavailableError, match=r"/run/swarmd\.sock: run this as root, or as a member of its group$"
     ):

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from swarmd import compose
-from swarmd.cli import files
+from swarmd.client import files
 from swarmd.compose.budget import MAX_CHAIN, MAX_STEPS
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.sources import import_files

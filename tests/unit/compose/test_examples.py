@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.cli.files import payload_data
+from swarmd.client.files import payload_data
 from swarmd.compose import Existing, load, specs, stack_plan
 
 FOLDER = Path(__file__).parents[3] / "compose-examples"

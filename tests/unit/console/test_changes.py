@@ -1,5 +1,7 @@
 import base64
 import contextlib
+import os
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -95,6 +97,35 @@ async def test_an_upload_sees_its_own_variables_only(
     assert spec["TaskTemplate"]["ContainerSpec"]["Hostname"] == "upload"
     assert (await last_principal(page)).startswith("ada via ")
     assert await page.status("/api/stacks/apply", agreed) == 404
+
+
+async def test_an_upload_finds_no_variable_of_the_console_or_its_planner(
+    page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("WHO", "console")
+    for name in ("WHO", "PYTHONPATH"):
+        files = upload(WEB + f"    hostname: ${{{name}:?unset}}\n")
+        status, answer = await page.call("/api/stacks/plan", files)
+        assert (status, "unset" in answer["message"]) == (400, True)
+
+
+async def test_an_upload_that_needs_too_much_memory_is_refused(
+    page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarmd.console.stacks._MEMORY_BYTES", 96 << 20)
+    configs = "".join(f"  c{number}: {{file: large}}\n" for number in range(300))
+    files = upload(f"{WEB}configs:\n{configs}", {"app/large": "x" * 500_000})
+    status, answer = await page.call("/api/stacks/plan", files)
+    assert (status, "more than 96 MiB of memory" in answer["message"]) == (400, True)
+
+
+async def test_an_upload_whose_file_never_answers_is_given_up(
+    page: Page, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarmd.console.stacks._TIMEOUT_S", 1)
+    os.mkfifo(tmp_path / "pipe")
+    files = upload(WEB + f"    env_file: {tmp_path}/pipe\n")
+    assert await page.status("/api/stacks/plan", files) == 504
 
 
 async def test_a_plan_that_cannot_be_saved_is_refused(daemon: Daemon, page: Page) -> None:

@@ -13,10 +13,10 @@ import pytest
 
 from swarmd.api import message, respond, routes
 from swarmd.cli import wait
-from swarmd.cli.client import ApiError, Client, Response
 from swarmd.cli.commands.stack import wait as stack_wait
 from swarmd.cli.main import run
-from swarmd.cli.plan.client import JsonResponse
+from swarmd.client.http import ApiError, Client, Response
+from swarmd.client.planned import JsonResponse
 from swarmd.errors import SwarmError
 from swarmd.model.spec import ServiceSpec
 from swarmd.sim.client import answer

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from swarmd.api.writes.atomic import ABANDONED
-from swarmd.cli.commands.stack.revision import DeploymentClient
+from swarmd.deploy.revision import DeploymentClient
 from swarmd.dispatcher.control import monitor
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.model.names import registry_of

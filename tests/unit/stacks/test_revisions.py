@@ -61,9 +61,7 @@ def test_a_deployment_that_is_refused_halfway_has_failed(shop: Shop) -> None:
 
 
 def test_an_automatic_rollback_is_a_revision(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(
-        "swarmd.cli.commands.stack.deploy.tagged", lambda spec: spec
-    )  # BROKEN has no tag
+    monkeypatch.setattr("swarmd.deploy.steps.tagged", lambda spec: spec)  # BROKEN has no tag
     shop.deploy({"web": {}})
     shop.wait(5)
     good = shop.state()

@@ -6,19 +6,21 @@ from typing import Any
 
 import click
 
-from swarmd.cli.client import ApiError, Client, path
 from swarmd.cli.command import Session, command, given_names, switch
 from swarmd.cli.commands.service.flags import add_create_flags, add_update_flags
-from swarmd.cli.commands.service.manage import is_scheduled, post_update, show_warnings
+from swarmd.cli.commands.service.manage import post_update, show_warnings
 from swarmd.cli.commands.service.spec import create_spec
 from swarmd.cli.commands.service.update import is_other_flag_given, updated_spec
-from swarmd.cli.files import text
 from swarmd.cli.flags.parse import env_file
 from swarmd.cli.format.tables import Json
-from swarmd.cli.payload_refs import name_of, named, with_ids
 from swarmd.cli.plan.dry_run import plannable
-from swarmd.cli.registry import Digests, auth_header, tagged
+from swarmd.cli.registry import auth_header
 from swarmd.cli.wait import wait_on_service
+from swarmd.client.digests import Digests, tagged
+from swarmd.client.files import text
+from swarmd.client.http import ApiError, Client, path
+from swarmd.client.payload_refs import name_of, named, with_ids
+from swarmd.client.services import is_scheduled
 from swarmd.errors import InvalidArgumentError
 
 

@@ -11,12 +11,12 @@ from typing import Any
 
 import click
 
-from swarmd.cli.client import Client, filters, path
 from swarmd.cli.command import Function, Session, command, switch
 from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.flags import parse
 from swarmd.cli.format.tables import Json, short_id
 from swarmd.cli.format.tasks import Names
+from swarmd.client.http import Client, filters, path
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError, WireError
 from swarmd.lib.printable import one_line
 from swarmd.model.labels import NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL

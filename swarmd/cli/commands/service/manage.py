@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 
 import click
 
-from swarmd.cli.client import Client, filters, path
 from swarmd.cli.command import (
     FORMAT_HELP,
     Parsed,
@@ -19,10 +18,11 @@ from swarmd.cli.format.listing import Row, filter_value, listed, parsed_filters
 from swarmd.cli.format.tables import Json, image_name, natural_key, short_id
 from swarmd.cli.plan.dry_run import plannable
 from swarmd.cli.remove import remove_each
+from swarmd.client.http import Client, filters, path
+from swarmd.client.services import is_scheduled, warnings_of
 from swarmd.errors import InvalidArgumentError, SwarmError
-from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.port_addresses import bracketed
-from swarmd.model.settings import MAX, MIN, SCHEDULE, autoscaled_hint, is_autoscaled
+from swarmd.model.settings import MAX, MIN, autoscaled_hint, is_autoscaled
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}"
 _HEADINGS = {
@@ -318,11 +318,6 @@ def _scale(client: Client, reference: str, replicas: int) -> Json:
     return scaled
 
 
-def is_scheduled(spec: Json) -> bool:
-    """Whether it is a job with a schedule.  Waiting for its next run could take days."""
-    return bool((spec.get("Labels") or {}).get(SCHEDULE))
-
-
 def post_update(
     client: Client,
     service: Json,
@@ -343,6 +338,5 @@ def post_update(
 
 def show_warnings(answer: object, warning: str) -> None:
     """Print the warnings of a create's or update's answer, and the client's own if there is one."""
-    warnings = answer.get("Warnings") if isinstance(answer, dict) else None
-    for text in (*map(one_line, warnings or ()), *([in_lines(warning)] if warning else ())):
+    for text in warnings_of(answer, warning):
         click.echo(text, err=True)

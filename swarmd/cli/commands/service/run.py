@@ -4,7 +4,6 @@ import shlex
 
 import click
 
-from swarmd.cli.client import ApiError, Client, filters, path
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.service.manage import post_update
 from swarmd.cli.commands.service.spec import JOB_MODES
@@ -12,6 +11,7 @@ from swarmd.cli.format.progress import run_of
 from swarmd.cli.format.tables import Json, age, capitalized, short_id, table, utc_now
 from swarmd.cli.format.tasks import Names
 from swarmd.cli.wait import wait_on_service
+from swarmd.client.http import ApiError, Client, filters, path
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 

@@ -7,7 +7,7 @@ import click
 from swarmd import compose
 from swarmd.cli.command import Session, command, repeated
 from swarmd.cli.commands.stack.files import load
-from swarmd.cli.files import payload_data
+from swarmd.client.files import payload_data
 from swarmd.compose.check import checked
 from swarmd.lib.printable import in_lines
 

@@ -7,15 +7,16 @@ from typing import Any
 
 import click
 
-from swarmd.cli.client import ApiError, Client, path
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.stack.manage import valid_name
-from swarmd.cli.commands.stack.revision import announce
+from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.format.tables import Json, age, table, utc_now
-from swarmd.cli.plan.client import print_lines, show
 from swarmd.cli.plan.differences import objects
+from swarmd.cli.plan.run import print_lines, show
 from swarmd.cli.registry import auth_header
+from swarmd.client.http import ApiError, Client, path
+from swarmd.deploy.revision import announce
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.names import short_image
@@ -117,7 +118,7 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
         click.echo(one_line(warning), err=True)
     if flags["dry_run"]:
         return show(planned, is_json=flags["json"])
-    sent = announce(stack, client.post(target, query={**query, "to": str(planned["To"])}))
+    sent = announce(stack, client.post(target, query={**query, "to": str(planned["To"])}), PRINTED)
     if not flags["detach"]:
         wait_for(client, sent, is_quiet=flags["quiet"])
     return 0

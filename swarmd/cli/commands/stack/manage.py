@@ -5,7 +5,6 @@ from collections.abc import Sequence
 
 import click
 
-from swarmd.cli.client import ApiError, Client, filters, path
 from swarmd.cli.command import (
     FORMAT_HELP,
     Parsed,
@@ -17,7 +16,8 @@ from swarmd.cli.command import (
 )
 from swarmd.cli.format.listing import filter_value, listed, parsed_filters
 from swarmd.cli.format.progress import RUNNING, STATES
-from swarmd.cli.format.tables import Json, natural_key, utc_now
+from swarmd.cli.format.tables import natural_key, utc_now
+from swarmd.client.http import Client, filters, path
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
@@ -90,7 +90,9 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
 @switch("--purge", text="Delete the stack's revisions too, so that it cannot be rolled back")
 def rm(session: Session, args: list[str], *, detach: bool, purge: bool) -> None:
     """Remove one or more stacks."""
-    from swarmd.cli.commands.stack.revision import DeploymentClient  # noqa: PLC0415 - keep `ls` lean
+    from swarmd.cli.commands.stack.messages import PRINTED  # noqa: PLC0415 - keep `ls` lean
+    from swarmd.deploy.remove import remove_all  # noqa: PLC0415 - keep `ls` lean
+    from swarmd.deploy.revision import DeploymentClient  # noqa: PLC0415 - keep `ls` lean
 
     client = DeploymentClient(session.client.host)
     problems: list[str] = []
@@ -99,7 +101,7 @@ def rm(session: Session, args: list[str], *, detach: bool, purge: bool) -> None:
         if not purge and not any(objects for _, objects in found):
             click.echo(f"Nothing found in stack: {stack}", err=True)
             continue
-        failures = [_remove(client, kind, objects) for kind, objects in found]
+        failures = [remove_all(client, kind, objects, PRINTED) for kind, objects in found]
         if any(failures):
             problems.append(f"failed to remove some resources from stack: {stack}")
             continue
@@ -109,11 +111,6 @@ def rm(session: Session, args: list[str], *, detach: bool, purge: bool) -> None:
             _wait_for_tasks(client, stack)
     if problems:
         raise SeveralError(problems)
-
-
-def remove_services(client: Client, found: Sequence[Json]) -> int:
-    """Remove the services in order of name, and return the number of failures."""
-    return _remove(client, "service", found)
 
 
 def valid_name(name: str) -> str:
@@ -135,25 +132,6 @@ def _of_stack(stack: str, given: Sequence[str] = ()) -> dict[str, list[str]]:
 
 #: In the order in which they may go: networks last, because services use them.
 _KINDS = ("service", "secret", "config", "network")
-
-
-def _name(found: Json) -> str:
-    return str(found.get("Name") or found["Spec"]["Name"])
-
-
-def _remove(client: Client, kind: str, found: Sequence[Json]) -> int:
-    failures = 0
-    for item in sorted(found, key=_name):
-        object_id = item.get("ID") or item["Id"]
-        click.echo(f"Removing {kind} {_name(item)}")
-        try:
-            client.delete(path(f"{kind}s", object_id))
-        except ApiError as error:
-            if error.is_not_found:
-                continue  # somebody else, or the end of its last task, has removed it
-            failures += 1
-            click.echo(f"Failed to remove {kind} {object_id}: {error}", err=True)
-    return failures
 
 
 def _wait_for_tasks(client: Client, stack: str) -> None:

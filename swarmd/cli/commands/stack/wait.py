@@ -10,16 +10,16 @@ import re
 import sys
 import time
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
 
 import click
 
-from swarmd.cli.client import ApiError, Client, path
 from swarmd.cli.command import SeveralError
 from swarmd.cli.commands.service.logs import frames
-from swarmd.cli.commands.service.manage import is_scheduled
 from swarmd.cli.format.tables import Json
 from swarmd.cli.wait import wait_on_service
+from swarmd.client.http import ApiError, Client, path
+from swarmd.client.services import is_scheduled
+from swarmd.deploy.revision import Deployment, has_progress
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
@@ -31,27 +31,6 @@ _LOG_LINES, _LOG_CHARS, _LOG_S = 10, 300, 5.0
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _FAILED = ("recovering", "failed")
 _OPEN = ("sending", "watched", "failed")
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Deployment:
-    """What a client has sent."""
-
-    stack: str
-    #: all services that it wrote, changed or not
-    service_ids: Sequence[str]
-    #: as the API shows it; None if nothing changed, or if the daemon keeps no revisions
-    revision: Json | None
-
-
-def has_progress(client: Client, stack: str) -> bool:
-    """Whether the swarm can judge a deployment.  Docker and earlier versions of swarmd cannot."""
-    try:
-        return client.find(path("swarmd", "stacks", stack, "progress")) is not None
-    except ApiError as error:
-        if "too old for" not in error.message:
-            raise
-        return False
 
 
 def wait_for(client: Client, sent: Deployment, *, is_quiet: bool, timeout: int = 0) -> None:

@@ -6,12 +6,12 @@ from typing import Any
 
 import click
 
-from swarmd.cli.client import Client
 from swarmd.cli.command import Parsed, Session, command, given_names, switch
 from swarmd.cli.commands.swarm.flags import ca_flags, merged_spec, pem_file
 from swarmd.cli.format.progress import Line
 from swarmd.cli.format.tables import Json
 from swarmd.cli.wait import Display
+from swarmd.client.http import Client
 from swarmd.errors import InvalidArgumentError, PreconditionError
 
 _POLL_S = 0.2

@@ -2,9 +2,10 @@
 
 import click
 
-from swarmd.cli.client import Client, filters
 from swarmd.cli.format.tables import Json
-from swarmd.cli.plan.client import PlannedClient, show
+from swarmd.cli.plan.run import show
+from swarmd.client.http import Client, filters
+from swarmd.client.planned import PlannedClient
 from swarmd.errors import PreconditionError
 from swarmd.model.labels import SERVICE_NAME_LABEL, TASK_ID_LABEL, TASK_NAME_LABEL
 

@@ -4,8 +4,8 @@ import sys
 
 import click
 
-from swarmd.cli.client import ApiError, Client
 from swarmd.cli.command import Session, command, switch
+from swarmd.client.http import ApiError, Client
 from swarmd.errors import PreconditionError, UnavailableError
 
 

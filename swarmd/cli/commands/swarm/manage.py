@@ -5,12 +5,12 @@ from typing import Any
 
 import click
 
-from swarmd.cli.client import ApiError, Client, path
 from swarmd.cli.command import Parsed, Session, command, given_names, repeated, switch
 from swarmd.cli.commands.doctor import say_worst
 from swarmd.cli.commands.swarm.flags import availability, listen_address, merged_spec, swarm_flags
 from swarmd.cli.commands.swarm.lock import show_unlock_key
 from swarmd.cli.flags.parse import unsigned
+from swarmd.client.http import ApiError, Client, path
 from swarmd.defaults import LISTEN_ADDRESS
 from swarmd.errors import InvalidArgumentError, SwarmError
 

@@ -17,6 +17,7 @@ from swarmd.cli.format.tables import (
     short_id,
     table,
 )
+from swarmd.client.digests import tagged
 from swarmd.lib.golang import size_text
 from tests.unit.cli.conftest import Cli
 
@@ -116,7 +117,8 @@ def test_an_image_is_shown_without_its_digest_if_it_has_a_tag(image: str, shown:
 
 def test_an_image_that_is_sent_keeps_its_digest() -> None:
     pinned = "nginx:1@sha256:" + "a" * 64
-    assert image_name(f"docker.io/library/{pinned}", keeps_digest=True) == pinned
+    spec = {"TaskTemplate": {"ContainerSpec": {"Image": f"docker.io/library/{pinned}"}}}
+    assert tagged(spec)["TaskTemplate"]["ContainerSpec"]["Image"] == pinned
 
 
 def test_small_things() -> None:

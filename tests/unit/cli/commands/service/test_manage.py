@@ -2,8 +2,8 @@
 
 import pytest
 
-from swarmd.cli.client import Client, path
-from swarmd.cli.registry import Digests
+from swarmd.client.digests import Digests
+from swarmd.client.http import Client, path
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import node, service, task

@@ -1,4 +1,4 @@
-"""Docker's HTTP API from the command line: HTTP/1.1 over a unix or TCP socket, one call each.
+"""A blocking client of Docker's API: HTTP/1.1 over a unix or TCP socket, one call each.
 
 `http.client` would do, and would cost a fifth of a command's start-up, mostly for parsing mail
 headers.  What the daemon sends is known well: a status line, headers, and a body that is chunked,
@@ -9,8 +9,8 @@ import json
 import socket
 from collections.abc import Iterator, Mapping
 from io import BufferedReader
+from typing import Any
 
-from swarmd.cli.format.tables import Json
 from swarmd.defaults import LEVEL_HEADER
 from swarmd.errors import (
     InvalidArgumentError,
@@ -20,6 +20,9 @@ from swarmd.errors import (
     UnavailableError,
 )
 from swarmd.model.settings import PUBLISH_ON
+
+#: What the API says of one object.
+Json = dict[str, Any]
 
 _CONNECT_S = 10.0
 _UNQUOTED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~")

@@ -1,10 +1,9 @@
-"""How the command line finds the secrets and configs that services name."""
+"""Finds the secrets and configs that services name."""
 
 import re
 from collections.abc import Mapping, Sequence
 
-from swarmd.cli.client import Client, filters, path
-from swarmd.cli.format.tables import Json
+from swarmd.client.http import Client, Json, filters, path
 from swarmd.errors import InvalidArgumentError
 
 _ID = re.compile(r"[0-9a-z]{25}")

@@ -1,26 +1,15 @@
-"""Dry runs: a command runs unchanged, with a client that only plans its writes.
+"""A client that only plans its writes.
 
 The leader answers each request as if the earlier ones had been applied (`POST /swarmd/plan`).  The
-command behaves as usual, and nothing changes.
+caller behaves as usual, and nothing changes.
 """
 
-import contextlib
-import io
 import json
 import os
-import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+import warnings
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
-import click
-
-from swarmd.cli.client import ApiError, Client, Response, path
-from swarmd.cli.command import Session
-from swarmd.cli.format.tables import Json
-from swarmd.cli.plan.differences import Line, told
-from swarmd.errors import SwarmError
-
-#: Exit status of a plan that changes something.
-CHANGES = 2
+from swarmd.client.http import ApiError, Client, Json, Response, path
 
 #: Whose objects the writes before may have changed; all else is asked as ever.
 _PLANNED_NOUNS = frozenset({"services", "secrets", "configs", "nodes"})
@@ -85,14 +74,16 @@ class PlannedClient(Client):
         found: Json = json.loads(answer.read())
         return found
 
-    def save(self, stack: str, files: Sequence[Json]) -> Json:
+    def save(
+        self, stack: str, files: Sequence[Json], warn: Callable[[str], None] = warnings.warn
+    ) -> Json:
         """As `outcome`, and the cluster keeps the plan.  If it cannot, a warning says why."""
         body = {"Requests": self._written, "Seed": self._seed, "Files": files}
         try:
             answer = super().call("POST", path("swarmd", "stacks", stack, "plan"), body=body)
         except ApiError as error:
             reason = "this swarmd is too old" if error.is_not_found else error.message
-            click.echo(f"The plan was not saved: {reason}", err=True)
+            warn(f"The plan was not saved: {reason}")
             return self.outcome()
         found: Json = json.loads(answer.read())
         return found
@@ -116,44 +107,3 @@ class JsonResponse(Response):
     def chunks(self) -> Iterator[bytes]:
         """The body, at once."""
         yield b"" if self._body is None else json.dumps(self._body).encode()
-
-
-def plan(session: Session, command: Callable[[Session], object], *, is_json: bool) -> int:
-    """Print what `command` would do.  The returned exit status says whether anything would change."""
-    return show(record(session, command, is_json=is_json).outcome(), is_json=is_json)
-
-
-def record(
-    session: Session, command: Callable[[Session], object], *, is_json: bool
-) -> PlannedClient:
-    """Run `command` with a client that records its writes, and return that client.
-
-    The command's progress output is hidden; its warnings are shown.  If it raises, the plan up to
-    that point is printed first.
-    """
-    client = PlannedClient(session.client.host)
-    try:
-        with contextlib.redirect_stdout(io.StringIO()):
-            command(Session(client.host, client))
-    except SwarmError:
-        if client.has_written and not is_json and (found := client.outcome())["Differences"]:
-            click.echo("These changes would be made before the error below:\n")
-            show(found, is_json=False)
-        raise
-    return client
-
-
-def show(found: Json, *, is_json: bool) -> int:
-    """Print a forecast, and return the exit status for it."""
-    if is_json:
-        click.echo(json.dumps(found["Differences"], indent=4, ensure_ascii=False))
-    else:
-        print_lines(told(found["Differences"], is_exact=found["IsExact"]))
-    return CHANGES if any(one["Action"] for one in found["Differences"]) else 0
-
-
-def print_lines(lines: Iterable[Line]) -> None:
-    """Print the lines, in colour on a terminal."""
-    is_coloured = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
-    for text, colour in lines:
-        click.echo(click.style(text, fg=colour) if colour and is_coloured else text)

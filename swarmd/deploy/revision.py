@@ -2,23 +2,46 @@
 
 import contextlib
 import os
-from collections.abc import Iterator, Mapping, Sequence
+import warnings
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
-import click
-
-from swarmd.cli.client import ApiError, Client, Response, path, quoted
-from swarmd.cli.commands.stack.wait import Deployment
-from swarmd.cli.format.tables import Json
+from swarmd.client.http import ApiError, Client, Json, Response, path, quoted
 from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
+from swarmd.deploy.messages import Messages
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Deployment:
+    """What a client has sent."""
+
+    stack: str
+    #: all services that it wrote, changed or not
+    service_ids: Sequence[str]
+    #: as the API shows it; None if nothing changed, or if the daemon keeps no revisions
+    revision: Json | None
+
+
+def has_progress(client: Client, stack: str) -> bool:
+    """Whether the swarm can judge a deployment.  Docker and earlier versions of swarmd cannot."""
+    try:
+        return client.find(path("swarmd", "stacks", stack, "progress")) is not None
+    except ApiError as error:
+        if "too old for" not in error.message:
+            raise
+        return False
 
 
 class DeploymentClient(Client):
     """A client whose writes form one revision, however long they take."""
 
-    def __init__(self, host: str, terms: Sequence[str] = ()) -> None:
+    def __init__(
+        self, host: str, terms: Sequence[str] = (), warn: Callable[[str], None] = warnings.warn
+    ) -> None:
         super().__init__(host)
+        self._warn = warn
         self._header = "; ".join((os.urandom(12).hex(), *terms))
         #: the revision that the writes have made, once it is reported; None if there is none
         self.revision: Json | None = None
@@ -57,11 +80,9 @@ class DeploymentClient(Client):
             if isinstance(error, ApiError) and error.is_not_found:
                 return  # Docker and earlier versions of swarmd keep no revisions
             if not body["Files"]:
-                click.echo(
-                    one_line(f"The end of the deployment was not reported: {error}"), err=True
-                )
+                self._warn(one_line(f"The end of the deployment was not reported: {error}"))
                 return
-            click.echo(one_line(f"The files were not saved with the revision: {error}"), err=True)
+            self._warn(one_line(f"The files were not saved with the revision: {error}"))
             self._report(stack, {**body, "Files": []})  # an atomic deployment waits for its report
         else:
             self.revision = answer.get("Revision") if isinstance(answer, dict) else None
@@ -77,7 +98,7 @@ def terms_of(message: str, *, is_atomic: bool, timeout: int) -> list[str]:
     return [*terms, "atomic", f"timeout={timeout}ns"] if is_atomic else terms
 
 
-def apply_plan(client: Client, stack: str, plan_id: str) -> Deployment:
+def apply_plan(client: Client, stack: str, plan_id: str, messages: Messages) -> Deployment:
     """Apply a saved plan."""
     try:
         answer = client.post(path("swarmd", "stacks", stack, "apply"), query={"plan": plan_id})
@@ -86,21 +107,21 @@ def apply_plan(client: Client, stack: str, plan_id: str) -> Deployment:
             advice = "A plan is kept for an hour and applies once: run `swarmd stack plan` again"
             raise ApiError(error.status, f"{error.message}. {advice}") from error
         raise
-    return announce(stack, answer)
+    return announce(stack, answer, messages)
 
 
-def announce(stack: str, answer: object) -> Deployment:
-    """Print the revision that one request has made."""
+def announce(stack: str, answer: object, messages: Messages) -> Deployment:
+    """Report the revision that one request has made."""
     assert isinstance(answer, dict)
     revision = answer["Revision"]
     if revision is None:
-        click.echo("Nothing had to change.")
+        messages.progress("Nothing had to change.")
         return Deployment(stack=stack, service_ids=(), revision=None)
     for one in revision["Changed"]:
-        click.echo(
+        messages.progress(
             one_line(f"{'Deployed' if one['ID'] else 'Removed'} {one['Kind']} {one['Name']}")
         )
-    click.echo(
+    messages.progress(
         one_line(f"Stack {stack} is at revision {revision['Number']} ({revision['Action']}).")
     )
     ids = [one["ID"] for one in revision["Changed"] if one["Kind"] == "service" and one["ID"]]

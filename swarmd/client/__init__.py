@@ -1,0 +1,11 @@
+"""What the command line and `deploy` share as clients of the daemon's API.
+
+    http          HTTP/1.1 over a unix or TCP socket; blocking, plain JSON in and out
+    planned       a client that only plans its writes
+    digests       pins an image to its digest
+    payload_refs  finds the secrets and configs that services name
+    services      reads a service's spec, and the warnings about it
+    files         the bytes of files that a user names
+
+It prints nothing.  Every command imports a part of it, so it uses the standard library only.
+"""

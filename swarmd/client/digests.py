@@ -1,0 +1,94 @@
+"""Finds an image's digest before it is deployed.
+
+A digest pins the image, so that every node runs the same one whatever happens to the tag.  If the
+registry cannot be asked, the service is deployed all the same, unpinned, with Docker's warning
+and the reason.
+"""
+
+import json
+
+from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.errors import UnavailableError
+from swarmd.lib.printable import one_line
+from swarmd.model.logins import login_advice
+from swarmd.model.names import familiar_image
+
+_ARM = "arm"
+
+
+def tagged(spec: Json) -> Json:
+    """The spec with its image's short name, and ":latest" added if it has no tag or digest."""
+    image = familiar_image(spec["TaskTemplate"]["ContainerSpec"].get("Image", "")).removesuffix("@")
+    is_bare = image and "@" not in image and ":" not in image.rpartition("/")[2]
+    return _with_image(spec, f"{image}:latest" if is_bare else image)
+
+
+class Digests:
+    """Pins the images of one command.  It asks once for each image, and gives each reason once."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        #: image → the registry's answer; None if there was none
+        self._found: dict[str, Json | None] = {}
+        self._told: set[str] = set()
+
+    def pinned(self, spec: Json, headers: dict[str, str]) -> tuple[Json, str]:
+        """The tagged spec with its image's digest and platforms, and a warning or ""."""
+        spec, warning = tagged(spec), ""
+        template = spec["TaskTemplate"]
+        name = template["ContainerSpec"]["Image"]
+        # No registry knows an image id.
+        if name not in self._found and not name.startswith("sha256:"):
+            warning = self._ask(name, headers)
+        found = self._found.get(name)
+        if found is None:
+            return spec, warning
+        placement = {**(template.get("Placement") or {}), "Platforms": _platforms(found)}
+        changed = _with_image(
+            spec, name if "@" in name else f"{name}@{found['Descriptor']['digest']}"
+        )
+        return {**changed, "TaskTemplate": {**changed["TaskTemplate"], "Placement": placement}}, ""
+
+    def _ask(self, image: str, headers: dict[str, str]) -> str:
+        """Note what the registry says of an image; the warning if it says nothing."""
+        self._found[image] = None
+        try:
+            answer = self._client.call("GET", path("distribution", image, "json"), headers=headers)
+            self._found[image] = json.loads(answer.read())
+        except (ApiError, UnavailableError) as error:
+            reason = one_line(error.message if isinstance(error, ApiError) else str(error))
+            advice = login_advice(reason, image, has_login=bool(headers))
+            if (advice or reason) in self._told:
+                return f"image {image} could not be accessed either, for the same reason."
+            self._told.add(advice or reason)
+            return f"{_warning(image)}Reason: {reason}\n{advice}".rstrip() + "\n"
+        return ""
+
+
+def _with_image(spec: Json, image: str) -> Json:
+    template = spec["TaskTemplate"]
+    container = {**template["ContainerSpec"], "Image": image}
+    return {**spec, "TaskTemplate": {**template, "ContainerSpec": container}}
+
+
+def _platforms(found: Json) -> list[Json]:
+    # Variants of arm are not told apart by nodes (moby#34875), so any of them will do.
+    return [
+        {
+            "Architecture": ""
+            if platform.get("architecture") == _ARM
+            else platform["architecture"],
+            "OS": platform["os"],
+        }
+        for platform in found.get("Platforms") or ()
+    ]
+
+
+def _warning(image: str) -> str:
+    return (
+        f"image {image} could not be accessed on a registry to record\n"
+        "its digest. Each node will access "
+        f"{image} independently,\n"
+        "possibly leading to different nodes running different\n"
+        "versions of the image.\n"
+    )

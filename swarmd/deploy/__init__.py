@@ -1,0 +1,11 @@
+"""Deploys a stack from Compose files, as a client of the daemon's API.
+
+    files     loads the Compose files, with the .env and env_files beside them
+    steps     makes the specs, and sends what `compose` has planned
+    remove    removes objects of a stack
+    revision  makes the requests one revision; applies a saved plan
+    messages  where progress and warnings go
+
+The command line and the console call it.  It prints nothing, and blocks while it waits.  The caller
+gives it the variables, the folder, the readers of files and the registry logins.
+"""

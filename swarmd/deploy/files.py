@@ -1,0 +1,57 @@
+"""Reads stack files and the files beside them, for `compose`."""
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from swarmd import compose
+from swarmd.client.http import Json
+
+
+def load_files(
+    names: Sequence[str],
+    profiles: Sequence[str],
+    *,
+    variables: Mapping[str, str],
+    folder: Path,
+    read_text: Callable[[str], str],
+    interpolate: bool = True,
+) -> tuple[compose.Loaded, list[Json]]:
+    """Load Compose files, each of which overrides those before it.
+
+    Also returns the Compose files as written, with those that they include or extend.  Files of
+    variables are not among them, because they hold passwords.
+    `profiles` are those whose services are wanted too.  `folder` is the first file's, absolute.
+    `read_text` gets each of `names` as it is, and every other file by its absolute path.
+
+    Raises:
+        InvalidArgumentError: a file is wrong.
+        OSError: one cannot be read.
+    """
+    texts = {name: read_text(name) for name in names}
+
+    def read(name: str) -> str:
+        shown = os.path.normpath(Path(names[0]).parent / name)
+        texts[shown] = read_text(str(folder / name))
+        return texts[shown]
+
+    loaded = compose.load(
+        [(name, texts[name]) for name in names],
+        compose.Variables(variables, lambda: _dotenv(folder, variables, read_text)),
+        asked_profiles=profiles,
+        interpolate=interpolate,
+        read_file=read,
+        folder=str(folder),
+    )
+    parsed = {document.name for document in loaded.documents}
+    return loaded, [{"Name": name, "Text": texts[name]} for name in texts if name in parsed]
+
+
+def _dotenv(
+    folder: Path, variables: Mapping[str, str], read_text: Callable[[str], str]
+) -> dict[str, str]:
+    """The variables of the `.env` in a folder, if there is one."""
+    file = folder / ".env"
+    if not file.is_file():
+        return {}
+    return compose.parse_env_file(read_text(str(file)), variables, name=str(file))

@@ -1,0 +1,11 @@
+"""Where a deployment's messages go."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+
+class Messages(NamedTuple):
+    """Each callback gets one message, without a final line break."""
+
+    progress: Callable[[str], None]
+    warn: Callable[[str], None]

@@ -1,0 +1,26 @@
+"""Removes objects of a stack."""
+
+from collections.abc import Sequence
+
+from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.deploy.messages import Messages
+
+
+def _name(found: Json) -> str:
+    return str(found.get("Name") or found["Spec"]["Name"])
+
+
+def remove_all(client: Client, kind: str, found: Sequence[Json], messages: Messages) -> int:
+    """Remove the objects in order of name, and return the number of failures."""
+    failures = 0
+    for item in sorted(found, key=_name):
+        object_id = item.get("ID") or item["Id"]
+        messages.progress(f"Removing {kind} {_name(item)}")
+        try:
+            client.delete(path(f"{kind}s", object_id))
+        except ApiError as error:
+            if error.is_not_found:
+                continue  # somebody else, or the end of its last task, has removed it
+            failures += 1
+            messages.warn(f"Failed to remove {kind} {object_id}: {error}")
+    return failures

@@ -1,0 +1,233 @@
+"""The steps of a deployment: `compose` decides them, and the calls are here."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+from swarmd import compose
+from swarmd.client.digests import Digests, tagged
+from swarmd.client.http import ApiError, Client, Json, filters, path
+from swarmd.client.payload_refs import named, with_ids
+from swarmd.client.services import is_scheduled, warnings_of
+from swarmd.compose.payloads import ReadData
+from swarmd.deploy.messages import Messages
+from swarmd.deploy.remove import remove_all
+from swarmd.deploy.revision import has_progress
+from swarmd.errors import PreconditionError, SwarmError
+from swarmd.lib.printable import in_lines
+from swarmd.model.names import NAMESPACE_LABEL
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Options:
+    """How a stack is deployed."""
+
+    #: whether to remove the services that the files no longer name
+    prune: bool = False
+    #: "always", "changed" or "never"
+    resolve_image: str = "always"
+    #: image → the headers with the login for its registry; None sends no login
+    logins: Callable[[str], dict[str, str]] | None = None
+    #: whether the caller waits afterwards, and shows the services' progress itself
+    is_awaited: bool = False
+
+
+def prepare(
+    client: Client, stack: str, loaded: compose.Loaded, read_data: ReadData, messages: Messages
+) -> compose.StackSpecs:
+    """The stack's specs for this swarm.  Each key without effect gets a warning."""
+    loaded = compose.within_grants(loaded, lambda: _grants(client))
+    for note in loaded.notes:
+        messages.warn(in_lines(str(note)))
+    return compose.specs(loaded, stack, read_data=read_data)
+
+
+def send(
+    client: Client, specs: compose.StackSpecs, options: Options, messages: Messages
+) -> list[str]:
+    """Write the specs, and return the ids of the services that were made or changed."""
+    _check_manager(client)
+    operations = compose.stack_plan(
+        specs, _existing(client, specs), prune=options.prune, resolve_image=options.resolve_image
+    )
+    # The wait shows the services that really change.
+    names_services = not options.is_awaited or not has_progress(client, specs.stack)
+    deployer = _Deployer(client, specs, options, messages, names_services=names_services)
+    return [found for operation in operations if (found := deployer.carry_out(operation))]
+
+
+def _grants(client: Client) -> list[list[str]]:
+    return [node["Description"].get("Grants", []) for node in client.list("/nodes")]
+
+
+def _existing(client: Client, specs: compose.StackSpecs) -> compose.Existing:
+    own = filters({"label": [f"{NAMESPACE_LABEL}={specs.stack}"]})
+    return compose.Existing(
+        services=client.list("/services", own),
+        networks=client.list("/networks"),
+        secrets=list(_payloads(client, specs.secrets).values()),
+        configs=list(_payloads(client, specs.configs).values()),
+    )
+
+
+def _payloads(client: Client, wanted: compose.StackPayloads) -> dict[str, Json]:
+    """The secrets or configs that the stack names, as they are now: name → object."""
+    return named(client, wanted.kind, [*wanted.specs, *wanted.external])
+
+
+def _check_manager(client: Client) -> None:
+    """Raises ApiError that says why this node cannot deploy, before files are read."""
+    if not client.get("/info")["Swarm"].get("ControlAvailable"):
+        client.get("/swarm")
+
+
+class _Deployer:
+    """Carries out operations, one call each."""
+
+    def __init__(
+        self,
+        client: Client,
+        specs: compose.StackSpecs,
+        options: Options,
+        messages: Messages,
+        *,
+        names_services: bool,
+    ) -> None:
+        self._client = client
+        self._specs = specs
+        self._logins = options.logins
+        self._messages = messages
+        self._digests = Digests(client)
+        self._names_services = names_services
+
+    def carry_out(self, operation: compose.Operation) -> str | None:
+        """Do one operation; the id of the service that it made or changed."""
+        match operation:
+            case compose.RemoveService(id=service_id, name=name):
+                remove_all(
+                    self._client, "service", [{"ID": service_id, "Name": name}], self._messages
+                )
+                return None
+            case compose.CreateNetwork(name=name, body=body):
+                self._make("network", name, lambda: self._post("/networks/create", body))
+                return None
+            case compose.CreatePayload(kind=kind, name=name, spec=spec):
+                self._make(kind, name, lambda: self._post(f"/{kind}s/create", spec))
+                return None
+            case compose.UpdatePayload(kind=kind, name=name):
+                what = f"{kind} {name}"
+                newest = self._try("update", what, lambda: self._update_payload(operation))
+                if newest != operation.id:
+                    self._messages.progress(f"Updating {what}")
+                return None
+            case compose.CreateService(name=name):
+                return self._make("service", name, lambda: self._create(operation))
+            case compose.UpdateService(name=name, id=service_id):
+                if self._names_services:
+                    self._messages.progress(f"Updating service {name} (id: {service_id})")
+                return self._try("update", f"service {name}", lambda: self._update(operation))
+
+    def _make(self, kind: str, name: str, call: Callable[[], str]) -> str:
+        if kind != "service" or self._names_services:
+            self._messages.progress(in_lines(f"Creating {kind} {name}"))
+        return self._try("create", f"{kind} {name}", call)
+
+    def _try(self, verb: str, what: str, call: Callable[[], str]) -> str:
+        """What the daemon refuses is told with the place where it is declared."""
+        try:
+            return call()
+        except ApiError as error:
+            raise self._specs.declared[what].error(f"failed to {verb} {what}: {error}") from error
+        except SwarmError as error:
+            raise PreconditionError(f"failed to {verb} {what}: {error}") from error
+
+    def _post(self, target: str, body: Mapping[str, Any]) -> str:
+        """Create a network, a secret or a config; its id."""
+        answer = self._client.post(target, body)
+        assert isinstance(answer, dict)
+        return str(answer.get("ID") or answer["Id"])
+
+    def _update_payload(self, operation: compose.UpdatePayload) -> str:
+        """The id that the name leads to afterwards: new data gets one of its own."""
+        target = path(f"{operation.kind}s", operation.id, "update")
+        self._client.post(target, operation.spec, {"version": str(operation.version)})
+        newest = self._client.get(path(f"{operation.kind}s", operation.name))
+        return str(newest["ID"])
+
+    def _create(self, operation: compose.CreateService) -> str:
+        headers = self._headers(operation.spec)
+        spec, warning = self._pinned(operation, headers)
+        answer = self._client.post("/services/create", spec, headers=headers)
+        self._warn(answer, warning)
+        assert isinstance(answer, dict)
+        return str(answer["ID"])
+
+    def _update(self, operation: compose.UpdateService) -> str:
+        headers = self._headers(operation.spec)
+        spec, warning = self._pinned(operation, headers)
+        if operation.resolves_image and self._was_rebuilt(operation.id, spec):
+            template = spec["TaskTemplate"]
+            spec = {
+                **spec,
+                "TaskTemplate": {**template, "ForceUpdate": template["ForceUpdate"] + 1},
+            }
+        target, query = (
+            path("services", operation.id, "update"),
+            {"version": str(operation.version)},
+        )
+        self._warn(self._client.post(target, spec, query, headers), warning)
+        return operation.id
+
+    def _warn(self, answer: object, warning: str) -> None:
+        for text in warnings_of(answer, warning):
+            self._messages.warn(text)
+
+    def _was_rebuilt(self, service_id: str, spec: Json) -> bool:
+        """Whether an image that no registry knows has been built again on this node.
+
+        A scheduled job's next run takes the new build anyway.
+        """
+        image = spec["TaskTemplate"]["ContainerSpec"]["Image"]
+        if "@" in image or is_scheduled(spec):
+            return False
+        local = self._client.find(path("images", image, "json"))
+        versions = local and self._client.find(path("swarmd", "services", service_id, "versions"))
+        if not (local and versions and versions["Current"]["Image"] == image):
+            return False
+        node_id = self._client.get("/info")["Swarm"]["NodeID"]
+        ran_id = versions["Current"]["LocalImages"].get(node_id, local["Id"])
+        # In the containerd store, each build has another id, even if it changes nothing.
+        ran = local if ran_id == local["Id"] else self._client.find(path("images", ran_id, "json"))
+        return ran is None or any(ran.get(part) != local.get(part) for part in ("RootFS", "Config"))
+
+    def _headers(self, spec: Mapping[str, Any]) -> dict[str, str]:
+        if self._logins is None:
+            return {}
+        return self._logins(spec["TaskTemplate"]["ContainerSpec"]["Image"])
+
+    def _pinned(
+        self, operation: compose.CreateService | compose.UpdateService, headers: dict[str, str]
+    ) -> tuple[Json, str]:
+        """The spec as it is posted, and a warning or ""."""
+        spec = self._with_payloads(dict(operation.spec))
+        if not operation.resolves_image:
+            return tagged(spec), ""
+        return self._digests.pinned(spec, headers)
+
+    def _with_payloads(self, spec: Json) -> Json:
+        """The spec with the ids of the newest secrets and configs."""
+        template = spec["TaskTemplate"]
+        container = dict(template["ContainerSpec"])
+        for member, (kind, found) in self._newest.items():
+            if member in container:
+                container[member] = with_ids(kind, container[member], found)
+        return {**spec, "TaskTemplate": {**template, "ContainerSpec": container}}
+
+    @cached_property
+    def _newest(self) -> dict[str, tuple[str, dict[str, Json]]]:
+        """Asked for once all are made: member of a ContainerSpec → kind, name → object."""
+        return {
+            f"{wanted.kind.capitalize()}s": (wanted.kind, _payloads(self._client, wanted))
+            for wanted in (self._specs.secrets, self._specs.configs)
+        }
