@@ -7,12 +7,25 @@ caller behaves as usual, and nothing changes.
 import json
 import os
 import warnings
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from swarmd.client.http import ApiError, Client, Json, Response, path
+from swarmd.errors import SwarmError
 
 #: Whose objects the writes before may have changed; all else is asked as ever.
 _PLANNED_NOUNS = frozenset({"services", "secrets", "configs", "nodes"})
+
+
+class Write(NamedTuple):
+    """The arguments of `Client.call`."""
+
+    method: str
+    path: str
+    query: Mapping[str, str] | None = None
+    headers: Mapping[str, str] | None = None
+    body: object = None
 
 
 class PlannedClient(Client):
@@ -21,6 +34,8 @@ class PlannedClient(Client):
     def __init__(self, host: str) -> None:
         super().__init__(host)
         self._written: list[Json] = []
+        #: the next writes, each with its answer
+        self._foreseen: deque[tuple[Json, Json]] = deque()
         self._seed = os.urandom(12).hex()
 
     @property
@@ -41,21 +56,37 @@ class PlannedClient(Client):
         noun = path.split("/")[1]
         if not is_write and not (self._written and noun in _PLANNED_NOUNS):
             return super().call(method, path, query, headers, body)
-        asked = {
-            "Method": method,
-            "Path": path,
-            "Query": query or {},
-            "Headers": headers or {},
-            **({} if body is None else {"Body": body}),
-        }
+        asked = _asked(Write(method, path, query, headers, body))
         if path == "/networks/create":
             self._check_engine(body)
-        answer = self._plan([*self._written, asked], {"answers": "1"})["Answers"][-1]
+        if self._foreseen and self._foreseen[0][0] == asked:
+            _, answer = self._foreseen.popleft()
+        else:
+            self._foreseen.clear()
+            (answer,) = self._answers([asked])
         if answer["Status"] >= 400:
+            self._foreseen.clear()  # without this write, later ones make other ids
             raise ApiError(answer["Status"], answer["Body"]["message"])
         if is_write:
             self._written.append(asked)
         return JsonResponse(answer)
+
+    def foresee(self, writes: Sequence[Write]) -> None:
+        """Get the answers to the next calls in one request.  They stay the same.
+
+        Every request repeats all earlier writes, so one for each write takes quadratic time.
+        """
+        asked = list(map(_asked, writes))
+        if not asked:
+            return
+        try:
+            self._foreseen = deque(zip(asked, self._answers(asked), strict=True))
+        except SwarmError:
+            self._foreseen.clear()  # `call` meets the error again, at the write that causes it
+
+    def _answers(self, asked: Sequence[Json]) -> list[Json]:
+        answers: list[Json] = self._plan([*self._written, *asked], {"answers": "1"})["Answers"]
+        return answers[-len(asked) :]
 
     def _check_engine(self, body: object) -> None:
         """The leader does not know the networks of this host's engine, whose names are taken too."""
@@ -94,6 +125,16 @@ class PlannedClient(Client):
         )
         found: Json = json.loads(answer.read())
         return found
+
+
+def _asked(write: Write) -> Json:
+    return {
+        "Method": write.method,
+        "Path": write.path,
+        "Query": write.query or {},
+        "Headers": write.headers or {},
+        **({} if write.body is None else {"Body": write.body}),
+    }
 
 
 class JsonResponse(Response):

@@ -1,14 +1,17 @@
 """The steps of a deployment: `compose` decides them, and the calls are here."""
 
-from collections.abc import Callable, Mapping
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import groupby
 from typing import Any
 
 from swarmd import compose
 from swarmd.client.digests import Digests, tagged
 from swarmd.client.http import ApiError, Client, Json, filters, path
 from swarmd.client.payload_refs import named, with_ids
+from swarmd.client.planned import PlannedClient, Write
 from swarmd.client.services import is_scheduled, warnings_of
 from swarmd.compose.payloads import ReadData
 from swarmd.deploy.messages import Messages
@@ -54,7 +57,17 @@ def send(
     # The wait shows the services that really change.
     names_services = not options.is_awaited or not has_progress(client, specs.stack)
     deployer = _Deployer(client, specs, options, messages, names_services=names_services)
-    return [found for operation in operations if (found := deployer.carry_out(operation))]
+    service_ids = []
+    # A service's request needs the ids of the secrets and configs, so these are written first.
+    for _, group in groupby(operations, _is_for_service):
+        batch = list(group)
+        deployer.foresee(batch)
+        service_ids += [found for operation in batch if (found := deployer.carry_out(operation))]
+    return service_ids
+
+
+def _is_for_service(operation: compose.Operation) -> bool:
+    return isinstance(operation, compose.CreateService | compose.UpdateService)
 
 
 def _grants(client: Client) -> list[list[str]]:
@@ -100,6 +113,18 @@ class _Deployer:
         self._messages = messages
         self._digests = Digests(client)
         self._names_services = names_services
+        #: `id` of an operation → what `_write` has returned for `foresee`
+        self._prepared: dict[int, tuple[Write, str]] = {}
+
+    def foresee(self, operations: Sequence[compose.Operation]) -> None:
+        """Tell a client that plans which writes come next."""
+        if not isinstance(self._client, PlannedClient):
+            return
+        self._prepared = {}
+        with contextlib.suppress(SwarmError):  # `carry_out` raises it, after the writes before it
+            for operation in operations:
+                self._prepared[id(operation)] = self._write(operation)
+        self._client.foresee([write for write, _ in self._prepared.values()])
 
     def carry_out(self, operation: compose.Operation) -> str | None:
         """Do one operation; the id of the service that it made or changed."""
@@ -109,11 +134,11 @@ class _Deployer:
                     self._client, "service", [{"ID": service_id, "Name": name}], self._messages
                 )
                 return None
-            case compose.CreateNetwork(name=name, body=body):
-                self._make("network", name, lambda: self._post("/networks/create", body))
+            case compose.CreateNetwork(name=name):
+                self._make("network", name, lambda: self._create(operation))
                 return None
-            case compose.CreatePayload(kind=kind, name=name, spec=spec):
-                self._make(kind, name, lambda: self._post(f"/{kind}s/create", spec))
+            case compose.CreatePayload(kind=kind, name=name):
+                self._make(kind, name, lambda: self._create(operation))
                 return None
             case compose.UpdatePayload(kind=kind, name=name):
                 what = f"{kind} {name}"
@@ -142,46 +167,64 @@ class _Deployer:
         except SwarmError as error:
             raise PreconditionError(f"failed to {verb} {what}: {error}") from error
 
-    def _post(self, target: str, body: Mapping[str, Any]) -> str:
-        """Create a network, a secret or a config; its id."""
-        answer = self._client.post(target, body)
-        assert isinstance(answer, dict)
+    def _post(self, operation: compose.Operation) -> Json:
+        """Send an operation's write, and pass on the warnings about a service."""
+        prepared = self._prepared.get(id(operation))
+        write, warning = prepared or self._write(operation)
+        answer = self._client.post(write.path, write.body, write.query, write.headers)
+        if _is_for_service(operation):
+            for text in warnings_of(answer, warning):
+                self._messages.warn(text)
+        return answer if isinstance(answer, dict) else {}
+
+    def _create(self, operation: compose.Operation) -> str:
+        """The id of the new object."""
+        answer = self._post(operation)
         return str(answer.get("ID") or answer["Id"])
 
     def _update_payload(self, operation: compose.UpdatePayload) -> str:
         """The id that the name leads to afterwards: new data gets one of its own."""
-        target = path(f"{operation.kind}s", operation.id, "update")
-        self._client.post(target, operation.spec, {"version": str(operation.version)})
+        self._post(operation)
+        if isinstance(self._client, PlannedClient):
+            return operation.id  # the plan shows the change, and asking would repeat all writes
         newest = self._client.get(path(f"{operation.kind}s", operation.name))
         return str(newest["ID"])
 
-    def _create(self, operation: compose.CreateService) -> str:
-        headers = self._headers(operation.spec)
-        spec, warning = self._pinned(operation, headers)
-        answer = self._client.post("/services/create", spec, headers=headers)
-        self._warn(answer, warning)
-        assert isinstance(answer, dict)
-        return str(answer["ID"])
-
     def _update(self, operation: compose.UpdateService) -> str:
+        self._post(operation)
+        return operation.id
+
+    def _write(self, operation: compose.Operation) -> tuple[Write, str]:
+        """The request for an operation, and a warning or ""."""
+        match operation:
+            case compose.RemoveService():
+                return Write("DELETE", path("services", operation.id)), ""
+            case compose.CreateNetwork():
+                return Write("POST", "/networks/create", body=operation.body), ""
+            case compose.CreatePayload():
+                return Write("POST", f"/{operation.kind}s/create", body=operation.spec), ""
+            case compose.UpdatePayload():
+                target = path(f"{operation.kind}s", operation.id, "update")
+                query = {"version": str(operation.version)}
+                return Write("POST", target, query, body=operation.spec), ""
+            case _:
+                return self._service_write(operation)
+
+    def _service_write(
+        self, operation: compose.CreateService | compose.UpdateService
+    ) -> tuple[Write, str]:
         headers = self._headers(operation.spec)
         spec, warning = self._pinned(operation, headers)
+        if isinstance(operation, compose.CreateService):
+            return Write("POST", "/services/create", None, headers, spec), warning
         if operation.resolves_image and self._was_rebuilt(operation.id, spec):
             template = spec["TaskTemplate"]
             spec = {
                 **spec,
                 "TaskTemplate": {**template, "ForceUpdate": template["ForceUpdate"] + 1},
             }
-        target, query = (
-            path("services", operation.id, "update"),
-            {"version": str(operation.version)},
-        )
-        self._warn(self._client.post(target, spec, query, headers), warning)
-        return operation.id
-
-    def _warn(self, answer: object, warning: str) -> None:
-        for text in warnings_of(answer, warning):
-            self._messages.warn(text)
+        target = path("services", operation.id, "update")
+        return Write("POST", target, {"version": str(operation.version)}, headers, spec), warning
 
     def _was_rebuilt(self, service_id: str, spec: Json) -> bool:
         """Whether an image that no registry knows has been built again on this node.

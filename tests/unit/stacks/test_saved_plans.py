@@ -1,7 +1,10 @@
 """Saved plans: when they apply, when they are refused, and when they are deleted."""
 
+from typing import Any
+
 import pytest
 
+from swarmd.client.http import Client, Response
 from swarmd.model.spec import SECOND
 from swarmd.store.apply import restore, snapshot
 from swarmd.store.entry import PutPlan, encode
@@ -75,6 +78,39 @@ def test_a_port_moves_from_one_service_to_the_next(shop: Shop) -> None:
     shop.ok(shop.plan({"a": {}, "b": {"ports": ["80:80"]}}))
     shop.wait(1)
     assert [len(one.ports) for one in shop.view.services().values()] == [0, 1]
+
+
+def test_a_plan_sends_each_write_a_few_times_however_many_there_are(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent: list[int] = []
+
+    def call(_: Client, *args: Any, **named: Any) -> Response:
+        body = args[4] if len(args) > 4 else named.get("body")
+        sent.append(len((body or {}).get("Requests", ())))
+        return shop.call(*args, **named)
+
+    monkeypatch.setattr(Client, "call", call)
+    names = [f"s{number}" for number in range(12)]
+    for data in ("created", "updated"):
+        keys = {"deploy": {"replicas": 0}, "user": data}
+        services = {name: {**keys, "secrets": [f"{name}_key"]} for name in names}
+        sent.clear()
+        apply = shop.plan(services, **{f"{name}_key": data for name in names})
+        assert 24 <= max(sent) < sum(sent) <= 4 * max(sent)
+        shop.ok(apply)
+        state = shop.state()
+        assert (len(shop.specs()), {state[f"shop_{name}_key"] for name in names}) == (
+            12,
+            {data.encode()},
+        )
+
+
+def test_a_plan_ends_at_the_first_service_that_is_refused(shop: Shop) -> None:
+    port = {"ports": ["80:80"]}
+    ran = shop(f"stack plan {shop.write({'a': port, 'b': port, 'c': {}})}")
+    assert (ran.code, "failed to create service shop_b" in ran.err) == (1, True)
+    assert [name in ran.out for name in ("shop_a", "shop_b", "shop_c")] == [True, False, False]
 
 
 def test_a_retry_gets_the_first_answer(shop: Shop) -> None:
