@@ -65,7 +65,7 @@ def reservations_not_counted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(filters, "_resource", lambda _spec: None)
 
 
-@breaks("a port of a host is bound once", Seed(0, CALM), "bind one port twice")
+@breaks("a port of a host is bound once", Seed(2, CALM), "bind one port twice")
 def host_ports_not_counted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(filters, "_host_port", lambda _spec: None)
 
