@@ -44,6 +44,7 @@ from swarmd.node.settings import NodeSettings
 from swarmd.peers import api_tunnel, methods
 from swarmd.peers.address_change import placed
 from swarmd.peers.addresses import gossip_address, port_of
+from swarmd.peers.dispatcher_client import RpcDispatcher
 from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
 from swarmd.peers.listener import PeerListener
 from swarmd.peers.manager_picker import ManagerPicker
@@ -131,7 +132,7 @@ class Node:
                 memory_files=ports.memory_files,
             ),
             AgentHooks(
-                connect=self.manager_picker.connect,
+                connect=self._connect,
                 facts=self._facts,
                 networks=NodeNetworks(
                     ready=self.planes.networks_ready,
@@ -404,6 +405,11 @@ class Node:
         return None if self.manager is None else self.manager.store.glance()
 
     # ---- the agent's session
+
+    async def _connect(self) -> RpcDispatcher:
+        # If the node told the leader of no key, the others would close their tunnels to it.
+        await self.planes.tunnel.has_begun.wait()
+        return await self.manager_picker.connect()
 
     def _on_session(self, message: SessionMessage) -> None:
         if message.begun_at < self.identity.begun_at:

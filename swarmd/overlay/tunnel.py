@@ -60,6 +60,8 @@ class Tunnel:
         self.port = TUNNEL_PORT
         #: this node's public key; empty = it cannot encrypt
         self.public_key = ""
+        #: set once `public_key` tells the truth
+        self.has_begun = asyncio.Event()
         self._private_key = ""
         self._peers = Peers()
         #: True: the link, or something of it, may be there; None = not looked yet
@@ -82,6 +84,8 @@ class Tunnel:
             await self._use_key(key)
         except OSError as error:
             log.info("this node cannot use encrypted networks", extra={"reason": str(error)})
+        finally:
+            self.has_begun.set()
 
     async def _has_link(self) -> bool:
         return any(link.name == TUNNEL for link in await self._kernel.list_links())
