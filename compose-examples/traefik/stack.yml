@@ -19,7 +19,7 @@ services:
       - "${PORT:-80}:80"
     networks: [proxy]
     volumes:
-      # swarmd's socket: the engine's own knows no services.  Whoever controls Traefik controls the swarm.
+      # swarmd's socket: the engine's own knows no services.  Whoever controls Traefik is root on every node.
       - /run/swarmd.sock:/var/run/docker.sock
     deploy:
       # Only managers can list services.

@@ -20,6 +20,7 @@ from urllib.parse import quote
 import msgspec
 
 from swarmd.console.client import ID, Client, HttpError, Json
+from swarmd.lib.printable import in_lines
 from swarmd.linux.background import own_command
 from swarmd.model.user import User
 
@@ -175,10 +176,11 @@ async def _run_planner(host: str, upload: Upload, folder: str) -> bytes:
         env=_environment(),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
     )
     try:
         async with asyncio.timeout(_TIMEOUT_S):
-            output, _ = await process.communicate(msgspec.json.encode(asked))
+            output, errors = await process.communicate(msgspec.json.encode(asked))
     except TimeoutError:
         raise HttpError(504, f"Planning took more than {_TIMEOUT_S} seconds.") from None
     finally:
@@ -186,6 +188,7 @@ async def _run_planner(host: str, upload: Upload, folder: str) -> bytes:
             process.kill()
             await process.wait()
     if process.returncode:
+        log.error("the planner failed:\n%s", in_lines(errors.decode(errors="replace")))
         raise HttpError(
             500, f"Planning failed with exit status {process.returncode}. See the console's log."
         )

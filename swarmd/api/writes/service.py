@@ -50,10 +50,7 @@ from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.schedule import overlaps_runs
 from swarmd.model.segments import clear_text_problem
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import (
-    PUBLISH_ON,
-    turned_on,
-)
+from swarmd.model.settings import PREFER, PUBLISH_ON, STRATEGY, turned_on
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
@@ -199,8 +196,10 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
     if spec.labels.get(PUBLISH_ON):
         check_port_addresses(view)
     service = view.service_named(spec.name)
-    stored = view.spec(service).labels if service else {}  # these may predate their meaning
-    for setting in turned_on(dict(spec.labels.items() - stored.items())):
+    stored = view.spec(service).labels if service else {}
+    # These two may predate their meaning.
+    kept = {(label, stored.get(label)) for label in (PREFER, STRATEGY)}
+    for setting in turned_on(dict(spec.labels.items() - kept)):
         check_level(view, setting.level, f"the label {setting.label}")
 
 

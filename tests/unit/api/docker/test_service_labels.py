@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.cli.commands.explain import told
-from swarmd.model.settings import is_autoscaled
+from swarmd.model.settings import SETTINGS, is_autoscaled
 from swarmd.store.entry import PutCluster, PutSpec
 from tests.unit.api.fake_cluster import Api, service
 
@@ -119,3 +119,21 @@ async def test_a_vip_setting_is_refused_while_a_manager_would_ignore_it(api: Api
     await api.cluster.commit(PutCluster(record=cluster))
     assert "port-map" in (await update(api, 1, {"swarmd.port-map": "80:8080"}))["message"]
     assert "ipv6" in (await update(api, 1, {"swarmd.ipv6": "yes"}))["message"]
+
+
+@pytest.mark.parametrize(
+    ("label", "value", "is_refused"),
+    [("sticky", "yes", True), ("priority", "5", True), ("strategy", "binpack", False)],
+)
+async def test_a_stored_setting_that_a_manager_would_ignore_is_refused_unless_it_is_a_preference(
+    api: Api, label: str, value: str, is_refused: bool
+) -> None:
+    labels = {f"swarmd.{label}": value}
+    await api.create(service(Labels=labels))
+    cluster = replace(api.cluster.view().cluster, feature_level=5)
+    await api.cluster.commit(PutCluster(record=cluster))
+    assert ("message" in await update(api, 2, labels)) == is_refused
+
+
+def test_only_settings_of_services_name_a_level_because_only_theirs_is_checked() -> None:
+    assert {one.of for one in SETTINGS.values() if one.level > 1} == {"service"}
