@@ -14,11 +14,17 @@ from tools.lab.machine import Machine
 
 __all__ = ["engine_bin"]
 
-#: The managers' swarmd.  An emulated daemon stalls for seconds, and a leader would mark it down.
+#: The managers' swarmd.  An emulated daemon is 40 times slower, so they would mark it down.
 PATIENT = f"""#!{sys.executable}
 import runpy
-from swarmd.dispatcher import sessions
+from msgspec.structs import force_setattr
+from swarmd.dispatcher import nodes, sessions
+from swarmd.gossip.settings import DEFAULTS
 sessions.CONFIRM_S *= 30
+sessions.DISCONNECTED_S *= 10
+nodes.ENGINE_GRACE *= 10
+force_setattr(DEFAULTS, "probe_interval_s", 6.0)
+force_setattr(DEFAULTS, "probe_timeout_s", 2.0)
 runpy.run_module("swarmd", run_name="__main__")
 """
 

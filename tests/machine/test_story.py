@@ -122,7 +122,7 @@ def losing_nothing(swarm: RealSwarm, *more: str) -> Iterator[None]:
 
     def keep_asking(address: str) -> list[str]:
         answers = []
-        while not is_over.wait(0.2):
+        while not is_over.wait(0.5):
             answers.append(asked(swarm, address))
         return answers
 
@@ -200,10 +200,10 @@ def test_an_upgrade_stops_no_task(swarm: RealSwarm, machine: Machine) -> None:
 
 def await_guards(swarm: RealSwarm, machine: Machine) -> None:
     """Until the kernel has the guards of both families; the release had no table for IPv6's."""
-    tables = ("nft", "list", "table", "ip", "swarmd;", "list", "table", "ip6", "swarmd_guards")
+    tables = (("ip", "swarmd"), ("ip6", "swarmd_guards"))
     swarm.eventually(
         "the guards are loaded",
-        lambda: machine.run(*tables).count("chain guard_sender") == 2,
+        lambda: all(machine.run("nft", "list", "chain", *one, "guard_sender") for one in tables),
         SLOWLY_S,
     )
 
@@ -236,7 +236,7 @@ def test_the_usage_of_its_tasks_is_reported(swarm: RealSwarm, machine: Machine) 
 
     swarm.eventually("the task is at its CPU limit, and holds its memory", is_measured, SLOWLY_S)
     swarm.docker(1, "service", "rm", "busy")
-    swarm.eventually("it is gone", lambda: "busy" not in machine.run("docker", "ps"), SLOWLY_S)
+    swarm.eventually("it is gone", lambda: "busy.1" not in machine.run("docker", "ps"), SLOWLY_S)
 
 
 def test_a_restart_of_swarmd_stops_no_task(swarm: RealSwarm, machine: Machine) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 from tools.lab.lab import Lab
 from tools.lab.shell import LabError, sh
 
-_QEMU = ("qemu-system-x86_64", "-nodefaults", "-display", "none", "-m", "2048")
+_QEMU = ("qemu-system-x86_64", "-nodefaults", "-display", "none", "-m", "2048", "-smp", "2")
 _KVM = ("-accel", "kvm", "-cpu", "host")
 #: With RDRAND, or programs wait for entropy.
 _EMULATED = ("-accel", "tcg", "-cpu", "qemu64,+rdrand")
