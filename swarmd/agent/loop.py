@@ -17,12 +17,14 @@ from swarmd.agent.actions import Lost
 from swarmd.agent.description import NodeFacts, describe
 from swarmd.agent.executor import Executor, NodeNetworks
 from swarmd.agent.files import TaskFiles
+from swarmd.agent.homes import HomeMemory
 from swarmd.agent.logs import LogServer
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.observe import EngineWatch
 from swarmd.agent.orders import Order
 from swarmd.agent.presence import LocalContainer
 from swarmd.agent.pulls import FetchImage, Pulls
+from swarmd.agent.records import Saved
 from swarmd.agent.session import Connect, NodeView, SessionLoop
 from swarmd.agent.state import Writer, erase, load
 from swarmd.agent.task import Rules, vacated
@@ -104,6 +106,7 @@ class Agent:
         self._watch = EngineWatch(
             ports.engine, config, ports.random, cluster_id, hooks.on_standalone
         )
+        self._homes = HomeMemory(ports.disk, cluster_id)
         #: rung when the worker was told something
         self._bell = Bell()
         #: rung when the disk has something to do
@@ -130,7 +133,7 @@ class Agent:
     async def run(self) -> None:
         """Run until cancelled, leaving containers alone.  Raises OSError for unreadable state."""
         ports, config = self._ports, self._config
-        saved = await ports.disk.run(lambda: load(ports.disk, self._cluster_id))
+        saved = await ports.disk.run(self._load)
         clock = SteadyClock(ports.clock)
         rules = Rules(
             cluster_id=self._cluster_id,
@@ -147,6 +150,7 @@ class Agent:
                 group.create_task(self._keep_session(session, clock))
                 group.create_task(self._save(worker, clock))
                 group.create_task(self._sweep(worker, files))
+                group.create_task(self._homes.run())
                 pulls = Pulls(self._hooks.fetch_image, config, group)
                 executor = Executor(
                     ports.engine, config, self._hooks.networks, files, pulls, self._place
@@ -154,6 +158,10 @@ class Agent:
                 await self._drive(worker, executor, clock, group)
         finally:
             self._session = self._running = None
+
+    def _load(self) -> Saved:
+        self._homes.load()
+        return load(self._ports.disk, self._cluster_id)
 
     @property
     def is_removed(self) -> bool:
@@ -237,7 +245,7 @@ class Agent:
         await session.run(
             self._ports.random,
             clock,
-            on_session=self._hooks.on_session,
+            on_session=self._on_session,
             on_assigned=self._bell.ring,
         )
 
@@ -321,6 +329,10 @@ class Agent:
         logs = LogServer(self._ports.engine, self._ports.clock, self._config, find_container)
         return SessionLoop(worker, self._hooks.connect, node, logs, self._config)
 
+    def _on_session(self, message: SessionMessage) -> None:
+        self._homes.learn(message.homes)
+        self._hooks.on_session(message)
+
     def _heard(self) -> None:
         """The watch told the worker something."""
         self._bell.ring()
@@ -338,7 +350,8 @@ class Agent:
             self._session.facts.ring()
 
     def _describe(self) -> NodeDescription:
-        return describe(self._watch.info, self._hooks.facts())
+        description = describe(self._watch.info, self._hooks.facts())
+        return msgspec.structs.replace(description, homes=self._homes.changes)
 
     def _place(self) -> ContainerHost | None:
         info = self._watch.info

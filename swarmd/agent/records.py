@@ -9,6 +9,7 @@ need some.
 
 from swarmd.agent.local import Memory
 from swarmd.model.base import Record
+from swarmd.model.homes import HomeChanges
 from swarmd.model.ids import ClusterID, ServiceID
 from swarmd.model.service import StoredSpec
 from swarmd.model.task import Task
@@ -39,6 +40,14 @@ class SavedMemories(Record, frozen=True, kw_only=True):
     #: `EngineInfo.start_id` then
     engine_start: str = ""
     memories: tuple[Memory, ...] = ()
+
+
+class SavedHomes(Record, frozen=True, kw_only=True):
+    """What the host remembers of its slots' homes."""
+
+    format: int
+    cluster_id: ClusterID
+    changes: HomeChanges
 
 
 class Saved(Record, frozen=True, kw_only=True):

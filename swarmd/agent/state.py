@@ -1,6 +1,6 @@
 """The agent's state files: written atomically, validated when read.
 
-`agent/assignments` and `agent/tasks` are msgpack.  An unreadable file gets the suffix
+`agent/assignments`, `agent/tasks` and `homes/CLUSTER` are msgpack.  An unreadable one gets the suffix
 `.unreadable`, and the agent continues without it: a manager sends the assignments again, containers
 are found by their labels, and nothing is removed until a complete set arrives.  A file of another
 cluster or a later format is treated the same way, with another message.  Disk errors reach the
@@ -12,8 +12,9 @@ from typing import TypeVar
 
 import msgspec
 
-from swarmd.agent.records import FORMAT, Saved, SavedAssignments, SavedMemories
+from swarmd.agent.records import FORMAT, Saved, SavedAssignments, SavedHomes, SavedMemories
 from swarmd.errors import StateError
+from swarmd.model.homes import NO_CHANGES, HomeChanges
 from swarmd.model.ids import ClusterID
 from swarmd.ports import Disk
 
@@ -21,8 +22,10 @@ log = logging.getLogger(__name__)
 
 ASSIGNMENTS_FILE = "agent/assignments"
 MEMORIES_FILE = "agent/tasks"
+#: Not below `agent/`: the volumes stay when the node leaves, and so does this.
+HOMES_FOLDER = "homes/"
 
-_File = TypeVar("_File", SavedAssignments, SavedMemories)
+_File = TypeVar("_File", SavedAssignments, SavedMemories, SavedHomes)
 
 
 def load(disk: Disk, cluster_id: ClusterID) -> Saved:
@@ -31,6 +34,18 @@ def load(disk: Disk, cluster_id: ClusterID) -> Saved:
         assignments=_read(disk, ASSIGNMENTS_FILE, SavedAssignments, cluster_id),
         memories=_read(disk, MEMORIES_FILE, SavedMemories, cluster_id),
     )
+
+
+def load_homes(disk: Disk, cluster_id: ClusterID) -> HomeChanges:
+    """Read what the host remembers of its homes in this cluster.  Blocks; raises OSError."""
+    found = _read(disk, HOMES_FOLDER + cluster_id, SavedHomes, cluster_id)
+    return found.changes if found else NO_CHANGES
+
+
+def write_homes(disk: Disk, cluster_id: ClusterID, changes: HomeChanges) -> None:
+    """Replace that file.  Blocks; raises OSError."""
+    saved = SavedHomes(format=FORMAT, cluster_id=cluster_id, changes=changes)
+    disk.write(HOMES_FOLDER + cluster_id, msgspec.msgpack.encode(saved))
 
 
 class Writer:
@@ -78,7 +93,7 @@ def _read(disk: Disk, name: str, kind: type[_File], cluster_id: ClusterID) -> _F
     return found
 
 
-def _check(found: SavedAssignments | SavedMemories, cluster_id: ClusterID) -> None:
+def _check(found: SavedAssignments | SavedMemories | SavedHomes, cluster_id: ClusterID) -> None:
     """Raises StateError if this process must not act on it."""
     if found.format != FORMAT:
         raise StateError(f"it has format {found.format}, this version knows {FORMAT}")

@@ -25,6 +25,7 @@ from swarmd.model.node import (
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode, level_of
+from swarmd.store.homes import forgotten_changes
 from swarmd.store.view import View
 
 #: Why a node gets no tasks, and after a grace is DOWN, though its daemon lives.
@@ -140,6 +141,7 @@ def _readable(view: View, node: Node, description: NodeDescription, host: str) -
         tunnel_port=description.tunnel_port if description.tunnel_port in _PORTS else 0,
         port=description.port if description.port in _PORTS else 0,
         other_addresses=tuple(filter(None, (_written(ipaddress.IPv4Address, a) for a in others))),
+        homes=forgotten_changes(view, node, description.homes),
     )
 
 

@@ -66,6 +66,7 @@ from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind
 from swarmd.store.find import find_network
+from swarmd.store.homes import recorded_changes
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
@@ -471,6 +472,7 @@ class Dispatcher:
             gossip_keys=cluster.gossip_keys,
             demoted=cluster.demoted,
             begun_at=cluster.begun_at,
+            homes=recorded_changes(view, node),
         )
 
 

@@ -14,7 +14,7 @@ from swarmd.dispatcher.control.versions import way_back
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Refusal
-from swarmd.dispatcher.scheduler.stateful import held_back, homes
+from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes
 from swarmd.lib.golang import duration_text
 from swarmd.model.autoscale import policy_of
 from swarmd.model.container_options import options_of
@@ -279,6 +279,8 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     if not waiting or _blocked(view, service, waiting):
         return ()
     task = min(waiting, key=lambda one: (one.slot, one.id))
+    if doubt(view, service, task.slot):
+        return ()  # its error says how to decide
     if held_back(view, service, [task]) and all(node.is_ready for node in homes(view, task)):
         return ()  # it waits for another task, not for a node
     spec = view.spec_of(task)

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
 from swarmd.model.cluster import Demoted
+from swarmd.model.homes import NO_CHANGES, HomeChanges
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import Availability, NodeDescription, Role
 from swarmd.model.service import StoredSpec
@@ -64,6 +65,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     demoted: tuple[Demoted, ...] = ()
     #: `Cluster.begun_at`
     begun_at: Timestamp = 0
+    #: for the host to remember
+    homes: HomeChanges = NO_CHANGES
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")

@@ -89,3 +89,5 @@ DEPLOYMENTS_LEVEL = 8
 SHARED_ADDRESSES_LEVEL = 8
 #: Adds the IPAM options of networks.
 IPAM_OPTIONS_LEVEL = 8
+#: Adds to a node when its home labels changed, and what it remembers of that.
+HOME_CHANGES_LEVEL = 8

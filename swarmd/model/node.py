@@ -5,6 +5,7 @@ from enum import StrEnum
 
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.features import FIRST_LEVEL
+from swarmd.model.homes import NO_CHANGES, HomeChanges
 from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.meta import Meta
 from swarmd.model.spec import GenericResource, Platform
@@ -114,6 +115,8 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     other_addresses: tuple[str, ...] = ()
     #: only shown, so no level gates it; empty = the node, or a manager that stored it, is older
     swarmd_version: str = ""
+    #: what the host remembers; the leader stores only what the node's record lacks
+    homes: HomeChanges = NO_CHANGES
 
 
 class NodeStatus(Record, frozen=True, kw_only=True):
@@ -168,6 +171,8 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
     certificate_expires_at: Timestamp = 0
     #: pending tasks that it holds room for during a preemption; from `PLACEMENT_LEVEL` on
     nominees: tuple[TaskID, ...] = ()
+    #: of its home labels, removed ones too; from `HOME_CHANGES_LEVEL` on
+    home_changes: HomeChanges = NO_CHANGES
 
     @property
     def hostname(self) -> str:

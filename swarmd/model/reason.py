@@ -59,6 +59,7 @@ class Cause(StrEnum):
     SLOT_WAITS = "slot-waits"
     HOME_BOUND = "home-bound"
     HOME_LOST = "home-lost"
+    HOME_FOUND = "home-found"
     NO_NODE = "no-node"
     # Deletion of records
     UNUSED = "unused"

@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.rebalance import obstacle
+from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.model import settings
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.node import Node, NodeState
@@ -72,7 +73,10 @@ class FleetChecks:
             yield "a due run did not start"
 
     def _homes(self, before: View, view: View, service: Service) -> Iterator[str]:
-        """A slot leaves its volume only if the node was removed, or was down for `move-after`."""
+        """A slot leaves its volume only if the node was removed, or was down for `move-after`.
+
+        If the host has joined again and says that it has the volume, the slot follows it.
+        """
         patience = settings.move_after(view.spec(service).labels)
         for slot, node_id in list(self._volumes.items()):
             node = view.node(node_id)
@@ -84,6 +88,11 @@ class FleetChecks:
                 is_overdue and settings.home_label(DATABASE, slot) not in node.spec.labels
             ):
                 del self._volumes[slot]
+                if again := _joined_again(before, view, node_id, slot):
+                    self._volumes[slot] = again
+        for task in _wanted(view, service):
+            for home in homes(view, task):
+                self._volumes.setdefault(task.slot, home.id)
         for task in _placed(before, view, service):
             if self._volumes.setdefault(task.slot, task.node_id) != task.node_id:
                 yield f"task {task.id} was placed away from the volume of slot {task.slot}"
@@ -134,6 +143,17 @@ class FleetChecks:
             is_home = self._volumes.get(task.slot, node.id) == node.id
             return is_home and (is_next or not settings.is_ordered(view.spec(service).labels))
         return fits(view, node, task) and _allows(view, view.spec_of(task), task, node)
+
+
+def _joined_again(before: View, view: View, old_id: str, slot: int) -> str | None:
+    """The node that the old node's host is now, if it has reported the slot's volume."""
+    old, label = before.node(old_id), settings.home_label(DATABASE, slot)
+    for node in before.nodes().values():
+        told = node.description.homes.get(label) if node.description else None
+        is_same_host = old and node.id != old_id and node.hostname == old.hostname
+        if is_same_host and told and told.is_home and view.node(node.id):
+            return node.id
+    return None
 
 
 def _wanted(view: View, service: Service | None) -> list[Task]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from functools import partial
 from random import Random
 
 import msgspec
@@ -10,6 +11,7 @@ from swarmd.api.message import Request
 from swarmd.ca.tokens import join_token
 from swarmd.errors import SwarmError
 from swarmd.model.node import Availability, Node, NodeState, Role
+from swarmd.model.settings import home_service
 from swarmd.sim.client import API, Client, Found, at
 from swarmd.sim.history import UnansweredError
 from swarmd.sim.wishes import NodeWish, Wishes
@@ -131,9 +133,11 @@ class Operator:
             node
         ):  # it may have left without a word: nobody else takes its member out
             await self._change(node, role=Role.WORKER)
-        await self._forget(node)
+        steps = [partial(self._forget, node), partial(self._join, machine)]
+        first, then = reversed(steps) if _has_data(node) else steps
+        await first()
         await asyncio.sleep(self._chance.uniform(0.0, 3.0))
-        await self._join(machine)
+        await then()
 
     async def _replace(self, machine: Machine) -> None:
         """It died, is removed from the swarm, and comes back without knowing."""
@@ -153,7 +157,8 @@ class Operator:
         before = self._wishes.nodes.get(node.id)
         self._wishes.nodes[node.id] = None
         try:
-            await self._client.write("node_remove", "DELETE", node.id)
+            force = {"force": "1"} if _has_data(node) else {}
+            await self._client.write("node_remove", "DELETE", node.id, b"", None, **force)
         except SwarmError:
             self._wishes.nodes[node.id] = before
             raise
@@ -218,3 +223,7 @@ def _is_worker(node: Node) -> bool:
 def _is_voter(node: Node) -> bool:
     is_ready = node.status.state is NodeState.READY
     return is_ready and node.member is not None and not node.member.is_learner
+
+
+def _has_data(node: Node) -> bool:
+    return any(map(home_service, node.spec.labels))

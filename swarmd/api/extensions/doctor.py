@@ -16,7 +16,7 @@ import msgspec
 
 from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
-from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.dispatcher.scheduler.stateful import doubt, homes
 from swarmd.doctor import host_findings, swarm_findings
 from swarmd.doctor.facts import Answered, Finding, Severity
 from swarmd.model.node import Node, NodeState
@@ -66,8 +66,20 @@ class Doctor:
         if standing.state == "error":
             error = Finding(severity=Severity.PROBLEM, text=standing.error)
             return respond.json(report(nodes, [("", error)]))
-        lost = down(self._examination.view()) if standing.is_manager and not is_local else []
-        return respond.json(report(nodes, lost))
+        if is_local or not standing.is_manager:
+            return respond.json(report(nodes))
+        view = self._examination.view()
+        return respond.json(report(nodes, [*down(view), *doubts(view)]))
+
+
+def doubts(view: View) -> list[Told]:
+    """A finding for each sticky slot whose home may have old data, even if its task runs."""
+    return [
+        ("", Finding(severity=Severity.PROBLEM, text=f"Service {service.name}: {why}."))
+        for service in view.services().values()
+        for slot in sorted({t.slot for t in view.tasks_of(service.id).values() if t.is_wanted})
+        if (why := doubt(view, service, slot))
+    ]
 
 
 def down(view: View) -> list[Told]:

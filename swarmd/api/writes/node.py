@@ -12,10 +12,17 @@ from swarmd.ca.former import with_removed
 from swarmd.errors import PreconditionError
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeSpec, NodeState, Role
-from swarmd.model.settings import STANDBY, check_node_settings
+from swarmd.model.settings import (
+    STANDBY,
+    check_node_settings,
+    home_service,
+    is_sticky,
+    move_after,
+)
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNode
 from swarmd.store.find import find_node
+from swarmd.store.homes import relabelled, whereabouts
 from swarmd.store.sequencer import check_version
 from swarmd.store.view import View
 from swarmd.wire.node import ManagerStatus
@@ -29,7 +36,7 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
     A manual demotion removes the standby label, so that the node is not promoted automatically.
     """
 
-    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
         node = find_node(view, reference)
         check_version(view, node.meta.spec_version, version)
         check_node_settings(spec.labels)
@@ -38,6 +45,7 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
             _check_demotion(view, node, managers)
             labels = {name: value for name, value in spec.labels.items() if name != STANDBY}
             wanted = msgspec.structs.replace(spec, labels=labels)
+        node = relabelled(view, node, wanted.labels, now)
         return [PutNode(record=msgspec.structs.replace(node, spec=wanted))]
 
     return decide
@@ -89,8 +97,26 @@ def remove(reference: str, *, force: bool) -> Decide:
             )
         if not force and node.status.state is NodeState.READY:
             raise PreconditionError(f"node {node.id} is not down and can't be removed")
+        if not force and (slots := _stranded_slots(view, node)):
+            raise PreconditionError(
+                f"node {node.id} has the data of {', '.join(slots)}, which would start elsewhere "
+                "with empty volumes. Join its host again before you remove it, or add --force"
+            )
         assert view.cluster is not None
         cluster = with_removed(view.cluster, node, now).with_expired_gossip_keys(now)
         return [PutCluster(record=cluster), Delete(kind=Kind.NODE, id=node.id)]
 
     return decide
+
+
+def _stranded_slots(view: View, node: Node) -> list[str]:
+    """The slots that would wait for this node for ever, and whose data no other node has."""
+    slots = []
+    for label in sorted(node.spec.labels):
+        service = view.service_named(home_service(label))
+        labels = view.spec(service).labels if service else {}
+        if service and is_sticky(labels) and move_after(labels) is None:
+            found = whereabouts(view, label)
+            if len(found.homes) == 1 and not found.claimant:
+                slots.append(f"{service.name}.{label.rpartition('.')[2]}")
+    return slots

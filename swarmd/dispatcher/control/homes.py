@@ -1,8 +1,6 @@
-"""Binds the slots of a sticky service to their nodes, and releases them from lost nodes."""
+"""Binds the slots of a sticky service to their nodes, follows their data, and releases them."""
 
 from collections.abc import Iterator
-
-import msgspec
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest
@@ -14,23 +12,38 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_sticky, move_after
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
+from swarmd.store.homes import relabelled, whereabouts
 from swarmd.store.view import View
 
 
-def bind_homes(view: View, service: Service) -> Iterator[Change]:
+def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
     """Make the node of each placed task its slot's home, unless the slot has one.
 
     Apply each change to `view` before reading on.
     """
     if not is_sticky(view.spec(service).labels):
         return
+    yield from _follow_data(view, service, now)
     bound = {label for node in view.nodes().values() for label in node.spec.labels}
     for task in sorted(view.tasks_of(service.id).values(), key=lambda t: (t.created_at, t.id)):
         label = home_label(service.name, task.slot)
         if label not in bound and may_run(view, task):
             bound.add(label)
-            node = _labelled(view.nodes()[task.node_id], add=label)
+            node = _labelled(view, view.nodes()[task.node_id], now, add=label)
             yield PutNode(record=node, reason=Reason(Cause.HOME_BOUND, service.name))
+
+
+def _follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
+    """Correct the home of each waiting slot, where the nodes agree that the records are wrong."""
+    reason = Reason(Cause.HOME_FOUND, service.name)
+    tasks = view.tasks_of(service.id).values()
+    for slot in sorted({task.slot for task in tasks if task.is_wanted and not task.node_id}):
+        label = home_label(service.name, slot)
+        found = whereabouts(view, label)
+        if found.heir:
+            yield PutNode(record=_labelled(view, found.heir, now, add=label), reason=reason)
+            for node in found.homes:
+                yield PutNode(record=_labelled(view, node, now, remove=label), reason=reason)
 
 
 def release_homes(view: View, service: Service, now: Timestamp) -> Step:
@@ -48,13 +61,14 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
                 wake = earliest(wake, at)
             else:
                 label = home_label(service.name, task.slot)
-                changed[node.id] = _labelled(changed.get(node.id, node), remove=label)
+                changed[node.id] = _labelled(view, changed.get(node.id, node), now, remove=label)
     reason = Reason(Cause.HOME_LOST, service.name)
     changes = tuple(PutNode(record=node, reason=reason) for node in changed.values())
     return Step(changes=changes, wake_at=wake)
 
 
-def _labelled(node: Node, *, add: str | None = None, remove: str | None = None) -> Node:
+def _labelled(
+    view: View, node: Node, now: Timestamp, *, add: str | None = None, remove: str | None = None
+) -> Node:
     labels = {key: value for key, value in node.spec.labels.items() if key != remove}
-    spec = msgspec.structs.replace(node.spec, labels=labels | ({add: "yes"} if add else {}))
-    return msgspec.structs.replace(node, spec=spec)
+    return relabelled(view, node, labels | ({add: "yes"} if add else {}), now)

@@ -159,13 +159,13 @@ def _allocate_and_place(
     draft.add(allocated)
     service = draft.after.service(service_id)
     assert service is not None
-    draft.add(bind_homes(draft.after, service))  # the service may just have become sticky
+    draft.add(bind_homes(draft.after, service, now))  # the service may just have become sticky
     if usage is None and needs_usage(draft.after, service):
         return len(allocated) < CHANGE_TASKS
     placed = draft.add(place(draft.after, service, now, most=CHANGE_TASKS, usage=usage or {}))
     if placed < CHANGE_TASKS:
         draft.add(preempt(draft.after, service, now))
-    draft.add(bind_homes(draft.after, service))
+    draft.add(bind_homes(draft.after, service, now))
     for node_id in _newcomers(draft.after, service_id):
         draft.add(allocate_node(draft.after, node_id))
     return len(allocated) < CHANGE_TASKS and placed < CHANGE_TASKS

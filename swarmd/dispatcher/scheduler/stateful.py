@@ -1,7 +1,8 @@
 """Decides where and when the tasks of sticky and ordered services may be placed.
 
 A slot's *home* is the node that has its data.  It is stored as a label of that node, so it outlives
-the service as the volumes do, ends with the node, and can be changed by the operator.
+the service as the volumes do, ends with the node, and can be changed by the operator.  The host
+remembers it too, and `store.homes` compares the two.
 """
 
 from collections.abc import Sequence
@@ -13,9 +14,11 @@ from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_ordered, is_sticky
 from swarmd.model.task import Task
+from swarmd.store.homes import whereabouts
 from swarmd.store.view import View
 
 _IN_USE = "waiting for the slot's previous task to stop"
+_ANYWAY = "anyway"
 
 
 def homes(view: View, task: Task) -> list[Node]:
@@ -48,7 +51,36 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
     return found
 
 
+def doubt(view: View, service: Service, slot: int) -> str:
+    """Why the slot's home may have old data, and how to decide; empty if no node says so."""
+    if not is_sticky(view.spec(service).labels):
+        return ""
+    label = home_label(service.name, slot)
+    found = whereabouts(view, label)
+    if not (found.homes and found.is_in_doubt):
+        return ""
+    home = (found.outdated or found.homes)[0]
+    # Any change of the label's value is a decision.
+    value = "yes" if home.spec.labels[label] == _ANYWAY else _ANYWAY
+    name, update = home.hostname or home.id, "swarmd node update"
+    stay = f"To stay on {name}, run `{update} --label-add {label}={value} {home.id}`"
+    if found.claimant is None:
+        return (
+            f"the data of slot {slot} on {name} is old: the slot moved away after the backup. "
+            f"Start the node that it moved to, or join that host again. {stay}"
+        )
+    other = found.claimant.hostname or found.claimant.id
+    go = f"run `{update} --label-rm {label} {home.id}`"
+    if other == name:
+        return f"{name} has joined again with the data of slot {slot}. To start there, {go}"
+    return (
+        f"{other} says that it has newer data of slot {slot} than {name}. To go there, {go}. {stay}"
+    )
+
+
 def _home_wait(view: View, service: Service, task: Task) -> str:
+    if why := doubt(view, service, task.slot):
+        return f"waiting for a decision: {why}"
     nodes = homes(view, task)
     if nodes and not any(node.is_ready for node in nodes):
         node = nodes[0]
@@ -56,6 +88,9 @@ def _home_wait(view: View, service: Service, task: Task) -> str:
             f"waiting for the node with the data of slot {task.slot}: "
             f"{node.hostname or node.id} ({not_ready(node).text.removeprefix('is ')})"
         )
+    # After a restore, only the node knows whether its data is still the newest.
+    if silent := [n for n in nodes if n.is_ready and view.contact.is_silent(n.id)]:
+        return f"waiting for {silent[0].hostname} to report: it has the data of slot {task.slot}"
     # By name, because the previous task may belong to a service that was removed and created again.
     is_in_use = any(
         other.slot == task.slot

@@ -1,0 +1,51 @@
+"""Remembers for which slots this host is the home, or was.  The file outlives `swarm leave`."""
+
+import asyncio
+import logging
+from functools import partial
+
+from swarmd.agent.state import load_homes, write_homes
+from swarmd.lib.bell import Bell
+from swarmd.model.homes import NO_CHANGES, HomeChanges, merged
+from swarmd.model.ids import ClusterID
+from swarmd.ports import Disk
+
+log = logging.getLogger(__name__)
+
+#: Pause before the disk is tried again after it refused.
+_AGAIN_S = 10.0
+
+
+class HomeMemory:
+    """The changes of this host's homes in one swarm, under all node ids that it has had."""
+
+    def __init__(self, disk: Disk, cluster_id: ClusterID) -> None:
+        self._disk, self._cluster_id = disk, cluster_id
+        self.changes = NO_CHANGES
+        self._unsaved = Bell()
+
+    def load(self) -> None:
+        """Read the file.  Blocks; raises OSError."""
+        self.changes = load_homes(self._disk, self._cluster_id)
+
+    def learn(self, told: HomeChanges) -> None:
+        """Take what the leader tells, unless this host knows of a later change."""
+        if (changes := merged(self.changes, told)) != self.changes:
+            self.changes = changes
+            self._unsaved.ring()
+
+    async def run(self) -> None:
+        """Keep the file up to date, until cancelled."""
+        while True:
+            await self._unsaved.wait()
+            try:
+                await self._disk.run(
+                    partial(write_homes, self._disk, self._cluster_id, self.changes)
+                )
+            except OSError as error:
+                log.error(  # noqa: TRY400  no trace needed
+                    "could not write the homes of this node's slots to the disk, trying again",
+                    extra={"reason": str(error)},
+                )
+                await asyncio.sleep(_AGAIN_S)
+                self._unsaved.ring()
