@@ -23,6 +23,7 @@ Inside, in the order in which a file goes through them:
     notyet        valid keys that are not supported yet
     stack         the plan                                  render        the model to YAML
     check         reports how each key is handled           budget        limits a whole load
+    data_notes    volumes that lose data in a swarm
 
 The CLI imports this on every `stack deploy`, so it imports PyYAML and the standard library only.
 """

@@ -13,6 +13,7 @@ from swarmd.client.http import ApiError, Client, Json, filters, path
 from swarmd.client.payload_refs import named, with_ids
 from swarmd.client.planned import PlannedClient, Write
 from swarmd.client.services import is_scheduled, warnings_of
+from swarmd.compose.data_notes import placement_notes
 from swarmd.compose.payloads import ReadData
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.remove import remove_all
@@ -39,11 +40,16 @@ class Options:
 def prepare(
     client: Client, stack: str, loaded: compose.Loaded, read_data: ReadData, messages: Messages
 ) -> compose.StackSpecs:
-    """The stack's specs for this swarm.  Each key without effect gets a warning."""
+    """The stack's specs for this swarm.  Each key without effect, or unsafe volume, gets a warning."""
     loaded = compose.within_grants(loaded, lambda: _grants(client))
     for note in loaded.notes:
         messages.warn(in_lines(str(note)))
-    return compose.specs(loaded, stack, read_data=read_data)
+    specs = compose.specs(loaded, stack, read_data=read_data)
+    notes = placement_notes(specs)
+    if notes and client.get("/info")["Swarm"].get("Nodes", 0) > 1:
+        for note in notes:
+            messages.warn(in_lines(str(note)))
+    return specs
 
 
 def send(

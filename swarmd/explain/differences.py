@@ -17,8 +17,10 @@ from swarmd.model.ids import ServiceID
 from swarmd.model.node import Node
 from swarmd.model.payload import Payload
 from swarmd.model.service import Service
-from swarmd.model.spec import Mount
+from swarmd.model.settings import is_sticky
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState
+from swarmd.model.volumes import Volume, volumes
 from swarmd.store.usage import reservations
 from swarmd.store.view import View
 
@@ -67,6 +69,9 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     outdated: int = 0
     #: for a moment none of its tasks runs, though some did and some will
     has_gap: bool = False
+    #: it writes to a volume, so start-first is no remedy for a gap
+    has_data: bool = False
+    is_sticky: bool = False
     #: volumes of single nodes that a task leaves behind as it moves
     left_volumes: tuple[str, ...] = ()
     #: of the nodes where its tasks start, fullest first; empty if it reserves nothing
@@ -216,6 +221,7 @@ class _Service:
         if not is_changed and not tasks:
             return None
         found = self._after.service(self._id)
+        spec = self._after.spec(found) if found else None
         all_after = self._after.tasks_of(self._id).values()
         waiting = [task for task in all_after if task.is_wanted and _waits(task)]
         has_run = any(task.is_running for task in self._was.values())
@@ -232,6 +238,8 @@ class _Service:
             remedy=explain(self._after, found).remedy if waiting and found and is_changed else "",
             outdated=self._outdated(found) if found and changes else 0,
             has_gap=has_run and runs and not least,
+            has_data=spec is not None and any(one.keeps_data for one in volumes_of(spec)),
+            is_sticky=spec is not None and is_sticky(spec.labels),
             left_volumes=self._left_volumes(tasks),
             capacity=self._capacity(found, tasks) if found else (),
         )
@@ -254,9 +262,8 @@ class _Service:
         service = self._before.service(self._id)
         if service is None or not any(t.before and t.after and t.before != t.after for t in tasks):
             return ()
-        container = self._before.spec(service).task_template.container_spec
-        mounts = container.mounts if container else ()
-        return tuple(mount.source for mount in mounts if mount.source and is_local_volume(mount))
+        mounted = volumes_of(self._before.spec(service))
+        return tuple(volume.name for volume in mounted if volume.name and volume.is_local)
 
     def _outdated(self, service: Service) -> int:
         clean = Cleanliness(self._after, service)
@@ -314,12 +321,9 @@ def _waits(task: Task) -> bool:
     return task.status.state is TaskState.PENDING
 
 
-def is_local_volume(mount: Mount) -> bool:
-    """A volume that the engine's own driver keeps on the node's disk."""
-    driver = mount.volume_options.driver_config if mount.volume_options else None
-    return mount.type == "volume" and (
-        driver is None or (driver.name in ("", "local") and not driver.options)
-    )
+def volumes_of(spec: ServiceSpec) -> list[Volume]:
+    """The volumes that a stored spec mounts."""
+    return list(volumes(msgspec.to_builtins(spec)))
 
 
 def _identity(task: Task | None) -> tuple[str, str] | None:

@@ -21,6 +21,8 @@ The other packages share these types.
     setting_types      the types of their values
     port_addresses     the addresses on which published ports answer, stored in a label
     per_slot           expands the mount option `per=slot`
+    volumes            the volumes of a spec, and uses that lose data
+    homes              when a node became a slot's home, or ceased to be
     dependencies       what a service waits for
     container_options  devices, privileges and sharing, stored in container labels
     grants             which of those a node allows

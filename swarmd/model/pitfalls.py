@@ -3,11 +3,14 @@
 import difflib
 from collections.abc import Iterator
 
+import msgspec
+
 from swarmd.model import container_options, settings
 from swarmd.model.autoscale import policy_of
 from swarmd.model.constraints import parse
 from swarmd.model.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.volumes import two_writers
 
 _PREFIX = "swarmd."
 _KNOWN = sorted(
@@ -20,7 +23,8 @@ _FEW_BYTES = 1 << 16
 
 def pitfalls(spec: ServiceSpec) -> list[str]:
     """The warnings for a spec that has passed validation."""
-    return [*_labels(spec), *_autoscaling(spec), *_constraints(spec), *_ports(spec)]
+    writers = two_writers(msgspec.to_builtins(spec))
+    return [*_labels(spec), *_autoscaling(spec), *_constraints(spec), *_ports(spec), *writers]
 
 
 def _labels(spec: ServiceSpec) -> Iterator[str]:

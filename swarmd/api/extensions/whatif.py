@@ -13,7 +13,7 @@ from swarmd.api.extensions.plan import Planning
 from swarmd.api.message import Response
 from swarmd.api.writes import service as decide_service
 from swarmd.errors import BadRequestError
-from swarmd.explain.differences import is_local_volume
+from swarmd.explain.differences import volumes_of
 from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast, Move, compared
 from swarmd.model.ids import NodeID, id_from
@@ -72,9 +72,8 @@ def _lost_quorum(view: View) -> Iterator[str]:
 
 def _left_volumes(view: View, moves: Sequence[Move]) -> Iterator[str]:
     for name in (move.service for move in moves if move.moves):
-        container = view.spec(find_service(view, name)).task_template.container_spec
-        mounts = container.mounts if container else ()
-        if paths := [mount.target for mount in mounts if is_local_volume(mount)]:
+        mounted = volumes_of(view.spec(find_service(view, name)))
+        if paths := [volume.target for volume in mounted if volume.is_local]:
             yield f"{name} would move without its data in {', '.join(paths)}."
 
 

@@ -18,10 +18,10 @@ _SIGNS = {"create": ("+", "green"), "update": ("~", "yellow"), "remove": ("-", "
 _DONE = {"create": "to create", "update": "to change", "remove": "to remove"}
 _DIGEST = re.compile(r"(@sha256:[0-9a-f]{12})[0-9a-f]{52}")
 #: Warning for a service that has no running task during the change.
-GAP = (
-    "  ! For a moment none of its tasks runs. With the update order start-first, new tasks run before "
-    "old ones stop."
-)
+_GAP = "  ! For a moment none of its tasks runs."
+GAP = f"{_GAP} With the update order start-first, new tasks run before old ones stop."
+_STAY = "    To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes"
+_COPY = "    To move the data first, see docs/stateful.md."
 #: So many tasks of a service are told one by one.
 _TASKS = 12
 #: The remaining capacity of so many nodes is shown for a service.
@@ -68,13 +68,14 @@ def _object(one: Json) -> Iterator[Line]:
         why = "The update waits for them: " if one["Waiting"] else ""
         yield f"  ! {why}{_tasks(one['Outdated'])} would stay as before.", "red"
     if one["HasGap"]:
-        yield GAP, "yellow"
+        yield _GAP if one.get("HasData") or one.get("IsSticky") else GAP, "yellow"
     if one["LeftVolumes"]:
         names = ", ".join(one["LeftVolumes"])
         yield (
             one_line(f"  ! Each node has its own volume: {names} does not move with the task."),
             "yellow",
         )
+        yield _COPY if one.get("IsSticky") else _STAY, ""
 
 
 def _capacity(nodes: Sequence[Json]) -> Iterator[Line]:

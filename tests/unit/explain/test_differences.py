@@ -268,7 +268,7 @@ def test_a_volume_that_stays_on_its_node_is_told_as_the_task_leaves_it() -> None
         first.task_template, placement=constraints(f"node.id!={place}")
     )
     moved = told(cluster, msgspec.structs.replace(first, task_template=template))["web"]
-    assert moved.left_volumes == ("data",)
+    assert (moved.left_volumes, moved.has_data, moved.is_sticky) == (("data",), True, False)
 
 
 def test_what_an_update_under_way_would_do_anyway_is_nobody_s_consequence() -> None:

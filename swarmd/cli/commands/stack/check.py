@@ -1,6 +1,7 @@
 """`swarmd stack check`: reports how each key of stack files is handled; needs no swarm."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import click
 
@@ -9,6 +10,7 @@ from swarmd.cli.command import Session, command, repeated
 from swarmd.cli.commands.stack.files import load
 from swarmd.client.files import payload_data
 from swarmd.compose.check import checked
+from swarmd.compose.data_notes import placement_notes, writer_notes
 from swarmd.lib.printable import in_lines
 
 #: Any: what is checked is deployed under another.
@@ -24,7 +26,8 @@ def check(
     """Say of each key whether it is taken, moved or left out, and why."""
     del session
     loaded = load([*compose_file, *args], profile)
-    compose.specs(loaded, _STACK, read_data=payload_data)  # which finds what `deploy` would refuse
+    specs = compose.specs(loaded, _STACK, read_data=payload_data)  # refuses what `deploy` would
+    loaded = replace(loaded, notes=(*loaded.notes, *placement_notes(specs), *writer_notes(specs)))
     for part in checked(loaded):
         click.echo(in_lines(str(part)))
     click.echo("\nIt can be deployed: `swarmd stack deploy`.")

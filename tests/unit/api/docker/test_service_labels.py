@@ -12,6 +12,12 @@ from swarmd.store.entry import PutCluster, PutSpec
 from tests.unit.api.fake_cluster import Api, service
 
 AUTOSCALED = {"swarmd.autoscale": "cpu=0.5", "swarmd.min": "3", "swarmd.max": "9"}
+ONE_DEVICE = {
+    "Type": "volume",
+    "Source": "d{{.Task.Slot}}",
+    "Target": "/d",
+    "VolumeOptions": {"DriverConfig": {"Name": "local", "Options": {"device": "/srv"}}},
+}
 
 
 async def update(api: Api, replicas: int, labels: dict[str, str]) -> Any:
@@ -94,6 +100,7 @@ async def test_a_stored_time_zone_that_is_now_refused_blocks_no_update(
         ({**AUTOSCALED, "swarmd.autoscale": "cpu=60"}, {}, "60 cores per task"),
         ({**AUTOSCALED, "swarmd.autoscale": "memory=80"}, {}, "80 bytes per task"),
         ({}, {"ContainerSpec": {"Image": "a", "Labels": AUTOSCALED}}, "deploy.labels"),
+        ({}, {"ContainerSpec": {"Image": "a", "Mounts": [ONE_DEVICE]}}, "share one directory"),
         ({}, {"Placement": {"Constraints": ["node.id==a || b"]}}, "the value 'a || b'"),
     ],
 )

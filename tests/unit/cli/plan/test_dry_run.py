@@ -84,9 +84,16 @@ def test_a_change_is_told_field_by_field_and_task_by_task() -> None:
         "  ! The update waits for them: 2 tasks would stay as before.",
         GAP,
         "  ! Each node has its own volume: data does not move with the task.",
+        "    To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes",
         "",
         "1 to change. Tasks: 3 stop, 3 start, 1 without a node. Nothing was done yet.",
     ]
+
+
+def test_start_first_is_not_advised_for_a_service_with_data() -> None:
+    said = lines(difference(HasGap=True, HasData=True))
+    assert "  ! For a moment none of its tasks runs." in said
+    assert "start-first" not in "".join(said)
 
 
 def test_what_moves_by_itself_is_no_change() -> None:

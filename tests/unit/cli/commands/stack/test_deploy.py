@@ -301,3 +301,16 @@ def test_a_file_is_checked_without_a_swarm(cli: Cli, compose_file: str) -> None:
     ran = cli("stack", "check", compose_file)
     assert (ran.code, ran.out) == (1, "")
     assert "service web: ports.0: invalid containerPort: x" in ran.err
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_volume_that_a_task_can_leave_is_warned_of_among_several_nodes(
+    cli: Cli, tmp_path: Path, nodes: int
+) -> None:
+    path = tmp_path / "compose.yml"
+    path.write_text("services: {db: {image: x, volumes: ['data:/d']}}\nvolumes: {data: }")
+    deployable(cli)
+    cli.answers({"GET /info": {"Swarm": INFO["Swarm"] | {"Nodes": nodes}}})
+    ran = cli("stack", "deploy", "-c", str(path), "--resolve-image", "never", "shop")
+    assert (ran.code, "a task that moves finds it empty" in ran.err) == (0, nodes > 1)
+    assert "a task that moves finds it empty" in cli("stack", "check", str(path)).out

@@ -1,0 +1,83 @@
+"""Notes on the volumes of a stack that lose data, or split it, in a swarm of several nodes."""
+
+import re
+from collections.abc import Iterator, Mapping
+
+from swarmd.compose.convert import StackSpecs
+from swarmd.compose.notes import Note, Severity
+from swarmd.model.container_options import NETWORK_OF, VOLUMES_FROM
+from swarmd.model.settings import STICKY, is_sticky
+from swarmd.model.volumes import Spec, two_writers, volumes
+
+#: A node's label may name one node or many; the file's author knows.
+_PIN = re.compile(r"node\.(id|hostname|labels\.[^=!\s]+)(==|IS)(.+)", re.IGNORECASE)
+_NEAR = re.compile(r"\s*node\.(id|hostname)\s+NEAR\s", re.IGNORECASE)
+
+
+def placement_notes(specs: StackSpecs) -> list[Note]:
+    """A note for each local volume that a task can leave behind, or that services fail to share."""
+    users: dict[str, dict[str, Spec]] = {}
+    written: set[str] = set()
+    for name, spec in specs.services.items():
+        for volume in volumes(spec):
+            if volume.is_local and volume.name and not _follows(spec):
+                users.setdefault(volume.name, {})[name] = spec
+                written.update([volume.name] if volume.keeps_data else ())
+    return [
+        _note(specs, next(iter(services)), text)
+        for volume, services in users.items()
+        if volume in written
+        for text in _warning(specs.stack, volume, services)
+    ]
+
+
+def writer_notes(specs: StackSpecs) -> list[Note]:
+    """What a manager would say of the volumes of each service."""
+    return [
+        _note(specs, name, text)
+        for name, spec in specs.services.items()
+        for text in two_writers(spec)
+    ]
+
+
+def _warning(stack: str, volume: str, services: Mapping[str, Spec]) -> Iterator[str]:
+    pins = {_pins(spec) for spec in services.values()}
+    is_pinned = len(pins) == 1 and any(pins)
+    name = volume.removeprefix(f"{stack}_")
+    first, *others = (service.removeprefix(f"{stack}_") for service in services)
+    spec = next(iter(services.values()))
+    if others and not is_pinned and ".Service." not in volume:
+        yield (
+            f"{first} shares volume {name} with {', '.join(others)}, but each node has its own: "
+            "give them all the same constraint node.hostname==NODE"
+        )
+    elif not (is_pinned or is_sticky(spec["Labels"]) or "ReplicatedJob" in spec["Mode"]):
+        yield (
+            f"each node has its own volume {name}, so a task that moves finds it empty: "
+            f'add {STICKY}: "yes" to deploy.labels'
+        )
+
+
+def _constraints(spec: Spec) -> list[str]:
+    return list(spec["TaskTemplate"].get("Placement", {}).get("Constraints") or ())
+
+
+def _pins(spec: Spec) -> frozenset[str]:
+    bare = ("".join(text.split()) for text in _constraints(spec))
+    return frozenset(filter(_PIN.fullmatch, bare))
+
+
+def _follows(spec: Spec) -> bool:
+    """Whether it runs wherever the data may be: on every node, or beside another service."""
+    labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
+    return (
+        any(mode.startswith("Global") for mode in spec["Mode"])
+        or bool(labels.get(NETWORK_OF) or labels.get(VOLUMES_FROM))
+        or any(map(_NEAR.match, _constraints(spec)))
+    )
+
+
+def _note(specs: StackSpecs, service: str, text: str) -> Note:
+    at = specs.declared[f"service {service}"] / "volumes"
+    line = at.document.line(at.path)
+    return Note(Severity.DOUBTFUL, at.document.name, line, at.service, at.key, text)

@@ -1,0 +1,59 @@
+"""The volumes of a spec, and warnings about uses that lose data.
+
+It reads specs as Docker's JSON, because the command line checks stack files with it.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple, TypeAlias
+
+Spec: TypeAlias = Mapping[str, Any]
+
+
+class Volume(NamedTuple):
+    """A mount of a volume."""
+
+    #: before its templates are expanded; empty for an anonymous volume
+    name: str
+    target: str
+    is_writable: bool
+    #: the engine's own driver keeps it on the node's disk
+    is_local: bool
+    #: the directory or share that the driver's options name
+    device: str
+
+    @property
+    def keeps_data(self) -> bool:
+        """Whether a task writes to it, and the next task gets the same name."""
+        is_new_each_time = ".Task.ID" in self.name or ".Task.Name" in self.name
+        return self.is_writable and bool(self.name) and not is_new_each_time
+
+
+def volumes(spec: Spec) -> Iterator[Volume]:
+    """The volumes that the spec mounts."""
+    for mount in spec["TaskTemplate"].get("ContainerSpec", {}).get("Mounts") or ():
+        if mount.get("Type", "volume") == "volume":
+            driver = mount.get("VolumeOptions", {}).get("DriverConfig", {})
+            options = driver.get("Options") or {}
+            yield Volume(
+                name=mount.get("Source", ""),
+                target=mount.get("Target", ""),
+                is_writable=not mount.get("ReadOnly"),
+                is_local=driver.get("Name", "") in ("", "local") and not options,
+                device=options.get("device", ""),
+            )
+
+
+def two_writers(spec: Spec) -> Iterator[str]:
+    """A warning for each volume that two tasks would write to, though its user expects one."""
+    orders = [spec.get(key, {}).get("Order") for key in ("UpdateConfig", "RollbackConfig")]
+    for volume in volumes(spec):
+        if volume.keeps_data and volume.is_local and "start-first" in orders:
+            yield (
+                f"with start-first, the old and the new task can write to volume {volume.name} at "
+                "once, which damages a database: use the order stop-first, or mount it read-only"
+            )
+        if ".Task.Slot" in volume.name and volume.device and ".Task." not in volume.device:
+            yield (
+                f"the volumes {volume.name} all have the device {volume.device}, so the slots "
+                "share one directory: put {{.Task.Slot}} into the device"
+            )

@@ -1,0 +1,97 @@
+"""Volumes that lose data in a swarm get a note with the remedy; those that are safe get none."""
+
+from pathlib import Path
+
+import pytest
+
+from swarmd.compose import specs
+from swarmd.compose.data_notes import placement_notes, writer_notes
+from swarmd.deploy.files import load_files
+from tests.unit.compose.files import stack
+
+EXAMPLES = Path(__file__).parents[3] / "compose-examples"
+NFS = "{driver_opts: {type: nfs, o: addr=192.0.2.1, device: ':/x'}}"
+DATA = "volumes: ['data:/d']"
+PER_SLOT = "volumes: [{type: volume, source: data, target: /d, per: slot}]"
+STICKY = f"{DATA}, deploy: {{labels: {{swarmd.sticky: 'yes'}}}}"
+
+
+def placed(constraint: str) -> str:
+    return f"{DATA}, deploy: {{placement: {{constraints: ['{constraint}']}}}}"
+
+
+def notes(*services: str, volume: str = "{}") -> list[str]:
+    lines = [f"  {name}: {{image: x, {keys}}}" for name, keys in zip("ab", services, strict=False)]
+    found = stack("\n".join(["services:", *lines, f"volumes: {{data: {volume}}}"]))
+    return [str(note) for note in (*placement_notes(found), *writer_notes(found))]
+
+
+@pytest.mark.parametrize("keys", [DATA, placed("node.role==manager"), placed("node.id!=x")])
+def test_a_task_that_can_leave_its_volume_is_told_to_be_sticky(keys: str) -> None:
+    (note,) = notes(keys)
+    assert note == (
+        "one.yml:2: service a: volumes (doubtful): each node has its own volume data, so a task "
+        'that moves finds it empty: add swarmd.sticky: "yes" to deploy.labels'
+    )
+
+
+@pytest.mark.parametrize(
+    "services",
+    [
+        [STICKY],
+        [PER_SLOT],
+        [placed("node.hostname == db1")],
+        [placed("node.labels.db==true")],
+        ["volumes: ['data:/d:ro']"],
+        ["volumes: ['/d', '/srv:/srv']"],
+        [f"{DATA}, deploy: {{mode: global}}"],
+        [f"{DATA}, deploy: {{mode: replicated-job}}"],
+        [placed("node.hostname == db1"), placed("node.hostname==db1")],
+        [STICKY, placed("node.hostname NEAR a")],
+        [STICKY, f"{DATA}, deploy: {{mode: global}}"],
+    ],
+)
+def test_what_stays_with_its_data_or_has_none_gets_no_note(services: list[str]) -> None:
+    assert notes(*services) == []
+
+
+@pytest.mark.parametrize(
+    "services",
+    [
+        [DATA, "volumes: ['data:/d:ro']"],
+        [STICKY, STICKY],
+        [placed("node.hostname==db1"), placed("node.hostname==db2")],
+        [placed("node.hostname==db1"), DATA],
+    ],
+)
+def test_services_that_share_a_local_volume_must_share_a_node(services: list[str]) -> None:
+    (note,) = notes(*services)
+    assert "but each node has its own: give them all the same constraint" in note
+    assert notes(*services, volume=NFS) == []
+
+
+@pytest.mark.parametrize("config", ["update_config", "rollback_config"])
+def test_start_first_must_not_meet_a_writable_local_volume(config: str) -> None:
+    keys = f"{DATA}, deploy: {{mode: global, {config}: {{order: start-first}}}}"
+    (note,) = notes(keys)
+    assert "the old and the new task can write to volume shop_data at once" in note
+    assert notes(keys.replace("data:/d", "data:/d:ro")) == notes(keys, volume=NFS) == []
+
+
+def test_volumes_per_slot_need_a_device_per_slot() -> None:
+    (note,) = notes(PER_SLOT, volume=NFS)
+    assert "all have the device :/x, so the slots share one directory" in note
+    assert notes(PER_SLOT, volume=NFS.replace(":/x", ":/x/{{.Task.Slot}}")) == []
+
+
+@pytest.mark.parametrize("path", sorted(EXAMPLES.glob("**/*.yml")), ids=lambda path: path.stem)
+def test_no_example_puts_its_data_at_risk(path: Path) -> None:
+    loaded, _ = load_files(
+        [str(path)],
+        [],
+        variables={"REGISTRY": "r.example", "VERSION": "1", "DB_PASSWORD": "x"},
+        folder=path.parent,
+        read_text=lambda n: Path(n).read_text(),
+    )
+    found = specs(loaded, "demo", read_data=lambda *_: b"x")
+    assert placement_notes(found) + writer_notes(found) == []
