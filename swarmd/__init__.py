@@ -20,6 +20,7 @@ Each package's `__init__.py` lists its modules.
     autoscale   chooses the number of replicas, and wakes services at zero
     usage       measures what tasks and nodes use
     images      pulls, copies and prunes images
+    volumes     lists the volumes of all nodes, and who uses them
 
     dataplane   applies a node's networks, with the next three
     overlay     bridges and VXLAN

@@ -80,6 +80,7 @@ _OURS = """
     GET    /swarmd/doctor             doctor
     POST   /swarmd/node/vacate        node_vacate
     GET    /swarmd/versions           node_versions
+    GET    /swarmd/volumes            swarm_volumes
     GET    /swarmd/usage              usage
     GET    /swarmd/services/{id}/usage  service_usage
     GET    /swarmd/logs               any_logs

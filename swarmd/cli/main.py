@@ -26,6 +26,7 @@ _GROUPS = {
     "secret": ("swarmd.cli.main:secret", "Manage Swarm secrets"),
     "config": ("swarmd.cli.main:config", "Manage Swarm configs"),
     "network": ("swarmd.cli.main:network", "Manage networks"),
+    "volume": ("swarmd.cli.main:volume", "Show the volumes of all nodes"),
     "task": ("swarmd.cli.main:task", "Examine Swarm tasks"),
     "user": ("swarmd.cli.main:user", "Manage users of the web console"),
     "console": ("swarmd.cli.commands.console:console", "Show the swarm in a web browser"),
@@ -257,6 +258,15 @@ task = LazyGroup(
         )
     },
     "Examine Swarm tasks",
+)
+
+volume = LazyGroup(
+    "volume",
+    {
+        "list": ("swarmd.cli.commands.volume:ls", ""),
+        "ls": ("swarmd.cli.commands.volume:ls", "List the volumes of all nodes"),
+    },
+    "Show the volumes of all nodes",
 )
 
 user = LazyGroup(

@@ -32,7 +32,7 @@ _COMMANDS: Mapping[str, Sequence[str]] = {
 _OF_ENGINES = (
     "attach build commit container diff events export history image images import info kill "
     "load login logout pause plugin port pull push rename restart run save search start stop "
-    "system tag unpause version volume wait"
+    "system tag unpause version wait"
 )
 #: As `_COMMANDS`, without dashes; most are of `docker run`.
 _FLAGS: Mapping[str, Sequence[str]] = {

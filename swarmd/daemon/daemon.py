@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.extensions.usage import UsageHandlers
+from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.handlers import ClusterHandlers
 from swarmd.api.proxy.container_lookup import Inventory
 from swarmd.daemon import preflight
@@ -45,6 +46,7 @@ from swarmd.raft.interface import Witness
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.usage.collector import Collector
+from swarmd.volumes.report import VolumeReports
 from swarmd.wire.backup import State
 from swarmd.wire.errors import (
     HAS_EXPIRED,
@@ -75,6 +77,7 @@ class Daemon:
         self._default_advertise = default_advertise_address
         self.nouns = ClusterHandlers(self, self, ports.crypto)
         self.usage = UsageHandlers(self.view, self._collector)
+        self.volumes = VolumeHandlers(self.view, self._volume_reports)
         api = ApiHooks(
             on_store=self.nouns.events.follow,
             forward=lambda _peer, payload: self.nouns.forwarder.serve(payload),
@@ -197,6 +200,11 @@ class Daemon:
         self.require_manager()
         assert self.node is not None
         return self.node.collector
+
+    def _volume_reports(self) -> VolumeReports:
+        self.require_manager()
+        assert self.node is not None
+        return self.node.volumes
 
     def view(self) -> View:
         """See `Cluster`."""

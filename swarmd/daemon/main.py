@@ -205,6 +205,7 @@ async def _serve(
         vacating(daemon.vacate),
         Backups(daemon).handlers(),
         daemon.usage.handlers(),
+        daemon.volumes.handlers(),
         daemon.nouns.handlers(),
     )
     visits = ApiTunnels(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))

@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from swarmd.engine import observe
+from swarmd.engine import observe, volumes
 from swarmd.engine.archive import DIGEST
 from swarmd.engine.calls import CALL_S, NO_QUERY, EngineCalls, Query
 from swarmd.engine.content import containerd_dir, read_manifests
@@ -252,11 +252,22 @@ class DockerEngine:
     async def inspect_volume(self, name: str) -> Volume | None:
         """Inspect a volume; None if it does not exist."""
         try:
-            return observe.volume(await self._calls.call("GET", f"/volumes/{_quoted(name)}"))
+            return volumes.inspected(await self._calls.call("GET", f"/volumes/{_quoted(name)}"))
         except EngineError as error:
             if error.status == 404:
                 return None
             raise
+
+    async def list_volumes(self) -> Sequence[Volume]:
+        """All volumes, with the containers that mount them."""
+        listed = await self._calls.call("GET", "/volumes")
+        return volumes.listed(
+            listed, await self._calls.call("GET", "/containers/json", {"all": "1"})
+        )
+
+    async def volume_sizes(self) -> Mapping[str, int]:
+        """Bytes by name.  An engine before 23.0 measures its images and containers too."""
+        return volumes.sizes(await self._calls.call("GET", "/system/df", {"type": "volume"}))
 
     async def list_networks(self, label: str) -> Sequence[EngineNetwork]:
         """Networks of this engine with the label `key` or `key=value`."""

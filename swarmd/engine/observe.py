@@ -18,7 +18,6 @@ from swarmd.ports import (
     EngineInfo,
     EngineNetwork,
     Timestamp,
-    Volume,
 )
 from swarmd.ports.engine import EngineImage
 from swarmd.wire.times import parse_rfc3339
@@ -206,12 +205,6 @@ class _Network(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     options: dict[str, str] | None = None
 
 
-class _Volume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    name: str
-    driver: str = ""
-    options: dict[str, str] | None = None
-
-
 class _Problem(msgspec.Struct, frozen=True, kw_only=True):
     message: str = ""
 
@@ -392,12 +385,6 @@ def networks(data: bytes) -> tuple[EngineNetwork, ...]:
         )
         for seen in decoded(data, list[_Network])
     )
-
-
-def volume(data: bytes) -> Volume:
-    """Parse the response of `GET /volumes/{name}`."""
-    seen = decoded(data, _Volume)
-    return Volume(name=seen.name, driver=seen.driver, options=seen.options or {})
 
 
 def problem(data: bytes) -> str:

@@ -55,6 +55,7 @@ from swarmd.ports.bundle import Ports
 from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.store.view import View
 from swarmd.usage.collector import Collector, Sampler
+from swarmd.volumes.report import VolumeReports
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
@@ -96,6 +97,7 @@ class Node:
         self.planes = self._new_planes()
         self.sampler = Sampler(ports, self.planes.connection_counts, self.planes.container_counts)
         self.collector = Collector(own, self.peers, self.sampler)
+        self.volumes = VolumeReports(ports.engine, own, self.peers)
         self._listing = InventorySource(ports.engine)
         self.inventory = InventoryCache(own, self._records, self.peers)
         self._pruner = Pruner(ports.engine, ports.disk, ports.meters, self._needed_images)
@@ -332,6 +334,7 @@ class Node:
             methods.WITHDRAWN: self.planes.withdrawn,
             methods.EXAMINE: self.checker.answer,
             methods.USAGE: self.sampler.answer,
+            methods.VOLUMES: self.volumes.answer,
             methods.INVENTORY: self._listing.answer,
             methods.PRE_PULL: self.images.answer,
             methods.OFFER_IMAGE: self.images.copies.answer_offer,

@@ -8,6 +8,7 @@ methods            the names of all calls, and who may make them
 trust              verifies callers and servers
 listener           the node's port and its incoming connections
 pool               outgoing connections, one for each address
+fan_out            asks all ready nodes the same question
 manager_picker     chooses the manager that the agent calls
 dispatcher_client  the agent's calls of the leader
 api_tunnel         carries requests to another node's API

@@ -37,6 +37,7 @@ NEEDED_IMAGES = "images.needed"
 WITHDRAWN = "node.withdrawn"
 EXAMINE = "node.examine"
 USAGE = "node.usage"
+VOLUMES = "node.volumes"
 INVENTORY = "node.inventory"
 SUMMON = "node.summon"
 ENLIST = "raft.enlist"
@@ -80,6 +81,7 @@ RULES: Mapping[str, Access] = {
     WITHDRAWN: Access.NODES,
     EXAMINE: Access.MANAGERS,
     USAGE: Access.MANAGERS,
+    VOLUMES: Access.MANAGERS,
     INVENTORY: Access.MANAGERS,
     SUMMON: Access.MANAGERS,
     ENLIST: Access.MANAGERS,

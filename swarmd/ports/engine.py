@@ -146,6 +146,11 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     driver: str
     options: Mapping[str, str] = {}
+    #: names of the containers that mount it; only in a list
+    running: tuple[str, ...] = ()
+    stopped: tuple[str, ...] = ()
+    #: None unless it was measured
+    size_bytes: int | None = None
 
 
 class Engine(Protocol):
@@ -230,6 +235,14 @@ class Engine(Protocol):
 
     async def inspect_volume(self, name: str) -> Volume | None:
         """None if there is none (404)."""
+        ...
+
+    async def list_volumes(self) -> Sequence[Volume]:
+        """All volumes with their containers.  Options have no values, which may be passwords."""
+        ...
+
+    async def volume_sizes(self) -> Mapping[str, int]:
+        """Bytes by name, of the volumes on the engine's own disk.  Reads all their directories."""
         ...
 
     def events(self) -> AsyncIterator[EngineEvent]:

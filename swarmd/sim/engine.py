@@ -246,6 +246,14 @@ class SimEngine:
         """As `Engine.inspect_volume`."""
         return (await self._call()).volumes.get(name)
 
+    async def list_volumes(self) -> Sequence[Volume]:
+        """As `Engine.list_volumes`; without those that only a mount has made."""
+        return list((await self._call()).volumes.values())
+
+    async def volume_sizes(self) -> Mapping[str, int]:
+        """As `Engine.volume_sizes`: simulated volumes are empty."""
+        return dict.fromkeys((await self._call()).volumes, 0)
+
     async def events(self) -> AsyncIterator[EngineEvent]:
         """As `Engine.events`."""
         state = await self._call()

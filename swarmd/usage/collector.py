@@ -8,12 +8,13 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.agent.presence import LocalContainer
-from swarmd.errors import EngineError, SwarmError, UnavailableError
+from swarmd.errors import EngineError, UnavailableError
 from swarmd.ingress.virtual_ips.counters import ContainerCounts
 from swarmd.model.ids import NodeID, ServiceID
-from swarmd.model.node import Node, NodeState
+from swarmd.model.node import Node
 from swarmd.model.usage import Current, Series
 from swarmd.peers import methods
+from swarmd.peers.fan_out import for_ready_nodes
 from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import DiskSpace, Peer, Seconds
@@ -28,7 +29,6 @@ SAMPLE_S: Seconds = 5.0
 #: The longest wait for one node, and for all of them.
 ANSWER_S: Seconds = 2.0
 COLLECT_S: Seconds = 15.0
-_AT_ONCE = 32
 _DISK_S: Seconds = 30.0
 
 
@@ -159,18 +159,10 @@ class Collector:
     async def _collect(
         self, view: View, question: bytes, type_: type[T], take: Callable[[NodeID, T], None]
     ) -> None:
-        nodes = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
+        async def ask(node: Node) -> None:
+            take(node.id, unpack(await self._ask(node, question), type_))
 
-        async def work() -> None:
-            for node in nodes:
-                with contextlib.suppress(SwarmError, TimeoutError):
-                    async with asyncio.timeout(ANSWER_S):
-                        take(node.id, unpack(await self._ask(node, question), type_))
-
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(COLLECT_S), asyncio.TaskGroup() as group:
-                for _ in range(_AT_ONCE):
-                    group.create_task(work())
+        await for_ready_nodes(view, ask, each_s=ANSWER_S, all_s=COLLECT_S)
 
     async def _ask(self, node: Node, question: bytes) -> bytes:
         own = self._identity()

@@ -195,6 +195,20 @@ def check_templates(spec: ServiceSpec) -> None:
         _mount(mount, fields)
 
 
+def volume_name(template: str, task: Task, spec: ServiceSpec, node: Node) -> str:
+    """The volume that a mount's source names for this task; empty if it does not expand."""
+    place = ContainerHost(
+        cluster_id=ClusterID(""),
+        node_id=node.id,
+        description=node.description or NodeDescription(),
+        api_version=(1, 51),
+    )
+    try:
+        return Expander(template_fields(task, spec, place)).expand(template)
+    except TemplateError:
+        return ""
+
+
 def template_fields(task: Task, spec: ServiceSpec, place: ContainerHost) -> Struct:
     """The values available to the templates in a task's spec."""
     platform = place.description.platform

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from swarmd.ca import cfssl
-from swarmd.engine import observe
+from swarmd.engine import observe, volumes
 from swarmd.errors import EngineError, UnavailableError
 from swarmd.importing.output import stack_file
 from swarmd.importing.stack import Stack
@@ -78,7 +78,9 @@ DECODERS = (
     _engine("info", lambda data: observe.info(data, b"{}", "1.51"), observe._Info),
     _engine("event", observe.event, observe._Event),
     _engine("networks", observe.networks, list[observe._Network]),
-    _engine("volume", observe.volume, observe._Volume),
+    _engine("volume", volumes.inspected, volumes._Volume),
+    _engine("volume sizes", volumes.sizes, volumes._Volumes),
+    _engine("volume users", partial(volumes.listed, b"{}"), list[volumes._Container]),
     _engine("error", observe.problem, observe._Problem),
     _engine("pull progress", observe.pull_progress, observe._Progress),
 )

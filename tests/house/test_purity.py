@@ -28,7 +28,7 @@ WORLD = {
 
 #: Package → its modules that import one of them.
 IO = {
-    "agent": "executor logs loop node_local observe pulls session waiting",
+    "agent": "executor homes logs loop node_local observe pulls session waiting",
     "api": "audit leader listen listing server socket_activation",
     "api.extensions": "history leadership plan rebalance saved_plans whatif",
     "api.proxy": "events hijack remote_containers upstream",
@@ -73,7 +73,7 @@ IO = {
         "manager_addresses node"
     ),
     "overlay": "loop prober routing tunnel",
-    "peers": "api_tunnel dispatcher_client listener pool",
+    "peers": "api_tunnel dispatcher_client fan_out listener pool",
     "ports": "bundle",
     "raft": "links member snapshotter waiting",
     "sim": (
@@ -83,6 +83,7 @@ IO = {
     ),
     "store": "store",
     "usage": "collector",
+    "volumes": "report",
 }
 
 

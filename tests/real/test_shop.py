@@ -223,3 +223,10 @@ def test_the_scheduled_dump_holds_the_orders(shop: Shop) -> None:
     first = {one.row for one in shop.load.seen()[:15]}
     shop.swarm.eventually("a dump has them", lambda: first <= (shop.dumped() or set()), 120)
     assert shop.dumped() <= shop.orders()
+
+
+def test_the_list_of_volumes_has_the_databases(shop: Shop) -> None:
+    (database,) = shop.swarm.running("shop_db")
+    listed = shop.swarmd("volume", "ls", "--format", "{{.Node}} {{.Size}} {{.State}} {{.UsedBy}}")
+    host = shop.swarm.host(database.place)
+    assert re.search(rf"^{host} [\d.]+MiB in use shop_db\.1$", listed.stdout, re.MULTILINE)

@@ -2,6 +2,7 @@
 
 service/ stack/ swarm/           the large groups
 node network config secret user  the other groups
+volume                           the volumes of all nodes
 network_members                  `network connect` and `disconnect`
 payloads                         what `secret` and `config` have in common
 explain history whatif stats     why, who, what if, and how much

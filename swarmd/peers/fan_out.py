@@ -1,0 +1,30 @@
+"""Asks all ready nodes the same question, a few at a time."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+
+from swarmd.errors import SwarmError
+from swarmd.model.node import Node, NodeState
+from swarmd.ports import Seconds
+from swarmd.store.view import View
+
+_AT_ONCE = 32
+
+
+async def for_ready_nodes(
+    view: View, ask: Callable[[Node], Awaitable[None]], *, each_s: Seconds, all_s: Seconds
+) -> None:
+    """Call `ask` for each ready node.  A node that fails, or takes too long, is skipped."""
+    nodes = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
+
+    async def work() -> None:
+        for node in nodes:
+            with contextlib.suppress(SwarmError, TimeoutError):
+                async with asyncio.timeout(each_s):
+                    await ask(node)
+
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(all_s), asyncio.TaskGroup() as group:
+            for _ in range(_AT_ONCE):
+                group.create_task(work())

@@ -1,0 +1,74 @@
+"""Lists this node's volumes, and collects those of all nodes for a manager."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
+
+import msgspec
+
+from swarmd.errors import EngineError, SwarmError, UnsupportedError
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node
+from swarmd.peers import methods
+from swarmd.peers.fan_out import for_ready_nodes
+from swarmd.peers.identity import Identity
+from swarmd.peers.pool import ConnectionPool
+from swarmd.ports import Engine, Peer, Seconds, Volume
+from swarmd.store.view import View
+from swarmd.wire.packed import pack, unpack
+
+#: The engine reads every directory to measure a volume.  After this time, sizes are left out.
+MEASURE_S: Seconds = 15.0
+#: The longest wait for one node, and for all of them.
+_ANSWER_S: Seconds = MEASURE_S + 10
+_COLLECT_S: Seconds = 60.0
+
+
+class VolumeReports:
+    """Answers a manager's question for volumes, and asks it of all nodes."""
+
+    def __init__(
+        self, engine: Engine, identity: Callable[[], Identity], peers: ConnectionPool
+    ) -> None:
+        self._engine, self._identity, self._peers = engine, identity, peers
+        #: Older engines refuse a second measurement at the same time.
+        self._measuring = asyncio.Lock()
+
+    async def answer(self, _peer: Peer, payload: bytes) -> bytes:
+        """Whether to measure → this node's volumes."""
+        return pack(await self._own(with_sizes=unpack(payload, bool)))
+
+    async def _own(self, *, with_sizes: bool) -> Sequence[Volume]:
+        volumes = await self._engine.list_volumes()
+        sizes: Mapping[str, int] = {}
+        if with_sizes and volumes:
+            with contextlib.suppress(EngineError, TimeoutError):  # the list shows that they lack
+                async with asyncio.timeout(MEASURE_S), self._measuring:
+                    sizes = await self._engine.volume_sizes()
+        return [msgspec.structs.replace(one, size_bytes=sizes.get(one.name)) for one in volumes]
+
+    async def collect(
+        self, view: View, *, with_sizes: bool
+    ) -> tuple[Mapping[NodeID, Sequence[Volume]], Mapping[NodeID, str]]:
+        """The volumes of the nodes that answered, and the errors of those that refused."""
+        found: dict[NodeID, Sequence[Volume]] = {}
+        errors: dict[NodeID, str] = {}
+
+        async def ask(node: Node) -> None:
+            try:
+                found[node.id] = await self._of(node, with_sizes=with_sizes)
+            except UnsupportedError:
+                errors[node.id] = "its swarmd is too old: upgrade it"
+            except SwarmError as error:
+                errors[node.id] = str(error)
+
+        await for_ready_nodes(view, ask, each_s=_ANSWER_S, all_s=_COLLECT_S)
+        return found, errors
+
+    async def _of(self, node: Node, *, with_sizes: bool) -> Sequence[Volume]:
+        own = self._identity()
+        if node.id == own.node_id:
+            return await self._own(with_sizes=with_sizes)
+        link = await self._peers.to_node(node, own.advertise_address)
+        answer = await link.call(methods.VOLUMES, pack(with_sizes), timeout_s=None)
+        return unpack(answer, list[Volume])

@@ -1,0 +1,154 @@
+"""Tells who uses each volume of a node, and which volumes are left over.  Pure."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+import msgspec
+
+from swarmd.explain.differences import volumes_of
+from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.node import Node
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, home_service, is_sticky
+from swarmd.model.task import Task
+from swarmd.ports import Volume
+from swarmd.store.view import View
+from swarmd.wire.container import volume_name
+
+_ANONYMOUS = re.compile("[0-9a-f]{64}")
+#: A name is tried for so many of its numbers, as slots.
+_NUMBERS = 4
+
+
+class State(StrEnum):
+    """What a volume is to the swarm."""
+
+    IN_USE = "in use"
+    #: no container runs with it, but a service or a stopped container has it
+    IDLE = "idle"
+    #: only sticky slots name it, and their homes are other nodes
+    OLD_COPY = "old copy"
+    #: no service and no container has it
+    ORPHAN = "orphan"
+
+
+class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """One volume of one node."""
+
+    name: str
+    node_id: NodeID = msgspec.field(name="NodeID")
+    hostname: str
+    driver: str
+    #: None if it was not measured
+    size_bytes: int | None
+    state: State
+    #: the tasks and containers that run with it; if none does, those that have it
+    used_by: tuple[str, ...]
+    is_anonymous: bool
+
+
+class _Namer(NamedTuple):
+    """A service, or one slot of it, whose spec names a volume."""
+
+    title: str
+    #: it is sticky, and its home is another node
+    has_moved: bool
+
+
+def node_volumes(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> Iterator[NodeVolume]:
+    """The volumes that the nodes reported, each with its state."""
+    specs = _Specs(view)
+    for node_id, volumes in found.items():
+        node = view.nodes()[node_id]
+        for volume in volumes:
+            state, used_by = _state(view, volume, list(specs.naming(node, volume)))
+            yield NodeVolume(
+                name=volume.name,
+                node_id=node_id,
+                hostname=node.hostname,
+                driver=volume.driver,
+                size_bytes=volume.size_bytes,
+                state=state,
+                used_by=tuple(sorted(set(used_by))),
+                is_anonymous=bool(_ANONYMOUS.fullmatch(volume.name)),
+            )
+
+
+def _state(view: View, volume: Volume, namers: Sequence[_Namer]) -> tuple[State, Sequence[str]]:
+    if volume.running:
+        return State.IN_USE, [_task_name(view, name) or name for name in volume.running]
+    # The containers of ended tasks are kept only for their logs.
+    stopped = [name for name in volume.stopped if not _task_name(view, name)]
+    if waiting := [*stopped, *(one.title for one in namers if not one.has_moved)]:
+        return State.IDLE, waiting
+    return State.OLD_COPY if namers else State.ORPHAN, [one.title for one in namers]
+
+
+def _task_name(view: View, container: str) -> str:
+    """`db.1` for the container of a task; empty for any other."""
+    task = view.task(TaskID(container.rpartition(".")[2]))
+    return task.short_name(view.spec_of(task).name) if task else ""
+
+
+class _Specs:
+    """Finds the services that name a volume; lives for one call."""
+
+    def __init__(self, view: View) -> None:
+        self._view = view
+        self._plain: dict[str, list[Service]] = {}
+        self._templated: list[tuple[str, Service]] = []
+        for service in view.services().values():
+            for name in filter(None, (one.name for one in volumes_of(view.spec(service)))):
+                if "{{" in name:
+                    self._templated.append((name, service))
+                else:
+                    self._plain.setdefault(name, []).append(service)
+        self._labels = {label for node in view.nodes().values() for label in node.spec.labels}
+        self._with_homes = set(map(home_service, self._labels))
+
+    def naming(self, node: Node, volume: Volume) -> Iterator[_Namer]:
+        """The services and slots whose tasks would mount this volume on this node."""
+        for service in self._plain.get(volume.name, ()):
+            yield self._whole(node, volume, service)
+        for template, service in self._templated:
+            if volume.name.startswith(template.partition("{{")[0]):
+                yield from self._slot(node, volume, template, service)
+
+    def _slot(self, node: Node, volume: Volume, template: str, service: Service) -> list[_Namer]:
+        """The slot is one of the numbers in the name, or follows one: ordinals count from 0."""
+        spec = self._view.spec(service)
+        numbers = [int(n) for n in re.findall("[0-9]{1,9}", volume.name)[-_NUMBERS:]]
+        slots = {1, *numbers, *(n + 1 for n in numbers)} - {0} if spec.slots is not None else {0}
+        for slot in sorted(slots):
+            if volume_name(template, _task(service, node, slot), spec, node) != volume.name:
+                continue
+            if not slot or ".Slot" not in template:
+                return [self._whole(node, volume, service)]
+            label = home_label(service.name, slot)
+            is_elsewhere = label in self._labels and label not in node.spec.labels
+            return [_Namer(f"{service.name}.{slot}", is_elsewhere and self._ties(service, volume))]
+        return []
+
+    def _whole(self, node: Node, volume: Volume, service: Service) -> _Namer:
+        """For a name that all slots have."""
+        is_here = service.name in map(home_service, node.spec.labels)
+        is_elsewhere = service.name in self._with_homes and not is_here
+        return _Namer(service.name, is_elsewhere and self._ties(service, volume))
+
+    def _ties(self, service: Service, volume: Volume) -> bool:
+        """Whether only the copy at home counts."""
+        is_local = volume.driver == "local" and not volume.options
+        return is_local and is_sticky(self._view.spec(service).labels)
+
+
+def _task(service: Service, node: Node, slot: int) -> Task:
+    """A task that only fills in templates."""
+    return Task(
+        id=TaskID(""),
+        service_id=service.id,
+        spec_version=service.spec_version,
+        slot=slot,
+        node_id=node.id,
+    )
