@@ -78,8 +78,8 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     facts: Callable[[], NodeFacts]
     networks: NodeNetworks
     fetch_image: FetchImage
-    #: every message of the session, the first one included
-    on_session: Callable[[SessionMessage], None]
+    #: every message of the session, the first one included; says whether the node follows that leader
+    on_session: Callable[[SessionMessage], bool]
     #: called with all local task containers when one changes; the first call comes after the
     #: containers from before this process were inspected
     on_local: Callable[[tuple[LocalContainer, ...]], None]
@@ -330,8 +330,8 @@ class Agent:
         return SessionLoop(worker, self._hooks.connect, node, logs, self._config)
 
     def _on_session(self, message: SessionMessage) -> None:
-        self._homes.learn(message.homes)
-        self._hooks.on_session(message)
+        if self._hooks.on_session(message):
+            self._homes.learn(message.homes)
 
     def _heard(self) -> None:
         """The watch told the worker something."""

@@ -10,7 +10,9 @@ from swarmd.model.settings import STICKY, is_sticky
 from swarmd.model.volumes import Spec, two_writers, volumes
 
 #: A node's label may name one node or many; the file's author knows.
-_PIN = re.compile(r"node\.(id|hostname|labels\.[^=!\s]+)(==|IS)(.+)", re.IGNORECASE)
+_PIN = re.compile(
+    r"(node\.(?:id|hostname|labels\.[^=!\s]+))(?:\s*==|\s+IS\s)([^|]+)", re.IGNORECASE
+)
 _NEAR = re.compile(r"\s*node\.(id|hostname)\s+NEAR\s", re.IGNORECASE)
 
 
@@ -41,20 +43,19 @@ def writer_notes(specs: StackSpecs) -> list[Note]:
 
 
 def _warning(stack: str, volume: str, services: Mapping[str, Spec]) -> Iterator[str]:
-    pins = {_pins(spec) for spec in services.values()}
-    is_pinned = len(pins) == 1 and any(pins)
+    is_pinned = bool(set.intersection(*map(_pins, services.values())))
     name = volume.removeprefix(f"{stack}_")
     first, *others = (service.removeprefix(f"{stack}_") for service in services)
     spec = next(iter(services.values()))
-    if others and not is_pinned and ".Service." not in volume:
+    if others and not is_pinned and "{{" not in volume:
         yield (
-            f"{first} shares volume {name} with {', '.join(others)}, but each node has its own: "
-            "give them all the same constraint node.hostname==NODE"
+            f"{first} shares volume {name} with {', '.join(others)}, but with the local driver "
+            "each node has its own: constrain them all to the node with the data (node.hostname==NODE)"
         )
     elif not (is_pinned or is_sticky(spec["Labels"]) or "ReplicatedJob" in spec["Mode"]):
         yield (
-            f"each node has its own volume {name}, so a task that moves finds it empty: "
-            f'add {STICKY}: "yes" to deploy.labels'
+            f"with the local driver each node has its own volume {name}, so a task that moves "
+            f'finds it empty: add {STICKY}: "yes" to deploy.labels'
         )
 
 
@@ -62,9 +63,9 @@ def _constraints(spec: Spec) -> list[str]:
     return list(spec["TaskTemplate"].get("Placement", {}).get("Constraints") or ())
 
 
-def _pins(spec: Spec) -> frozenset[str]:
-    bare = ("".join(text.split()) for text in _constraints(spec))
-    return frozenset(filter(_PIN.fullmatch, bare))
+def _pins(spec: Spec) -> set[tuple[str, str]]:
+    found = (_PIN.fullmatch(text.strip()) for text in _constraints(spec))
+    return {(one[1].lower(), one[2].strip().lower()) for one in found if one}
 
 
 def _follows(spec: Spec) -> bool:

@@ -16,7 +16,7 @@ class Volume(NamedTuple):
     name: str
     target: str
     is_writable: bool
-    #: the engine's own driver keeps it on the node's disk
+    #: the engine's own driver keeps it on the node's disk, or binds a directory of the node
     is_local: bool
     #: the directory or share that the driver's options name
     device: str
@@ -34,11 +34,12 @@ def volumes(spec: Spec) -> Iterator[Volume]:
         if mount.get("Type", "volume") == "volume":
             driver = mount.get("VolumeOptions", {}).get("DriverConfig", {})
             options = driver.get("Options") or {}
+            is_bound = not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
             yield Volume(
                 name=mount.get("Source", ""),
                 target=mount.get("Target", ""),
                 is_writable=not mount.get("ReadOnly"),
-                is_local=driver.get("Name", "") in ("", "local") and not options,
+                is_local=driver.get("Name", "") in ("", "local") and (is_bound or not options),
                 device=options.get("device", ""),
             )
 

@@ -414,14 +414,14 @@ class Node:
         await self.planes.tunnel.has_begun.wait()
         return await self.manager_picker.connect()
 
-    def _on_session(self, message: SessionMessage) -> None:
+    def _on_session(self, message: SessionMessage) -> bool:
         if message.begun_at < self.identity.begun_at:
             log.warning(
                 "disconnecting from a manager that does not know that the swarm was recovered",
                 extra={"at": self.manager_picker.leader},
             )
             self.links.drop(self.manager_picker.leader)
-            return
+            return False
         if message.begun_at > self.identity.begun_at:
             self._follow(LeaderAnnouncement(begun_at=message.begun_at, managers=message.managers))
         self.session = message
@@ -443,6 +443,7 @@ class Node:
         elif needs_renewal(identity.certificate, identity.trusted, self._ports.crypto):
             self.renewal.renew_soon()
         self._hooks.on_session()
+        return True
 
     def _learn(self, managers: Sequence[ManagerAddress]) -> None:
         """Other managers than the last leader named."""

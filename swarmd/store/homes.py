@@ -1,6 +1,6 @@
 """Compares the homes of sticky slots in the records with what the nodes remember."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -31,14 +31,14 @@ class Whereabouts(NamedTuple):
 
     @property
     def heir(self) -> Node | None:
-        """The claimant, if no home contradicts it.  One node's word alone moves no slot."""
+        """The claimant, unless a home contradicts it: a slot leaves no home on another's word."""
         return self.claimant if self.homes == self.outdated else None
 
 
 def whereabouts(view: View, label: str) -> Whereabouts:
     """Where the data of the slot with this `home_label` is."""
     homes, outdated, since = [], [], 0
-    claims: list[tuple[Timestamp, Node]] = []
+    rivals: list[tuple[Timestamp, Node]] = []
     for node in view.nodes().values():
         news = _news(node, label)
         if label in node.spec.labels:
@@ -48,12 +48,36 @@ def whereabouts(view: View, label: str) -> Whereabouts:
             latest = news if news and news.is_home else _recorded(node, label)
             since = max(since, latest.at)
         elif news and news.is_home:
-            claims.append((news.at, node))
+            rivals.append((news.at, node))
     # A host that joined again twice has two records with the same claim.
     at, claimant = max(
-        claims, key=lambda one: (one[0], one[1].meta.created_at, one[1].id), default=(0, None)
+        rivals, key=lambda one: (one[0], one[1].meta.created_at, one[1].id), default=(0, None)
     )
     return Whereabouts(homes, outdated, claimant if at >= since else None)
+
+
+def claims(node: Node) -> dict[str, Timestamp]:
+    """The home labels that the node lacks but remembers getting, each with that time."""
+    told = node.description.homes if node.description else NO_CHANGES
+    news = ((label, _news(node, label)) for label in told if label not in node.spec.labels)
+    return {label: one.at for label, one in news if one and one.is_home}
+
+
+def overruled(view: View, now: Timestamp) -> Iterator[Node]:
+    """The nodes with claims that are older than another node's home, with those claims recorded as lost.
+
+    Otherwise such a claim would count again when that home is gone.
+    """
+    claiming = [(node, found) for node in view.nodes().values() if (found := claims(node))]
+    since: dict[str, Timestamp] = {}
+    for node in view.nodes().values() if claiming else ():
+        for label in node.spec.labels:
+            since[label] = max(since.get(label, 0), _recorded(node, label).at)
+    lost = HomeChange(is_home=False, at=now)
+    for node, found in claiming:
+        if made := {label: lost for label, at in found.items() if at < since.get(label, 0)}:
+            changes = merged(NO_CHANGES, {**node.home_changes, **made})
+            yield msgspec.structs.replace(node, home_changes=changes)
 
 
 def _recorded(node: Node, label: str) -> HomeChange:

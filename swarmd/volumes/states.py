@@ -14,6 +14,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.task import Task
 from swarmd.ports import Volume
+from swarmd.store.homes import claims
 from swarmd.store.view import View
 from swarmd.wire.container import volume_name
 
@@ -100,7 +101,9 @@ class _Specs:
         self._plain: dict[str, list[Service]] = {}
         self._templated: list[tuple[str, Service]] = []
         for service in view.services().values():
-            for name in filter(None, (one.name for one in volumes_of(view.spec(service)))):
+            for source in filter(None, (one.name for one in volumes_of(view.spec(service)))):
+                # The longer its fixed beginning, the fewer volumes a template is expanded for.
+                name = source.replace("{{.Service.Name}}", service.name)
                 if "{{" in name:
                     self._templated.append((name, service))
                 else:
@@ -112,7 +115,7 @@ class _Specs:
         """The services and slots whose tasks would mount this volume on this node."""
         for service in self._plain.get(volume.name, ()):
             yield self._whole(node, volume, service)
-        for template, service in self._templated:
+        for template, service in () if _ANONYMOUS.fullmatch(volume.name) else self._templated:
             if volume.name.startswith(template.partition("{{")[0]):
                 yield from self._slot(node, volume, template, service)
 
@@ -127,13 +130,13 @@ class _Specs:
             if not slot or ".Slot" not in template:
                 return [self._whole(node, volume, service)]
             label = home_label(service.name, slot)
-            is_elsewhere = label in self._labels and label not in node.spec.labels
+            is_elsewhere = label in self._labels and label not in _own(node)
             return [_Namer(f"{service.name}.{slot}", is_elsewhere and self._ties(service, volume))]
         return []
 
     def _whole(self, node: Node, volume: Volume, service: Service) -> _Namer:
         """For a name that all slots have."""
-        is_here = service.name in map(home_service, node.spec.labels)
+        is_here = service.name in map(home_service, _own(node))
         is_elsewhere = service.name in self._with_homes and not is_here
         return _Namer(service.name, is_elsewhere and self._ties(service, volume))
 
@@ -141,6 +144,11 @@ class _Specs:
         """Whether only the copy at home counts."""
         is_local = volume.driver == "local" and not volume.options
         return is_local and is_sticky(self._view.spec(service).labels)
+
+
+def _own(node: Node) -> set[str]:
+    """The node's labels, and the homes that it claims: its copy may be the newest."""
+    return {*node.spec.labels, *claims(node)}
 
 
 def _task(service: Service, node: Node, slot: int) -> Task:

@@ -30,7 +30,7 @@ WORLD = {
 IO = {
     "agent": "executor homes logs loop node_local observe pulls session waiting",
     "api": "audit leader listen listing server socket_activation",
-    "api.extensions": "history leadership plan rebalance saved_plans whatif",
+    "api.extensions": "history leadership plan rebalance saved_plans volumes whatif",
     "api.proxy": "events hijack remote_containers upstream",
     "autoscale": "loop",
     "cli": "main registry wait",

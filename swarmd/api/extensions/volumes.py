@@ -1,5 +1,6 @@
 """`GET /swarmd/volumes`: the volumes of all nodes.  The manager that is asked collects them itself."""
 
+import asyncio
 from collections.abc import Callable, Mapping
 
 from swarmd.api import respond
@@ -33,7 +34,11 @@ class VolumeHandlers:
             for node in view.nodes().values()
             if node.id not in found and not node.status.has_left
         ]
-        return respond.json({"Volumes": list(node_volumes(view, found)), "Missing": missing})
+        volumes = []
+        for volume in node_volumes(view, found):
+            volumes.append(volume)
+            await asyncio.sleep(0)  # there may be thousands, each with templates to expand
+        return respond.json({"Volumes": volumes, "Missing": missing})
 
 
 def _why(node: Node) -> str:

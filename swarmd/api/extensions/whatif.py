@@ -116,7 +116,7 @@ def _added(view: View, text: str, now: Timestamp) -> Sequence[Change]:
                 spec=msgspec.structs.replace(
                     like.spec, name="", labels=labels, availability=Availability.ACTIVE
                 ),
-                description=msgspec.structs.replace(like.description, hostname=name),
+                description=msgspec.structs.replace(like.description, hostname=name, homes={}),
                 status=NodeStatus(state=NodeState.READY, addr=like.status.addr, since=now),
                 role=like.role,
             )

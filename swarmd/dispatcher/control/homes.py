@@ -12,7 +12,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_sticky, move_after
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
-from swarmd.store.homes import relabelled, whereabouts
+from swarmd.store.homes import overruled, relabelled, whereabouts
 from swarmd.store.view import View
 
 
@@ -42,8 +42,14 @@ def _follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Chang
         found = whereabouts(view, label)
         if found.heir:
             yield PutNode(record=_labelled(view, found.heir, now, add=label), reason=reason)
-            for node in found.homes:
+        if found.heir or found.outdated != found.homes:
+            for node in found.outdated:
                 yield PutNode(record=_labelled(view, node, now, remove=label), reason=reason)
+
+
+def dismiss_claims(view: View, now: Timestamp) -> list[Change]:
+    """Record for each node which of the slots that it remembers have a newer home."""
+    return [PutNode(record=node, reason=Reason(Cause.HOME_KEPT)) for node in overruled(view, now)]
 
 
 def release_homes(view: View, service: Service, now: Timestamp) -> Step:
@@ -53,11 +59,13 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
         return NOTHING
     changed: dict[NodeID, Node] = {}
     wake: Wake = None
+    restored_at = view.cluster.begun_at if view.cluster else 0
     for task in view.tasks_of(service.id).values():
         for node in homes(view, task) if task.is_wanted and not task.node_id else ():
             if node.status.state is not NodeState.DOWN:
                 continue
-            if (at := node.status.since + patience) > now:
+            # A backup does not know whether the node has returned since.
+            if (at := max(node.status.since, restored_at) + patience) > now:
                 wake = earliest(wake, at)
             else:
                 label = home_label(service.name, task.slot)

@@ -6,7 +6,7 @@
     of a job:      orphan → enforce_options → schedule → retire → expire → enforce → restart
                    → replicated | global job → prove → end_unplaced → release → reap
     across:        allocate (networks, then services and tasks) → place → preempt → bind_homes
-                   → allocate (nodes) → unused revisions
+                   → allocate (nodes) → unused revisions; dismiss_claims comes first
 
 Each pass sees the cluster as those before it would leave it, so a new service goes from its spec to
 placed tasks in one commit.  Looking at a service that nothing touched changes nothing:
@@ -28,7 +28,7 @@ from swarmd.dispatcher.control.draft import Draft
 from swarmd.dispatcher.control.drain import drain
 from swarmd.dispatcher.control.enforce import enforce, enforce_options, orphan
 from swarmd.dispatcher.control.global_services import global_service
-from swarmd.dispatcher.control.homes import bind_homes, release_homes
+from swarmd.dispatcher.control.homes import bind_homes, dismiss_claims, release_homes
 from swarmd.dispatcher.control.jobs import expire, global_job, replicated_job, retire, schedule
 from swarmd.dispatcher.control.preempt import preempt
 from swarmd.dispatcher.control.prove import prove
@@ -89,6 +89,7 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
         return Plan(changes=(), wakes={}, waiting=frozenset(), unfinished=frozenset())
     if dirty_set.has_nodes:
         draft.add(allocate_networks(draft.after))
+        draft.add(dismiss_claims(draft.after, now))
     steps = {service_id: _reconcile(draft, dirty_set, service_id, now) for service_id in dirty}
     by_priority = sorted(dirty, key=lambda i: -priority_of(draft.after, i))
     placed = {i: _allocate_and_place(draft, i, now, dirty_set.usage) for i in by_priority}

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.refusals import not_ready
 from swarmd.model.ids import TaskID
-from swarmd.model.node import Node
+from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_ordered, is_sticky
 from swarmd.model.task import Task
@@ -72,7 +72,10 @@ def doubt(view: View, service: Service, slot: int) -> str:
     other = found.claimant.hostname or found.claimant.id
     go = f"run `{update} --label-rm {label} {home.id}`"
     if other == name:
-        return f"{name} has joined again with the data of slot {slot}. To start there, {go}"
+        other = f"node {found.claimant.id}"
+        if home.status.state is NodeState.DOWN:
+            again = f"{name} has joined again with the data of slot {slot}, as {other}"
+            return f"{again}. To start there, {go}"
     return (
         f"{other} says that it has newer data of slot {slot} than {name}. To go there, {go}. {stay}"
     )

@@ -26,12 +26,20 @@ def notes(*services: str, volume: str = "{}") -> list[str]:
     return [str(note) for note in (*placement_notes(found), *writer_notes(found))]
 
 
-@pytest.mark.parametrize("keys", [DATA, placed("node.role==manager"), placed("node.id!=x")])
+@pytest.mark.parametrize(
+    "keys",
+    [
+        DATA,
+        placed("node.role==manager"),
+        placed("node.labels.disk!=hdd"),
+        placed("node.labels.disk UNIQUE"),
+    ],
+)
 def test_a_task_that_can_leave_its_volume_is_told_to_be_sticky(keys: str) -> None:
     (note,) = notes(keys)
     assert note == (
-        "one.yml:2: service a: volumes (doubtful): each node has its own volume data, so a task "
-        'that moves finds it empty: add swarmd.sticky: "yes" to deploy.labels'
+        "one.yml:2: service a: volumes (doubtful): with the local driver each node has its own "
+        'volume data, so a task that moves finds it empty: add swarmd.sticky: "yes" to deploy.labels'
     )
 
 
@@ -47,6 +55,8 @@ def test_a_task_that_can_leave_its_volume_is_told_to_be_sticky(keys: str) -> Non
         [f"{DATA}, deploy: {{mode: global}}"],
         [f"{DATA}, deploy: {{mode: replicated-job}}"],
         [placed("node.hostname == db1"), placed("node.hostname==db1")],
+        [placed("node.hostname IS db1"), placed("node.hostname==db1', 'node.labels.a==b")],
+        [PER_SLOT, PER_SLOT],
         [STICKY, placed("node.hostname NEAR a")],
         [STICKY, f"{DATA}, deploy: {{mode: global}}"],
     ],
@@ -66,7 +76,7 @@ def test_what_stays_with_its_data_or_has_none_gets_no_note(services: list[str]) 
 )
 def test_services_that_share_a_local_volume_must_share_a_node(services: list[str]) -> None:
     (note,) = notes(*services)
-    assert "but each node has its own: give them all the same constraint" in note
+    assert "each node has its own: constrain them all to the node with the data" in note
     assert notes(*services, volume=NFS) == []
 
 
@@ -76,6 +86,10 @@ def test_start_first_must_not_meet_a_writable_local_volume(config: str) -> None:
     (note,) = notes(keys)
     assert "the old and the new task can write to volume shop_data at once" in note
     assert notes(keys.replace("data:/d", "data:/d:ro")) == notes(keys, volume=NFS) == []
+
+
+def test_a_bound_directory_is_as_local_as_a_plain_volume() -> None:
+    assert notes(DATA, volume="{driver_opts: {type: none, o: bind, device: /srv}}") == notes(DATA)
 
 
 def test_volumes_per_slot_need_a_device_per_slot() -> None:
