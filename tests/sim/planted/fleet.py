@@ -31,7 +31,7 @@ def scaling_limits_ignored(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Policy, "limited", lambda _policy, replicas: replicas)
 
 
-@breaks("a move has a gain", Seed(4, SMALL), "without a gain")
+@breaks("a move has a gain", Seed(2, SMALL), "without a gain")
 def the_gain_of_a_move_overrated(patch: pytest.MonkeyPatch) -> None:
     gain = rebalance._Spread._gain
     patch.setattr(rebalance._Spread, "_gain", lambda *given: [one + 1 for one in gain(*given)])

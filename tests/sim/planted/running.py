@@ -42,7 +42,7 @@ def a_part_of_the_assignments_taken_for_all(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(AssignmentFeed, "next", complete)
 
 
-@breaks("a job keeps to its concurrency limit", Seed(2, Mix()), "of 2 at once")
+@breaks("a job keeps to its concurrency limit", Seed(0, Mix()), "of 2 at once")
 def a_busy_slot_left_out_of_the_count(patch: pytest.MonkeyPatch) -> None:
     class OneLess(frozenset[SlotKey]):
         def __len__(self) -> int:

@@ -364,7 +364,7 @@ class Api:
             raise AssertionError(request)
 
         # These need a whole daemon.
-        local = ("doctor", "usage", "service_usage")
+        local = ("doctor", "usage", "service_usage", "swarm_volumes")
         others = {*routes.names(routes.Kind.MERGED), *local}
         backups = Backups(cluster).handlers()
         without_tasks = vacating(lambda _: asyncio.sleep(0, (0, 0)))
