@@ -57,7 +57,10 @@ class _Story:
             "resources": Resources(mem_limit=64 << 20, cpu_limit=500_000_000),
             "restart_policy": RestartPolicy("any", delay=10**9),
             "update_config": UpdateConfig(1, 1, "continue", 0, 0.1, "start-first"),
-            "mounts": [Mount("/d", "sdkdata"), Mount("/t", None, "tmpfs", tmpfs_size=1000)],
+            "mounts": [
+                Mount("/d", "sdkdata", read_only=True),
+                Mount("/t", None, "tmpfs", tmpfs_size=1000),
+            ],
             "constraints": ["node.role==manager"],
             "preferences": [("spread", "node.labels.x")],
             "healthcheck": Healthcheck(test=["CMD", "true"], interval=5 * 10**9),

@@ -192,12 +192,15 @@ def test_hosts_can_be_downgraded_until_the_last_manager_is_upgraded(
 @pytest.mark.parametrize("swarm", [PREVIOUS], indirect=True, ids=["level 5"])
 def test_no_older_node_opens_a_port_that_has_an_address(swarm: RealSwarm) -> None:
     mesh = (*CREATE, "mesh", "--replicas=3", "-p", "127.0.0.1:8080:80", *SERVE)
+    too_old = f"too old for ports with an address: {swarm.host(1)}."
     assert "cannot limit a port" in _swarmd(swarm, 1, *mesh, status=1)
     _upgrade(swarm, 2)
     for leader in (1, 2):
         swarm.awaited("it leads", partial(_lead, swarm, leader))
-        refusal = _swarmd(swarm, 2, *mesh, status=1)
-        assert f"too old for ports with an address: {swarm.host(1)}." in refusal
+        # The second is named too, until the leader has recorded its upgrade.
+        swarm.eventually(
+            "the first is named", lambda: too_old in _swarmd(swarm, 2, *mesh, status=1)
+        )
     _upgrade(swarm, 1)
     swarm.awaited("the level rises", partial(_swarmd, swarm, 1, *mesh))
     host = "mode=host,host_ip=127.0.0.1,published=8081,target=80"
