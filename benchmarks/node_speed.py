@@ -241,6 +241,7 @@ class Node:
             clock=SystemClock(),
             random=SystemRandom(),
             resolver_sockets=listen,
+            standby=None,
             probe=self._probe,
             supervise=lambda _name, run: run(),
         )
