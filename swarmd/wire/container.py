@@ -197,16 +197,21 @@ def check_templates(spec: ServiceSpec) -> None:
 
 def volume_name(template: str, task: Task, spec: ServiceSpec, node: Node) -> str:
     """The volume that a mount's source names for this task; empty if it does not expand."""
+    try:
+        return _expander_on(node, task, spec).expand(template)
+    except TemplateError:
+        return ""
+
+
+def _expander_on(node: Node, task: Task, spec: ServiceSpec) -> Expander:
+    """Expands templates as the node would, from its record."""
     place = ContainerHost(
         cluster_id=ClusterID(""),
         node_id=node.id,
         description=node.description or NodeDescription(),
         api_version=(1, 51),
     )
-    try:
-        return Expander(template_fields(task, spec, place)).expand(template)
-    except TemplateError:
-        return ""
+    return Expander(template_fields(task, spec, place))
 
 
 def template_fields(task: Task, spec: ServiceSpec, place: ContainerHost) -> Struct:
@@ -256,14 +261,8 @@ def hostname_of(task: Task, spec: ServiceSpec, node: Node) -> str:
     container = spec.task_template.container_spec
     if not (container and container.hostname):
         return ""
-    place = ContainerHost(
-        cluster_id=ClusterID(""),
-        node_id=node.id,
-        description=node.description or NodeDescription(),
-        api_version=(1, 51),
-    )
     try:
-        return _hostname(_container_spec(spec), Expander(template_fields(task, spec, place)))
+        return _hostname(_container_spec(spec), _expander_on(node, task, spec))
     except InvalidArgumentError:
         return ""  # then it has no container either
 
