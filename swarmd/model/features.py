@@ -91,3 +91,5 @@ SHARED_ADDRESSES_LEVEL = 8
 IPAM_OPTIONS_LEVEL = 8
 #: Adds to a node when its home labels changed, and what it remembers of that.
 HOME_CHANGES_LEVEL = 8
+#: A node lists its volumes for a manager.
+VOLUME_LISTS_LEVEL = 8

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 
 from swarmd.errors import EngineError, SwarmError, UnsupportedError
+from swarmd.model.features import VOLUME_LISTS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.peers import methods
@@ -57,8 +58,6 @@ class VolumeReports:
         async def ask(node: Node) -> None:
             try:
                 found[node.id] = await self._of(node, with_sizes=with_sizes)
-            except UnsupportedError:
-                errors[node.id] = "its swarmd is too old: upgrade it"
             except SwarmError as error:
                 errors[node.id] = str(error)
 
@@ -69,6 +68,8 @@ class VolumeReports:
         own = self._identity()
         if node.id == own.node_id:
             return await self._own(with_sizes=with_sizes)
+        if node.feature_level < VOLUME_LISTS_LEVEL:
+            raise UnsupportedError("its swarmd is too old: upgrade it")
         link = await self._peers.to_node(node, own.advertise_address)
         answer = await link.call(methods.VOLUMES, pack(with_sizes), timeout_s=None)
         return unpack(answer, list[Volume])

@@ -141,6 +141,8 @@ def test_what_a_later_version_brought_waits_for_the_nodes_that_know_it(
     assert {task.place for task in swarm.settled("reader", 2)} == {1, 2}
     form = ("--format", "{{.Error}}")
     assert TOO_OLD in swarm.docker(1, "service", "ps", "--no-trunc", *form, "reader")
+    unlisted = f"The volumes of {swarm.host(3)} are not listed: its swarmd is too old"
+    assert unlisted in _swarmd(swarm, 1, "volume", "ls", "--no-size")
     # A swarm of the first version gets locks with its managers, and another root with its last node.
     assert "SWMKEY-1-" in swarm.docker(1, "swarm", "update", "--autolock")
     rotate = ("swarm", "ca", "--rotate", "--quiet")
