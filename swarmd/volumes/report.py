@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from swarmd.errors import EngineError, SwarmError, UnsupportedError
+from swarmd.errors import EngineError, SwarmError, UnavailableError
 from swarmd.model.features import VOLUME_LISTS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
@@ -69,7 +69,7 @@ class VolumeReports:
         if node.id == own.node_id:
             return await self._own(with_sizes=with_sizes)
         if node.feature_level < VOLUME_LISTS_LEVEL:
-            raise UnsupportedError("its swarmd is too old: upgrade it")
+            raise UnavailableError("its swarmd is too old: upgrade it")
         link = await self._peers.to_node(node, own.advertise_address)
         answer = await link.call(methods.VOLUMES, pack(with_sizes), timeout_s=None)
         return unpack(answer, list[Volume])
