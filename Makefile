@@ -8,16 +8,17 @@ BIN = $(VENV)/bin
 .PHONY: demo demo-down package package-arm64 check test booted lint seeds setup system clean
 
 demo: system setup
+	@$(MAKE) --silent $(BIN)/restic || echo "demo: to back up volumes, install restic 0.17.1 or newer yourself" >&2
 	@$(BIN)/python -m tools.demo up
 
 # Needs nothing but Python: removing the demo must not install anything.
 demo-down:
 	@$(if $(wildcard $(BIN)/python),$(BIN)/python,$(PYTHON)) -m tools.demo down
 
-# swarmd with its own Python: a .deb and an archive, in dist.
+# swarmd with its own Python and restic: a .deb and an archive, in dist.
 package: dist/built
 
-dist/built: $(VENV)/installed tools/package $(shell find swarmd packaging -type f -not -name '*.pyc')
+dist/built: $(VENV)/installed $(BIN)/restic tools/package $(shell find swarmd packaging -type f -not -name '*.pyc')
 	@tools/system package
 	tools/package $(VENV) dist
 	@touch $@
@@ -81,6 +82,16 @@ test: .traefik/bin/traefik
 .traefik/bin/traefik:
 	tools/get-traefik .traefik
 
+# rclone, as the S3 server for the tests of backups.
+test: .rclone/bin/rclone
+.rclone/bin/rclone:
+	tools/get-rclone .rclone
+
+# swarmd looks for restic beside its Python.  Not part of `setup`, which also works without Debian.
+test: $(BIN)/restic
+$(BIN)/restic: $(VENV)/installed tools/get-restic
+	tools/get-restic $(VENV)
+
 .firewalls/fetched: tools/get-firewalls | system
 	tools/get-firewalls .firewalls
 
@@ -94,4 +105,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .engine .cli .traefik .firewalls .images .machine dist
+	rm -rf $(VENV) .engine .cli .traefik .rclone .firewalls .images .machine dist

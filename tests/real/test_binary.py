@@ -78,6 +78,24 @@ def test_everybody_may_run_it_and_root_alone_may_change_it(folder: Path) -> None
     assert wrong == {}
 
 
+def test_its_restic_is_new_enough_and_restores_what_it_saved(folder: Path, tmp_path: Path) -> None:
+    def restic(*argv: str) -> str:
+        flags = ("--repo=repository", "--insecure-no-password", "--no-cache")
+        command = [folder / "restic", *flags, *argv]
+        return subprocess.check_output(command, cwd=tmp_path, env={}, text=True)
+
+    assert tuple(map(int, restic("version").split()[1].split("."))) >= (0, 17, 1)
+    (tmp_path / "file").write_text("kept")
+    restic("init")
+    restic("backup", "file")
+    assert restic("dump", "latest", "file") == "kept"
+
+
+def test_it_has_the_licence_of_restic(folder: Path) -> None:
+    text = (folder.parents[1] / "share/doc/swarmd/copyright").read_text()
+    assert "License: BSD-2-clause" in text.partition("\n== restic\n")[2]
+
+
 def test_another_text_of_pysyncobj_is_refused(folder: Path, tmp_path: Path) -> None:
     changed = tmp_path / "swarmd"
     shutil.copytree(folder, changed, symlinks=True)

@@ -394,6 +394,7 @@ def test_the_archive_runs_a_swarm_on_the_loopback_with_a_small_pool_and_few_open
     _, version, architecture = newest().stem.split("_")
     archive = newest().with_name(f"swarmd-{version}-{architecture}.tar.gz")
     host.run("tar", "-C", "/usr/local", "-xzf", "-", data=archive.read_bytes())
+    assert host.run("/usr/local/lib/swarmd/restic", "version").startswith("restic ")
     write(
         host, "/etc/systemd/system/swarmd.service.d/few.conf", "[Service]\nLimitNOFILE=1024:4096\n"
     )
