@@ -30,6 +30,8 @@ class Stopping(Record, frozen=True, kw_only=True):
     is_interrupted: bool = False
     #: somebody else sent the stop signal, and may have allowed it more time than its service does
     is_foreign: bool = False
+    #: its slot's lease has expired
+    is_fenced: bool = False
 
 
 class Memory(Record, frozen=True, kw_only=True):

@@ -18,6 +18,7 @@ from swarmd.agent.description import NodeFacts, describe
 from swarmd.agent.executor import Executor, NodeNetworks
 from swarmd.agent.files import TaskFiles
 from swarmd.agent.homes import HomeMemory
+from swarmd.agent.leases import LeaseKeeper
 from swarmd.agent.logs import LogServer
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.observe import EngineWatch
@@ -107,6 +108,7 @@ class Agent:
             ports.engine, config, ports.random, cluster_id, hooks.on_standalone
         )
         self._homes = HomeMemory(ports.disk, cluster_id)
+        self._leases = LeaseKeeper(ports.disk, cluster_id)
         #: rung when the worker was told something
         self._bell = Bell()
         #: rung when the disk has something to do
@@ -151,6 +153,7 @@ class Agent:
                 group.create_task(self._save(worker, clock))
                 group.create_task(self._sweep(worker, files))
                 group.create_task(self._homes.run())
+                group.create_task(self._leases.run())
                 pulls = Pulls(self._hooks.fetch_image, config, group)
                 executor = Executor(
                     ports.engine, config, self._hooks.networks, files, pulls, self._place
@@ -161,6 +164,7 @@ class Agent:
 
     def _load(self) -> Saved:
         self._homes.load()
+        self._leases.load(self._ports.clock.wall())
         return load(self._ports.disk, self._cluster_id)
 
     @property
@@ -221,6 +225,7 @@ class Agent:
     ) -> None:
         """Whenever something happened: what follows?"""
         while True:
+            expires_at = self._leases.enforce(worker, clock.now())
             work = worker.tick(clock.now())
             for key in work.cancelled:
                 executor.cut(key)
@@ -237,7 +242,8 @@ class Agent:
             if work.has_leftovers:
                 self._sweep_bell.ring()
             self._tell(worker)
-            await self._bell.wait(clock.until(work.wake_at))
+            wake_at = min(filter(None, (work.wake_at, expires_at)), default=None)
+            await self._bell.wait(clock.until(wake_at))
 
     async def _keep_session(self, session: SessionLoop, clock: SteadyClock) -> None:
         # A node that says what it has from the start need not be described twice.
@@ -325,13 +331,19 @@ class Agent:
                 await self._news.wait()
             return worker.container_of(task_id)
 
-        node = NodeView(describe=self._describe, is_engine_reachable=self._takes_tasks)
+        node = NodeView(
+            describe=self._describe,
+            is_engine_reachable=self._takes_tasks,
+            on_answer=self._leases.renew,
+        )
         logs = LogServer(self._ports.engine, self._ports.clock, self._config, find_container)
         return SessionLoop(worker, self._hooks.connect, node, logs, self._config)
 
     def _on_session(self, message: SessionMessage) -> None:
         if self._hooks.on_session(message):
             self._homes.learn(message.homes)
+            if self._leases.learn(message.leases):
+                self._bell.ring()
 
     def _heard(self) -> None:
         """The watch told the worker something."""

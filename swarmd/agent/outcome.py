@@ -150,14 +150,15 @@ def is_in_vain(local: Local, action: Action) -> bool:
     """Whether to cancel a running action because its task is no longer wanted."""
     if isinstance(action, Pull | AwaitNetworks | BringFiles):
         return not local.is_wanted
-    # A forced removal does not wait for traffic.
-    return isinstance(action, DrainConnections) and local.is_condemned
+    # Neither a forced removal nor an expired lease waits for traffic.
+    is_fenced = bool(local.memory.stopping and local.memory.stopping.is_fenced)
+    return isinstance(action, DrainConnections) and (local.is_condemned or is_fenced)
 
 
 def _drained(local: Local, now: Timestamp) -> Local:
     """However the wait has ended: a stop waits for nobody any longer."""
     stopping = local.memory.stopping
-    if stopping is None:
+    if stopping is None or stopping.is_fenced:
         return local
     # What was waited for beyond the least pause is not taken off the grace.
     late = max(0, now - stopping.signal_at)

@@ -9,10 +9,11 @@ need some.
 
 from swarmd.agent.local import Memory
 from swarmd.model.base import Record
-from swarmd.model.homes import HomeChanges
+from swarmd.model.homes import HomeChanges, Leases
 from swarmd.model.ids import ClusterID, ServiceID
 from swarmd.model.service import StoredSpec
 from swarmd.model.task import Task
+from swarmd.ports import Timestamp
 
 #: Counted up when a reader of the old form would misread the new one.
 FORMAT = 1
@@ -48,6 +49,15 @@ class SavedHomes(Record, frozen=True, kw_only=True):
     format: int
     cluster_id: ClusterID
     changes: HomeChanges
+
+
+class SavedLeases(Record, frozen=True, kw_only=True):
+    """The leases of this node's slots."""
+
+    format: int
+    cluster_id: ClusterID
+    leases: Leases
+    renewed_at: Timestamp
 
 
 class Saved(Record, frozen=True, kw_only=True):

@@ -33,7 +33,7 @@ from swarmd.model.assignment import (
 )
 from swarmd.model.ids import TaskID
 from swarmd.model.node import NodeDescription
-from swarmd.ports import Random
+from swarmd.ports import Random, Timestamp
 
 log = logging.getLogger(__name__)
 
@@ -51,10 +51,12 @@ Connect = Callable[[], Awaitable[DispatcherClient]]
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
-    """Callbacks that give a session the node's current description and engine status."""
+    """What a session asks of its node, and tells it."""
 
     describe: Callable[[], NodeDescription]
     is_engine_reachable: Callable[[], bool]
+    #: called when the leader has answered, with the time at which it was asked
+    on_answer: Callable[[Timestamp], None] = lambda _: None
 
 
 class _Session:
@@ -176,6 +178,7 @@ class SessionLoop:
                 engine_reachable=self._node.is_engine_reachable(),
                 interrupted=tuple(_as_shown(u, clock) for u in queued if u.status.is_interrupted),
             )
+            sent_at = clock.now()
             async with closing(client.open(request)) as stream:
                 message = await self._first(anext(stream, None))
                 if message is None:
@@ -186,10 +189,11 @@ class SessionLoop:
                     "opened a session with the leader",
                     extra={"session": session.id, "term": message.term},
                 )
+                self._node.on_answer(sent_at)
                 on_session(message)
                 return await first_end(
                     self._follow(session, stream, on_session),
-                    self._beat(session),
+                    self._beat(session, clock),
                     self._follow_assignments(session, random, clock, on_assigned),
                     self._report(session, clock),
                     self._describe(session, request.description),
@@ -219,11 +223,13 @@ class SessionLoop:
             self.health.ring()
             on_session(message)
 
-    async def _beat(self, session: _Session) -> None:
+    async def _beat(self, session: _Session, clock: SteadyClock) -> None:
         while True:
             await self.health.wait(session.message.heartbeat_period_s)
+            sent_at = clock.now()
             async with asyncio.timeout(self._config.manager_call_s):
                 await session.client.heartbeat(self._beat_of(session))
+            self._node.on_answer(sent_at)
 
     def _beat_of(self, session: _Session) -> Heartbeat:
         return Heartbeat(session_id=session.id, engine_reachable=self._node.is_engine_reachable())

@@ -1,6 +1,6 @@
 """The agent's state files: written atomically, validated when read.
 
-`agent/assignments`, `agent/tasks` and `homes/CLUSTER` are msgpack.  An unreadable one gets the suffix
+The files in `agent/` and `homes/` are msgpack.  An unreadable one gets the suffix
 `.unreadable`, and the agent continues without it: a manager sends the assignments again, containers
 are found by their labels, and nothing is removed until a complete set arrives.  A file of another
 cluster or a later format is treated the same way, with another message.  Disk errors reach the
@@ -12,20 +12,28 @@ from typing import TypeVar
 
 import msgspec
 
-from swarmd.agent.records import FORMAT, Saved, SavedAssignments, SavedHomes, SavedMemories
+from swarmd.agent.records import (
+    FORMAT,
+    Saved,
+    SavedAssignments,
+    SavedHomes,
+    SavedLeases,
+    SavedMemories,
+)
 from swarmd.errors import StateError
-from swarmd.model.homes import NO_CHANGES, HomeChanges
+from swarmd.model.homes import NO_CHANGES, NO_LEASES, HomeChanges, Leases
 from swarmd.model.ids import ClusterID
-from swarmd.ports import Disk
+from swarmd.ports import Disk, Timestamp
 
 log = logging.getLogger(__name__)
 
 ASSIGNMENTS_FILE = "agent/assignments"
 MEMORIES_FILE = "agent/tasks"
+LEASES_FILE = "agent/leases"
 #: Not below `agent/`: the volumes stay when the node leaves, and so does this.
 HOMES_FOLDER = "homes/"
 
-_File = TypeVar("_File", SavedAssignments, SavedMemories, SavedHomes)
+_File = TypeVar("_File", SavedAssignments, SavedMemories, SavedHomes, SavedLeases)
 
 
 def load(disk: Disk, cluster_id: ClusterID) -> Saved:
@@ -46,6 +54,18 @@ def write_homes(disk: Disk, cluster_id: ClusterID, changes: HomeChanges) -> None
     """Replace that file.  Blocks; raises OSError."""
     saved = SavedHomes(format=FORMAT, cluster_id=cluster_id, changes=changes)
     disk.write(HOMES_FOLDER + cluster_id, msgspec.msgpack.encode(saved))
+
+
+def load_leases(disk: Disk, cluster_id: ClusterID) -> tuple[Leases, Timestamp]:
+    """Read the leases, and when they were renewed.  Blocks; raises OSError."""
+    found = _read(disk, LEASES_FILE, SavedLeases, cluster_id)
+    return (found.leases, found.renewed_at) if found else (NO_LEASES, 0)
+
+
+def write_leases(disk: Disk, cluster_id: ClusterID, leases: Leases, at: Timestamp) -> None:
+    """Replace that file.  Blocks; raises OSError."""
+    saved = SavedLeases(format=FORMAT, cluster_id=cluster_id, leases=leases, renewed_at=at)
+    disk.write(LEASES_FILE, msgspec.msgpack.encode(saved))
 
 
 class Writer:
@@ -93,7 +113,7 @@ def _read(disk: Disk, name: str, kind: type[_File], cluster_id: ClusterID) -> _F
     return found
 
 
-def _check(found: SavedAssignments | SavedMemories | SavedHomes, cluster_id: ClusterID) -> None:
+def _check(found: _File, cluster_id: ClusterID) -> None:
     """Raises StateError if this process must not act on it."""
     if found.format != FORMAT:
         raise StateError(f"it has format {found.format}, this version knows {FORMAT}")

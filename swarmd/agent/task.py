@@ -51,6 +51,7 @@ DESTROYED = "dockerexec: container destroyed"
 STOPPED = "the engine shut down and stopped the task before it finished"
 VACATED = "swarmd stopped the task because its engine or host was about to stop"
 REBOOTED = "the host rebooted or lost power, which stopped the task"
+FENCED = "swarmd stopped the task because its node lost the managers, which may move the slot"
 
 _BY_TAG = "runs this node's image of the tag, because {:.19} is not available"
 #: Events name signals by their numbers.  These are the ones that images use as stop signals.
@@ -250,7 +251,7 @@ def _removed(local: Local) -> Local:
 def _exited(local: Local, container: Container) -> Local:
     """The process ended by itself, or because its check failed."""
     if local.memory.stopping and local.memory.stopping.is_interrupted:
-        return _interrupted(local, VACATED)
+        return _interrupted(local, FENCED if local.memory.stopping.is_fenced else VACATED)
     if local.is_cut_off:
         return _interrupted(local, STOPPED)
     code = container.exit_code
@@ -356,6 +357,23 @@ def vacated(local: Local, now: Timestamp, rules: Rules) -> Local:
     if local.memory.stopping or not is_working(local):
         return local
     return _with_memory(local, stopping=_stopping(local, now, rules, is_interrupted=True))
+
+
+def fenced(local: Local, now: Timestamp, kill_at: Timestamp) -> Local:
+    """The task after its slot's lease has expired: it does not start, and is dead by `kill_at`."""
+    stopping = local.memory.stopping
+    if local.state.is_terminal or (stopping and stopping.is_fenced):
+        return local
+    if not is_working(local):
+        return _interrupted(local, FENCED)
+    stopping = Stopping(
+        signal_at=now,
+        kill_at=min(kill_at, stopping.kill_at if stopping else now + _grace(local)),
+        is_signalled=bool(stopping and stopping.is_signalled),
+        is_interrupted=True,
+        is_fenced=True,
+    )
+    return _with_memory(local, stopping=stopping)
 
 
 def signalled(local: Local, number: str, now: Timestamp) -> Local:

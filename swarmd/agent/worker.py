@@ -17,16 +17,7 @@ from collections.abc import Callable, Iterable
 
 import msgspec
 
-from swarmd.agent.actions import (
-    Action,
-    Create,
-    Inspect,
-    Outcome,
-    Pull,
-    Pulled,
-    Remove,
-    Start,
-)
+from swarmd.agent.actions import Action, Create, Inspect, Outcome, Pull, Pulled, Remove, Start
 from swarmd.agent.assigned import AssignedSet, SpecKey, Taken, version_of
 from swarmd.agent.local import Image, Local, Memory, Sighting
 from swarmd.agent.orders import Order, Work
@@ -224,6 +215,10 @@ class Worker:
         if (local := self._tasks.get(task_id)) is not None:
             self._replace(local, how(local), now)
 
+    def assigned(self) -> Iterable[Task]:
+        """The tasks that the managers have given to this node."""
+        return self._assigned.tasks.values()
+
     def working(self) -> list[TaskID]:
         """The tasks whose containers were started and have not been seen to end."""
         return [task_id for task_id, local in self._tasks.items() if is_working(local)]
@@ -333,15 +328,14 @@ class Worker:
         if local.retry_at > now:
             heapq.heappush(self._wakes, (local.retry_at, task_id))
             return []
-        if self._must_be_on_disk(step.action) and self._touched[task_id] > self._saved_revision:
+        # A restart must not repeat these, nor take their containers for strays.
+        if (
+            isinstance(step.action, Create | Start)
+            and self._touched[task_id] > self._saved_revision
+        ):
             self._unsaved[task_id] = None
             return []
         return [Order(key=task_id, action=step.action)]
-
-    @staticmethod
-    def _must_be_on_disk(action: Action) -> bool:
-        """Actions that a restart must not repeat, nor take for strays."""
-        return isinstance(action, Create | Start)
 
     def _orders_of_strays(self) -> list[Order]:
         if not self._is_engine_here:

@@ -29,10 +29,11 @@ from swarmd.dispatcher.nodes import (
 )
 from swarmd.dispatcher.payloads import payload_for
 from swarmd.dispatcher.session_facts import (
-    announced_role,
     heartbeat_period_s,
     held_lost,
     managers_of,
+    session_message,
+    told_of,
 )
 from swarmd.dispatcher.sessions import CONFIRM_S, TICK_S, Sessions
 from swarmd.dispatcher.standalone import (
@@ -66,7 +67,6 @@ from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind
 from swarmd.store.find import find_network
-from swarmd.store.homes import recorded_changes
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
@@ -254,10 +254,8 @@ class Dispatcher:
             self._wake_everybody()
             return
         for one in touched:
-            if one.kind is Kind.NODE:
-                self._wake(NodeID(one.id))
-            elif one.node_id and not one.is_status:
-                self._wake(one.node_id)
+            for node_id in () if one.is_status else told_of(self._store.glance(), one):
+                self._wake(node_id)
 
     def _wake_everybody(self) -> None:
         for node_id in self._events:
@@ -309,7 +307,8 @@ class Dispatcher:
             )
         told: SessionMessage | None = None
         async for _ in self._changes(node_id, session_id):
-            message = self._message(peer, session_id)
+            view = self._store.view()
+            message = session_message(view, peer, session_id, self._term, self._managers_in(view))
             if message is not None and (message != told or node_id in self._probed):
                 self._probed.discard(node_id)
                 told = message
@@ -454,26 +453,6 @@ class Dispatcher:
             del events[node_id][event]
             if not events[node_id]:
                 del events[node_id]
-
-    def _message(self, peer: Peer, session_id: str) -> SessionMessage | None:
-        view = self._store.view()
-        node, cluster = view.node(peer.node_id), view.cluster
-        if node is None or cluster is None:
-            return None
-        return SessionMessage(
-            session_id=session_id,
-            term=self._term,
-            cluster_id=cluster.id,
-            managers=self._managers_in(view),
-            heartbeat_period_s=heartbeat_period_s(view),
-            role=announced_role(node, peer, cluster),
-            availability=node.spec.availability,
-            trusted=cluster.trusted,
-            gossip_keys=cluster.gossip_keys,
-            demoted=cluster.demoted,
-            begun_at=cluster.begun_at,
-            homes=recorded_changes(view, node),
-        )
 
 
 def _down(node_id: NodeID, message: str, view: View, now: Timestamp) -> Sequence[Change]:

@@ -1,19 +1,56 @@
-"""What the dispatcher reads from the records for its sessions: managers, roles and periods."""
+"""What the dispatcher reads from the records for its sessions, and tells each node."""
+
+from collections.abc import Iterable
 
 from swarmd.ca.former import is_former_manager, issued_at
+from swarmd.dispatcher.control.homes import leases_on
 from swarmd.dispatcher.sessions import TICK_S
-from swarmd.model.assignment import (
-    ManagerAddress,
-)
+from swarmd.model.assignment import ManagerAddress, SessionMessage
 from swarmd.model.cluster import Cluster
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, Role
+from swarmd.model.settings import is_sticky
 from swarmd.model.spec import SECOND
 from swarmd.ports import Peer, Timestamp
+from swarmd.store.apply import Touched
+from swarmd.store.entry import Kind
+from swarmd.store.homes import recorded_changes
 from swarmd.store.view import View
 
 #: For this long after a recovery or restore, the former managers count as lost.
 BEGINNING: Timestamp = 600 * SECOND
+
+
+def session_message(
+    view: View, peer: Peer, session_id: str, term: int, managers: tuple[ManagerAddress, ...]
+) -> SessionMessage | None:
+    """What a node is told in its session; None if it is not in the swarm."""
+    node, cluster = view.node(peer.node_id), view.cluster
+    if node is None or cluster is None:
+        return None
+    return SessionMessage(
+        session_id=session_id,
+        term=term,
+        cluster_id=cluster.id,
+        managers=managers,
+        heartbeat_period_s=heartbeat_period_s(view),
+        role=announced_role(node, peer, cluster),
+        availability=node.spec.availability,
+        trusted=cluster.trusted,
+        gossip_keys=cluster.gossip_keys,
+        demoted=cluster.demoted,
+        begun_at=cluster.begun_at,
+        homes=recorded_changes(view, node),
+        leases=leases_on(view, node),
+    )
+
+
+def told_of(view: View, one: Touched) -> Iterable[NodeID]:
+    """The nodes whose session or assignments a change can concern."""
+    service = view.service(one.id) if one.kind is Kind.SERVICE else None
+    if service and is_sticky(view.spec(service).labels):  # a label sets its lease
+        return dict.fromkeys(task.node_id for task in view.tasks_of(service.id).values())
+    return (one.node_id,) if one.node_id else ()
 
 
 def announced_role(node: Node, peer: Peer, cluster: Cluster) -> Role:

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
 from swarmd.model.cluster import Demoted
-from swarmd.model.homes import NO_CHANGES, HomeChanges
+from swarmd.model.homes import NO_CHANGES, NO_LEASES, HomeChanges, Leases
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import Availability, NodeDescription, Role
 from swarmd.model.service import StoredSpec
@@ -67,6 +67,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     begun_at: Timestamp = 0
     #: for the host to remember
     homes: HomeChanges = NO_CHANGES
+    #: of its slots that move elsewhere if it is lost
+    leases: Leases = NO_LEASES
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")

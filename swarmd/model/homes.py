@@ -28,6 +28,18 @@ HomeChanges: TypeAlias = Mapping[str, HomeChange]
 NO_CHANGES: HomeChanges = {}
 
 
+class Lease(Record, frozen=True, kw_only=True):
+    """How long a slot may run on a node that has lost the leader, in nanoseconds."""
+
+    stop_after: int
+    kill_after: int
+
+
+#: By the slot's home label.
+Leases: TypeAlias = Mapping[str, Lease]
+NO_LEASES: Leases = {}
+
+
 def newer(changes: HomeChanges, than: HomeChanges) -> HomeChanges:
     """Those of `changes` that `than` lacks, or has from an earlier time."""
     return {

@@ -3,17 +3,24 @@
 from collections.abc import Iterator
 
 from swarmd.dispatcher.control.restart import may_run
-from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest
+from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest, stop_grace
 from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.model.homes import Lease, Leases
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label, is_sticky, move_after
+from swarmd.model.settings import home_label, home_service, is_sticky, move_after
+from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.homes import overruled, relabelled, whereabouts
 from swarmd.store.view import View
+
+#: The shortest lease, in heartbeat periods: it must outlast an election.
+_LEASE_PERIODS = 4
+#: For a deposed leader that still answers, and for the engine's kill.
+_LEASE_MARGIN = 5 * SECOND
 
 
 def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
@@ -52,11 +59,34 @@ def dismiss_claims(view: View, now: Timestamp) -> list[Change]:
     return [PutNode(record=node, reason=Reason(Cause.HOME_KEPT)) for node in overruled(view, now)]
 
 
+def lease_of(view: View, service: Service) -> Lease | None:
+    """The lease that ends a slot's task before `release_homes` can start another; None: it cannot."""
+    spec = view.spec(service)
+    patience = move_after(spec.labels)
+    if patience is None or view.cluster is None:
+        return None
+    grace = stop_grace(spec)
+    least = _LEASE_PERIODS * max(view.cluster.spec.dispatcher.heartbeat_period, 5 * SECOND)
+    stop_after = max(patience - _LEASE_MARGIN - grace, least)
+    return Lease(stop_after=stop_after, kill_after=stop_after + grace)
+
+
+def leases_on(view: View, node: Node) -> Leases:
+    """The leases of the slots whose home the node is."""
+    names = ((label, home_service(label)) for label in node.spec.labels)
+    services = ((label, view.service_named(name)) for label, name in names if name)
+    return {label: lease for label, one in services if one and (lease := lease_of(view, one))}
+
+
 def release_homes(view: View, service: Service, now: Timestamp) -> Step:
-    """Release the slots that wait for a node which has been down for `swarmd.move-after`."""
-    patience = move_after(view.spec(service).labels)
-    if patience is None:
+    """Release the slots that wait for a node which has been down for `swarmd.move-after`.
+
+    That takes longer if the lease does.
+    """
+    lease = lease_of(view, service)
+    if lease is None:
         return NOTHING
+    patience = lease.kill_after + _LEASE_MARGIN
     changed: dict[NodeID, Node] = {}
     wake: Wake = None
     restored_at = view.cluster.begun_at if view.cluster else 0
