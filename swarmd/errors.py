@@ -22,6 +22,7 @@
     │   └── OutcomeUnknownError   it may have happened: retry with the same request id
     ├── WireError                 the peer sent what nobody can read
     ├── EngineError               the local Docker Engine refused; carries its status and message
+    ├── ProgramError              rsync, restic or a command in a task failed; says what to do
     └── StateError                this daemon's own files or environment: mend them, then start again
 
 Errors carry parts; `str()` makes the sentence, in Docker's words where Docker has them.
@@ -169,6 +170,10 @@ class EngineError(SwarmError):
     def is_unreachable(self) -> bool:
         """True when there was no answer at all: nothing is known about the container."""
         return self.status == 0
+
+
+class ProgramError(SwarmError):
+    """A program that swarmd runs is missing or has failed."""
 
 
 class StateError(SwarmError):

@@ -149,7 +149,7 @@ OLD_NAMES = {
     "daemon.authority": "manager.ca_server",
     "daemon.autoscaling": "autoscale.loop",
     "daemon.autoscaling:Autoscaling": "autoscale.loop:Autoscaler",
-    "daemon.backup": "daemon.lifecycle.backup",
+    "daemon.backup": "manager.export",
     "daemon.dataplane": "dataplane.loop",
     "daemon.dispatching": "peers.dispatcher_client",
     "daemon.enlisting": "manager.raft_join",

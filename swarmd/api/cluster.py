@@ -62,6 +62,10 @@ class Cluster(Protocol):
         """Managers as this node sees them; only the leader sees them all."""
         ...
 
+    def silent_nodes(self) -> Sequence[NodeID]:
+        """The nodes that are not down, and have not reported to this leader.  Leader only."""
+        ...
+
     async def hand_over(self, to: NodeID | None) -> NodeID:
         """Transfer leadership, to `to` if given, and return the new leader.  Leader only.
 

@@ -81,6 +81,11 @@ _OURS = """
     POST   /swarmd/node/vacate        node_vacate
     GET    /swarmd/versions           node_versions
     GET    /swarmd/volumes            swarm_volumes
+    GET    /swarmd/backups            backup_list
+    POST   /swarmd/backups/repository  backup_repository
+    GET    /swarmd/operations         operation_list
+    POST   /swarmd/operations         operation_create
+    DELETE /swarmd/operations/{id}    operation_cancel
     GET    /swarmd/usage              usage
     GET    /swarmd/services/{id}/usage  service_usage
     GET    /swarmd/logs               any_logs

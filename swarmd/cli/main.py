@@ -26,7 +26,7 @@ _GROUPS = {
     "secret": ("swarmd.cli.main:secret", "Manage Swarm secrets"),
     "config": ("swarmd.cli.main:config", "Manage Swarm configs"),
     "network": ("swarmd.cli.main:network", "Manage networks"),
-    "volume": ("swarmd.cli.main:volume", "Show the volumes of all nodes"),
+    "volume": ("swarmd.cli.main:volume", "Move, back up and restore volumes"),
     "task": ("swarmd.cli.main:task", "Examine Swarm tasks"),
     "user": ("swarmd.cli.main:user", "Manage users of the web console"),
     "console": ("swarmd.cli.commands.console:console", "Show the swarm in a web browser"),
@@ -58,6 +58,7 @@ _GROUPS = {
     ),
     "completion": ("swarmd.cli.commands.completion:completion", "Print a shell completion script"),
     "daemon": ("swarmd.cli.commands.daemon:daemon", "Run the daemon beside this machine's engine"),
+    "pipe": ("swarmd.cli.commands.pipe:pipe", ""),
     "planner": ("swarmd.cli.commands.background:planner", ""),
     "relay": ("swarmd.cli.commands.background:relay", ""),
     "resolver": ("swarmd.cli.commands.background:resolver", ""),
@@ -90,6 +91,7 @@ node = LazyGroup(
             "swarmd.cli.commands.node:demote",
             "Demote one or more nodes from manager in the swarm",
         ),
+        "drain": ("swarmd.cli.commands.volume_operations:drain", "Move all tasks off a node"),
         "inspect": (
             "swarmd.cli.commands.node:inspect",
             "Display detailed information on one or more nodes",
@@ -263,10 +265,19 @@ task = LazyGroup(
 volume = LazyGroup(
     "volume",
     {
+        "backup": ("swarmd.cli.commands.volume_operations:backup", "Back up a slot's data now"),
+        "backups": ("swarmd.cli.commands.volume:backups", "List the backups of a service"),
+        "cancel": ("swarmd.cli.commands.volume_operations:cancel", "End a move, backup or restore"),
         "list": ("swarmd.cli.commands.volume:ls", ""),
         "ls": ("swarmd.cli.commands.volume:ls", "List the volumes of all nodes"),
+        "move": ("swarmd.cli.commands.volume_operations:move", "Move a slot with its volumes"),
+        "ps": ("swarmd.cli.commands.volume:ps", "List the latest moves, backups and restores"),
+        "restore": (
+            "swarmd.cli.commands.volume_operations:restore",
+            "Restore a slot from a backup",
+        ),
     },
-    "Show the volumes of all nodes",
+    "Move, back up and restore volumes",
 )
 
 user = LazyGroup(

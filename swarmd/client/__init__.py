@@ -5,6 +5,7 @@
     digests       pins an image to its digest
     payload_refs  finds the secrets and configs that services name
     services      reads a service's spec, and the warnings about it
+    operations    chooses a backup by its time, and follows moves and restores
     files         the bytes of files that a user names
 
 It prints nothing.  Every command imports a part of it, so it uses the standard library only.

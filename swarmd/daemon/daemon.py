@@ -15,7 +15,6 @@ from swarmd.api.handlers import ClusterHandlers
 from swarmd.api.proxy.container_lookup import Inventory
 from swarmd.daemon import preflight
 from swarmd.daemon.lifecycle import init, join, leave, recover, restore, transfer_leadership
-from swarmd.daemon.lifecycle.backup import export
 from swarmd.daemon.node_runner import NodeRunner
 from swarmd.dataplane.standalone import StandaloneLoop
 from swarmd.doctor.collect import collect_facts
@@ -28,24 +27,26 @@ from swarmd.errors import (
     StateError,
     UnavailableError,
 )
+from swarmd.manager.export import export
 from swarmd.manager.hooks import ApiHooks
 from swarmd.manager.manager import Manager
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.ids import NodeID, TaskID, Version, id_of
-from swarmd.model.node import Role
+from swarmd.model.node import NodeState, Role
 from swarmd.node.node import Node
 from swarmd.node.settings import NodeSettings
 from swarmd.peers import methods
 from swarmd.peers.address_change import placed
 from swarmd.peers.addresses import Addresses
 from swarmd.peers.identity import load, wipe
-from swarmd.ports import Address, CertificateFacts, Connection
+from swarmd.ports import Address, CertificateFacts, Connection, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import Witness
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.usage.collector import Collector
+from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.report import VolumeReports
 from swarmd.wire.backup import State
 from swarmd.wire.errors import (
@@ -77,7 +78,7 @@ class Daemon:
         self._default_advertise = default_advertise_address
         self.nouns = ClusterHandlers(self, self, ports.crypto)
         self.usage = UsageHandlers(self.view, self._collector)
-        self.volumes = VolumeHandlers(self.view, self._volume_reports)
+        self.volumes = VolumeHandlers(self.view, self._volume_reports, Catalog(ports))
         api = ApiHooks(
             on_store=self.nouns.events.follow,
             forward=lambda _peer, payload: self.nouns.forwarder.serve(payload),
@@ -210,6 +211,10 @@ class Daemon:
         """See `Cluster`."""
         return self._local_manager().store.view()
 
+    def now(self) -> Timestamp:
+        """See `api.extensions.doctor.Examination`."""
+        return self._local_manager().store.now()
+
     def root_facts(self) -> CertificateFacts:
         """See `Cluster`."""
         cluster = self.view().cluster
@@ -237,6 +242,13 @@ class Daemon:
                 is_reachable=is_self or (member is not None and member.is_connected),
             )
         return statuses
+
+    def silent_nodes(self) -> Sequence[NodeID]:
+        """See `Cluster`."""
+        if (leading := self._manager().leading) is None:
+            raise NoLeaderError
+        up = (n.id for n in self.view().nodes().values() if n.status.state is not NodeState.DOWN)
+        return list(filter(leading.dispatcher.is_silent, up))
 
     async def hand_over(self, to: NodeID | None) -> NodeID:
         """See `Cluster`."""

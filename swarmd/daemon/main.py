@@ -53,6 +53,8 @@ from swarmd.linux.disk import FileDisk
 from swarmd.linux.kernel import LinuxKernel
 from swarmd.linux.memory_files import MountedFiles, root_for
 from swarmd.linux.meters import LinuxMeters
+from swarmd.linux.restic import Restic
+from swarmd.linux.volume_files import HostVolumeFiles
 from swarmd.model.spec import GenericResource, generic_resource
 from swarmd.net.https import HTTPSigners
 from swarmd.net.prometheus import HTTPPrometheus
@@ -152,6 +154,8 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
                 engine=engine,
                 kernel=kernel,
                 meters=LinuxMeters(),
+                volume_files=HostVolumeFiles(),
+                archive=Restic(cache_dir=_cache_dir(config), engine=engine_path),
                 signers=HTTPSigners(),
                 prometheus=HTTPPrometheus(),
                 resolver_sockets=listen,
@@ -228,6 +232,10 @@ async def _serve(
             log.info("stopping")
             await daemon.prepare_stop()
         running.cancel()
+
+
+def _cache_dir(config: DaemonConfig) -> str:
+    return str(Path(config.state_dir, "cache").absolute())
 
 
 def _own_socket(hosts: Sequence[str]) -> str:

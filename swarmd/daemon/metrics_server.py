@@ -51,6 +51,7 @@ class _Exporter:
             yield from metrics.of_manager(raft.status(), hears_leader=raft.hears_leader)
             if manager.is_leader():
                 yield from metrics.of_cluster(manager.store.view())
+                yield from metrics.of_backups(manager.store.view(), manager.store.now())
 
     async def answer(self, _request: web.Request) -> web.Response:
         if self._clock.monotonic() >= self._fresh_until:

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable
 
+import msgspec
+
 from swarmd.ca.former import is_former_manager, issued_at
 from swarmd.dispatcher.control.homes import leases_on
 from swarmd.dispatcher.sessions import TICK_S
@@ -42,11 +44,18 @@ def session_message(
         begun_at=cluster.begun_at,
         homes=recorded_changes(view, node),
         leases=leases_on(view, node),
+        operations=tuple(
+            msgspec.structs.replace(one, done_bytes=0, total_bytes=0, problem="")
+            for _, one in sorted(view.open_operations().items())
+            if one.is_under_way and node.id in (one.node_id, one.source)
+        ),
     )
 
 
 def told_of(view: View, one: Touched) -> Iterable[NodeID]:
     """The nodes whose session or assignments a change can concern."""
+    if one.kind is Kind.OPERATION and (operation := view.operations().get(one.id)):
+        return operation.node_id, operation.source
     service = view.service(one.id) if one.kind is Kind.SERVICE else None
     if service and is_sticky(view.spec(service).labels):  # a label sets its lease
         return dict.fromkeys(task.node_id for task in view.tasks_of(service.id).values())

@@ -258,6 +258,16 @@ class DockerEngine:
                 return None
             raise
 
+    async def create_volume(self, name: str, labels: Mapping[str, str]) -> Volume:
+        """Create a local volume, unless there is one of that name."""
+        body = msgspec.json.encode({"Name": name, "Driver": "local", "Labels": labels})
+        return volumes.inspected(await self._calls.call("POST", "/volumes/create", body=body))
+
+    async def remove_volume(self, name: str) -> None:
+        """Remove a volume if it exists.  Raises EngineError 409 while a container has it."""
+        with _forgiving(404):
+            await self._calls.call("DELETE", f"/volumes/{_quoted(name)}")
+
     async def list_volumes(self) -> Sequence[Volume]:
         """All volumes, with the containers that mount them."""
         listed = await self._calls.call("GET", "/volumes")

@@ -17,6 +17,8 @@ class _Volume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     name: str
     driver: str = ""
     options: dict[str, str] | None = None
+    labels: dict[str, str] | None = None
+    mountpoint: str = ""
     usage_data: _Usage | None = None
 
 
@@ -39,7 +41,9 @@ class _Container(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 def inspected(data: bytes) -> Volume:
     """Parse the response of `GET /volumes/{name}`."""
     seen = decoded(data, _Volume)
-    return Volume(name=seen.name, driver=seen.driver, options=seen.options or {})
+    return Volume(
+        name=seen.name, driver=seen.driver, options=seen.options or {}, path=seen.mountpoint
+    )
 
 
 def listed(volumes: bytes, containers: bytes) -> list[Volume]:
@@ -57,6 +61,8 @@ def listed(volumes: bytes, containers: bytes) -> list[Volume]:
             name=seen.name,
             driver=seen.driver,
             options=dict.fromkeys(seen.options or (), ""),
+            labels=seen.labels or {},
+            path=seen.mountpoint,
             running=tuple(running[seen.name]),
             stopped=tuple(stopped[seen.name]),
         )

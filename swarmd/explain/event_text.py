@@ -14,11 +14,13 @@ from swarmd.model.history import (
     Event,
     NetworkSummary,
     NodeSummary,
+    OperationSummary,
     PayloadSummary,
     ServiceSummary,
     Summary,
     TaskSummary,
 )
+from swarmd.model.operation import Phase
 from swarmd.model.payload import payload_references
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.task import TaskState
@@ -72,10 +74,12 @@ REASONS: Mapping[Cause, str] = {
     Cause.HOME_KEPT: "a slot that it remembers has a newer home",
     Cause.HOME_LOST: "it was down for longer than the swarmd.move-after of {0}",
     Cause.NO_NODE: "every node refused it",
+    Cause.OPERATION: "the {0} needed it",
     Cause.UNUSED: "nothing used it any more",
     Cause.TERMINAL: "a user opened a terminal in {0}",
     Cause.EXEC: "a client ran a command in {0}",
     Cause.BACKUP: "a client took a backup on {0}",
+    Cause.VOLUME: "an operation worked on the data of {0}",
 }
 #: The texts of events that change nothing, with the object's name and its node's.
 _ACCESSES = {
@@ -105,7 +109,7 @@ class ShownEvent(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     service_id: str
     node_id: str
     hostname: str
-    #: create | update | remove | terminal | exec | backup
+    #: create | update | remove | terminal | exec | backup | volume
     action: str
     text: str
     fields: tuple[FieldChange, ...]
@@ -158,7 +162,7 @@ def fields_of(view: View, summary: Summary) -> fields.Fields:
             return fields.of_payload(summary)
         case ClusterSummary():
             return dict(_settings("", summary.spec))
-        case TaskSummary():
+        case TaskSummary() | OperationSummary():
             return {}
 
 
@@ -180,6 +184,8 @@ def _settings(key: str, value: Any) -> Iterator[tuple[tuple[str, str], str]]:
 
 def event_text(event: Event) -> str:
     """What happened, without the object's name, the changed fields and the reason."""
+    if isinstance(event.after, OperationSummary):
+        return _operation(event.after, event.subject.hostname)
     if event.reason and event.is_access:
         return _ACCESSES[event.reason.cause].format(event.reason.subject, event.subject.hostname)
     match event.before, event.after:
@@ -200,6 +206,13 @@ def event_text(event: Event) -> str:
         case _:
             return "updated"
     return ", ".join(parts) or "updated"
+
+
+def _operation(one: OperationSummary, node: str) -> str:
+    if one.phase is Phase.FAILED:
+        return f"{one.title} failed: {one.problem}"
+    outcome = f"done on {node}" if one.phase is Phase.DONE else "requested"
+    return f"{one.title} {outcome}" + (f" (backup {one.backup[:8]})" if one.backup else "")
 
 
 def _task(before: TaskSummary | None, after: TaskSummary, node: str) -> Iterator[str]:

@@ -110,6 +110,8 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     is_next_run_blocked: bool = False
     #: it does its work once, but is no job
     is_one_shot: bool = False
+    #: its operations under way, its last backups, and what is wrong with them
+    data: tuple[str, ...] = ()
 
 
 def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:

@@ -8,6 +8,9 @@
     core_dumps    disables them
     thread        the thread in which the disk or the kernel blocks
     background    helper processes that outlive the daemon
+    programs      runs programs that end with the daemon
+    volume_files  the VolumeFiles port: rsync
+    restic        the Archive port
 
 Networking:
 

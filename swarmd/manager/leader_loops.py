@@ -16,6 +16,7 @@ from swarmd.manager.stack_cleanup import clean_up
 from swarmd.ports.bundle import Ports
 from swarmd.raft.member import RaftDriver
 from swarmd.store.store import Store
+from swarmd.volumes.loop import Operations
 
 
 class LeaderLoops:
@@ -38,6 +39,7 @@ class LeaderLoops:
         self.announcer = LeaderAnnouncer(store, self.dispatcher.has_session, node.announce)
         self.autoscaling = Autoscaler(store, node.usage, ports.prometheus)
         self.pre_pulls = PrePulls(store, node.pull_on)
+        self.operations = Operations(store, ports.crypto)
         self._supervise = ports.supervise
 
     async def run(self) -> None:
@@ -55,5 +57,6 @@ class LeaderLoops:
                 ("summons", self.announcer.run),
                 ("autoscaling", self.autoscaling.run),
                 ("pre-pulls", self.pre_pulls.run),
+                ("operations on volumes", self.operations.run),
             ):
                 group.create_task(self._supervise(name, run))

@@ -288,6 +288,8 @@ class Manager:
             methods.POST_MAILBOX: mailboxes.post,
             methods.POLL_MAILBOX: mailboxes.poll,
             methods.WAKE: self._wake,
+            methods.ORDER: self._order,
+            methods.REPORT_OPERATION: self._report_operation,
             methods.NEEDED_IMAGES: self._needed_images,
             methods.COPY_IMAGE: self._copy_image,
             methods.FIND_IMAGE: self._find_image,
@@ -354,6 +356,12 @@ class Manager:
     async def _wake(self, _peer: Peer, payload: bytes) -> bytes:
         await self._loops().autoscaling.wake(payload.decode("ascii", "replace"))
         return b""
+
+    async def _order(self, peer: Peer, payload: bytes) -> bytes:
+        return await self._loops().operations.order(peer, payload)
+
+    async def _report_operation(self, peer: Peer, payload: bytes) -> bytes:
+        return await self._loops().operations.report(peer, payload)
 
     async def _needed_images(self, _peer: Peer, payload: bytes) -> bytes:
         if self.leading is None:

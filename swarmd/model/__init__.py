@@ -22,7 +22,8 @@ The other packages share these types.
     port_addresses     the addresses on which published ports answer, stored in a label
     per_slot           expands the mount option `per=slot`
     volumes            the volumes of a spec, and uses that lose data
-    homes              when a node became a slot's home, or ceased to be
+    homes              when a node became a slot's home, or ceased to be; its lease
+    operation          a move, backup or restore of a slot's data
     dependencies       what a service waits for
     container_options  devices, privileges and sharing, stored in container labels
     grants             which of those a node allows

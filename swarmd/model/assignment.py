@@ -16,6 +16,7 @@ from swarmd.model.cluster import Demoted
 from swarmd.model.homes import NO_CHANGES, NO_LEASES, HomeChanges, Leases
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import Availability, NodeDescription, Role
+from swarmd.model.operation import Operation
 from swarmd.model.service import StoredSpec
 from swarmd.model.task import Task, TaskStatus
 from swarmd.ports import Timestamp
@@ -69,6 +70,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     homes: HomeChanges = NO_CHANGES
     #: of its slots that move elsewhere if it is lost
     leases: Leases = NO_LEASES
+    #: those under way in which it takes part
+    operations: tuple[Operation, ...] = ()
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")

@@ -93,3 +93,5 @@ IPAM_OPTIONS_LEVEL = 8
 HOME_CHANGES_LEVEL = 8
 #: A node lists its volumes for a manager.
 VOLUME_LISTS_LEVEL = 8
+#: Adds moves, backups and restores of volumes.
+OPERATIONS_LEVEL = 8

@@ -9,6 +9,7 @@ import msgspec
 from swarmd.model.cluster import ClusterSpec
 from swarmd.model.network import NetworkSpec
 from swarmd.model.node import NodeSpec, NodeState
+from swarmd.model.operation import Phase
 from swarmd.model.payload import PayloadSpec
 from swarmd.model.reason import Reason
 from swarmd.model.service import Scaling, UpdateState
@@ -76,8 +77,24 @@ class ClusterSummary(_Stored, frozen=True, tag="c"):
     users: dict[str, tuple[str, str]] = {}
 
 
+class OperationSummary(_Stored, frozen=True, tag="o"):
+    """An operation on a slot's data that was requested or has ended."""
+
+    title: str
+    phase: Phase
+    problem: str
+    #: the id of the backup that it made or read
+    backup: str
+
+
 Summary = (
-    TaskSummary | ServiceSummary | NodeSummary | NetworkSummary | PayloadSummary | ClusterSummary
+    OperationSummary
+    | TaskSummary
+    | ServiceSummary
+    | NodeSummary
+    | NetworkSummary
+    | PayloadSummary
+    | ClusterSummary
 )
 
 

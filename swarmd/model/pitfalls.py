@@ -10,7 +10,7 @@ from swarmd.model.autoscale import policy_of
 from swarmd.model.constraints import parse
 from swarmd.model.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.volumes import two_writers
+from swarmd.model.volumes import two_writers, volumes
 
 _PREFIX = "swarmd."
 _KNOWN = sorted(
@@ -24,7 +24,14 @@ _FEW_BYTES = 1 << 16
 def pitfalls(spec: ServiceSpec) -> list[str]:
     """The warnings for a spec that has passed validation."""
     writers = two_writers(msgspec.to_builtins(spec))
-    return [*_labels(spec), *_autoscaling(spec), *_constraints(spec), *_ports(spec), *writers]
+    return [
+        *_labels(spec),
+        *_autoscaling(spec),
+        *_constraints(spec),
+        *_ports(spec),
+        *_backups(spec),
+        *writers,
+    ]
 
 
 def _labels(spec: ServiceSpec) -> Iterator[str]:
@@ -44,6 +51,26 @@ def _labels(spec: ServiceSpec) -> Iterator[str]:
         yield f"label {settings.TIME_LIMIT} affects only jobs: use --mode replicated-job"
     if spec.labels.get(settings.ONE_SHOT) == "yes" and not spec.runs_to_completion:
         yield f"label {settings.ONE_SHOT} needs the restart condition on-failure or none: set one"
+
+
+def _backups(spec: ServiceSpec) -> Iterator[str]:
+    labels = spec.labels
+    if labels.get(settings.BACKUP_COMMAND) and not labels.get(settings.RESTORE_COMMAND):
+        yield (
+            f"swarmd can neither restore nor try the dumps of {settings.BACKUP_COMMAND} yet: add "
+            f"{settings.RESTORE_COMMAND}, such as 'psql -U postgres'"
+        )
+    if labels.get(settings.BACKUP) and not labels.get(settings.BACKUP_COMMAND):
+        container = spec.task_template.container_spec
+        saved = {
+            one.target
+            for one in volumes(msgspec.to_builtins(spec))
+            if one.keeps_data and one.is_local
+        }
+        for mount in container.mounts if container else ():
+            is_data = mount.type in ("bind", "volume") and not mount.source.endswith(".sock")
+            if is_data and not mount.read_only and mount.target not in saved:
+                yield f"backups leave out {mount.target}: only named local volumes are saved"
 
 
 def _autoscaling(spec: ServiceSpec) -> Iterator[str]:

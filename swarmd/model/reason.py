@@ -62,17 +62,19 @@ class Cause(StrEnum):
     HOME_FOUND = "home-found"
     HOME_KEPT = "home-kept"
     NO_NODE = "no-node"
+    OPERATION = "operation"
     # Deletion of records
     UNUSED = "unused"
     # Not a change: it is only recorded
     TERMINAL = "terminal"
     EXEC = "exec"
     BACKUP = "backup"
+    VOLUME = "volume"
 
     @property
     def is_access(self) -> bool:
-        """Whether a client reached into something, and changed nothing."""
-        return self in (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP)
+        """Whether somebody reached into an object or its data, and changed no record of it."""
+        return self in (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP, Cause.VOLUME)
 
 
 class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -1,4 +1,4 @@
-"""When a job's runs are due: cron's five fields, in a time zone.
+"""When a job's runs or a service's backups are due: cron's five fields, in a time zone.
 
 As in Debian's cron, a time that daylight saving skips is due right after the gap.  A time that it
 repeats is due once.  A schedule whose minute or hour begins with `*` just follows the wall clock.
@@ -13,7 +13,16 @@ import msgspec
 from cronsim import CronSim, CronSimError
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.settings import CATCH_UP, CONCURRENCY, SCHEDULE, TIME_ZONE, TIMETABLE
+from swarmd.model.settings import (
+    BACKUP,
+    BACKUP_TRIAL,
+    CATCH_UP,
+    CONCURRENCY,
+    SCHEDULE,
+    TIME_ZONE,
+    TIMETABLE,
+    value,
+)
 from swarmd.ports import Timestamp
 
 _SECOND: Timestamp = 10**9
@@ -192,6 +201,17 @@ def schedule_of(labels: Mapping[str, str]) -> Schedule | None:
         return None  # written before the label had a meaning, or checked on another host
 
 
+def backup_schedule(labels: Mapping[str, str], label: str) -> Schedule | None:
+    """The schedule of a service's backups or trial restores; None if it has none.
+
+    It counts in UTC on a host that lacks the time zone: a backup at the wrong hour beats none.
+    """
+    zone = labels.get(TIME_ZONE, "")
+    return schedule_of(
+        {SCHEDULE: value(labels, label) or "", TIME_ZONE: zone if is_known_zone(zone) else ""}
+    )
+
+
 def skips_runs(labels: Mapping[str, str]) -> bool:
     """Whether a due run is skipped while an earlier one is active."""
     return labels.get(CONCURRENCY) not in ("replace", "allow")
@@ -224,10 +244,13 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
                 "a schedule is for jobs: add --mode replicated-job or global-job"
             )
         check_comes_due(read_schedule(labels[SCHEDULE], labels.get(TIME_ZONE, "")))
-    if labels.get(SCHEDULE) or labels.get(TIMETABLE):
+    for name in (BACKUP, BACKUP_TRIAL):
+        if labels.get(name) and (name, labels[name]) != (BACKUP_TRIAL, "never"):
+            check_comes_due(read_schedule(labels[name], labels.get(TIME_ZONE, "")))
+    if labels.get(SCHEDULE) or labels.get(TIMETABLE) or labels.get(BACKUP):
         check_zone(labels.get(TIME_ZONE, ""))
     for name in (TIME_ZONE, CONCURRENCY, CATCH_UP):
-        if name == TIME_ZONE and TIMETABLE in labels:
+        if name == TIME_ZONE and (TIMETABLE in labels or BACKUP in labels):
             continue
         if labels.get(name) and not labels.get(SCHEDULE):
             raise InvalidArgumentError(

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any, Literal, NamedTuple
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.golang import duration_text, nanoseconds
+from swarmd.lib.golang import duration_text, nanoseconds, split_command
 
 #: Each write waits for more than half of them.
 MOST_MANAGERS = 15
@@ -14,6 +14,13 @@ LEAST_MANAGER_GRACE = nanoseconds("10s")
 _LAST_PORT = 65535
 _PERCENT = 100
 _SHARE_DIGITS = 9
+_PERIODS = {"": "last", "h": "hourly", "d": "daily", "w": "weekly", "m": "monthly", "y": "yearly"}
+_SHELL_WORDS = frozenset(("|", "||", "&&", ">", "<", ">>", "2>&1"))
+_HOST = r"(?:\w[\w.-]*|\[[0-9a-fA-F:]+\])"
+_LOCATION = re.compile(
+    rf"/+[^/].*|s3:(?:https?://)?{_HOST}(?::\d+)?/[^/@][^@]*"
+    rf"|sftp:(?:\w[\w.-]*@)?{_HOST}:[^@]+|sftp://(?:\w[\w.-]*@)?{_HOST}(?::\d+)?/[^@]+"
+)
 
 
 class ValueType(NamedTuple):
@@ -125,6 +132,41 @@ def _manager_grace(label: str, text: str) -> int:
     return grace
 
 
+def _keep(label: str, text: str) -> dict[str, int]:
+    found: dict[str, int] = {}
+    for entry in text.replace(",", " ").split() or [""]:
+        match = re.fullmatch("([1-9][0-9]{0,4})([hdwmy]?)", entry)
+        if match is None or _PERIODS[match[2]] in found:
+            raise _refusal(
+                label, text, "how many to keep of each period h, d, w, m, y, as in 7d,4w"
+            )
+        found[_PERIODS[match[2]]] = int(match[1])
+    return found
+
+
+def _command(label: str, text: str) -> tuple[str, ...]:
+    try:
+        words = split_command(text)
+    except ValueError as error:
+        raise InvalidArgumentError(f"label {label}: {error}; close the quote") from error
+    if not words or "\0" in text or not _SHELL_WORDS.isdisjoint(words):
+        raise InvalidArgumentError(
+            f"label {label}: write a program and its arguments. No shell reads them: for a pipe, "
+            "write sh -c '…'"
+        )
+    return tuple(words)
+
+
+def _location(label: str, text: str) -> str:
+    """The text is not quoted, because it may have a password."""
+    if not _LOCATION.fullmatch(text) or not text.isprintable():
+        raise InvalidArgumentError(
+            f"{label}: write /DIRECTORY, sftp:USER@HOST:/DIRECTORY or s3:https://HOST/BUCKET. "
+            "Credentials belong into the secret"
+        )
+    return text.rstrip("/")
+
+
 _YES_OR_NO = one_of("yes", "no")
 YES_NO = ValueType(lambda label, text: _YES_OR_NO.parse(label, text) == "yes", "switch")
 #: In nanoseconds.
@@ -135,6 +177,12 @@ SHARE = ValueType(_share)
 PORT_PAIRS = ValueType(_port_map, "list", ",")
 MANAGER_COUNT = ValueType(_manager_count, "uint")
 GRACE = ValueType(_manager_grace, "duration")
+#: restic's name of a period → how many of them keep a backup
+KEEP = ValueType(_keep)
+#: Its words.
+COMMAND = ValueType(_command)
+#: Of restic's repositories.
+LOCATION = ValueType(_location)
 #: These are checked by the modules that read them, which need the rest of the spec.
 TEXT = ValueType(lambda _label, text: text)
 COUNT = TEXT._replace(flag="uint")

@@ -11,9 +11,12 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model import features
 from swarmd.model.setting_types import (
     COMMA_LIST,
+    COMMAND,
     COUNT,
     DURATION,
     GRACE,
+    KEEP,
+    LOCATION,
     MANAGER_COUNT,
     PORT_PAIRS,
     SEMICOLON_LIST,
@@ -114,6 +117,40 @@ ORDERED = _row(
     YES_NO,
     "Start slots in ascending order, and scale down in descending order",
     level=features.STATEFUL_LEVEL,
+)
+
+# ---- backups
+BACKUP = _row(
+    "swarmd.backup",
+    TEXT,
+    'When to back up each sticky slot: cron\'s five fields ("0 3 * * *"), or "@daily"',
+    level=features.OPERATIONS_LEVEL,
+)
+BACKUP_KEEP = _row(
+    "swarmd.backup-keep",
+    KEEP,
+    "Hours, days, weeks, months and years that keep a backup",
+    default="7d,4w,6m",
+)
+BACKUP_COMMAND = _row(
+    "swarmd.backup-command",
+    COMMAND,
+    "Back up what this command prints in the task, not the volumes",
+)
+RESTORE_COMMAND = _row(
+    "swarmd.restore-command", COMMAND, "Loads such a dump from its input, in a new task"
+)
+BACKUP_MODE = _row(
+    "swarmd.backup-mode",
+    one_of("stopped", "live"),
+    'Whether the task stops while its volumes are saved ("stopped", "live")',
+    default="stopped",
+)
+BACKUP_TRIAL = _row(
+    "swarmd.backup-trial",
+    TEXT,
+    'When to try a restore of the last backup, or "never"',
+    default="@weekly",
 )
 
 # ---- jobs; see `schedule`
@@ -236,6 +273,19 @@ ENCRYPT_DATA = _row(
     of="swarm",
 )
 
+BACKUP_TO = _row(
+    "swarmd.backup-to",
+    LOCATION,
+    'Where backups are kept ("/DIR", "sftp:HOST:/DIR", "s3:URL")',
+    of="swarm",
+)
+BACKUP_SECRET = _row(
+    "swarmd.backup-secret",
+    TEXT,
+    "The secret with their password and the credentials of S3",
+    of="swarm",
+)
+
 # ---- of a node
 STANDBY = _row(
     "swarmd.manager",
@@ -273,8 +323,9 @@ def check_settings(labels: Mapping[str, str], of: str = "service") -> None:
     """Raise InvalidArgumentError if a setting of a service, a node or the swarm is invalid."""
     for setting in _given(labels, of):
         setting.type.parse(setting.label, labels[setting.label])
-    if of == "service" and move_after(labels) and not is_sticky(labels):
-        raise InvalidArgumentError(f"label {MOVE_AFTER} needs {STICKY}=yes: add it, or omit both")
+    for label in (MOVE_AFTER, BACKUP) if of == "service" and not is_sticky(labels) else ():
+        if labels.get(label):
+            raise InvalidArgumentError(f"label {label} needs {STICKY}=yes: add it, or omit both")
 
 
 def turned_on(labels: Mapping[str, str]) -> Iterator[Setting]:

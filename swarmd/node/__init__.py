@@ -2,6 +2,7 @@
 
 node                 puts the agent, gossip, the data plane and the manager together
 settings             what a node is started with
+facts                what it knows of itself, for its description
 identity_writer      keeps its identity on the disk
 certificate_renewal  renews its certificate
 gossip_verdicts      verifies repeated reports that a node is dead

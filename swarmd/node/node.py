@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Sequence
+from functools import partial
 
 import msgspec
 
@@ -22,6 +23,7 @@ from swarmd.gossip.messages import GossipMember, Status
 from swarmd.images.copies import Copies
 from swarmd.images.fetch import Images
 from swarmd.images.prune import Pruner
+from swarmd.manager.export import export
 from swarmd.manager.hooks import NodeHooks, RoleWatcherHooks
 from swarmd.manager.manager import Manager
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement, following
@@ -31,11 +33,11 @@ from swarmd.model.dataplane import PlaneNode
 from swarmd.model.devices import GOSSIP_PORT
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node as NodeRecord
-from swarmd.model.node import TLSInfo
 from swarmd.net.addresses import join_address, split_address
 from swarmd.net.serve import Handler, serve
 from swarmd.node.certificate_renewal import CertificateRenewal
 from swarmd.node.container_inventory import InventoryCache, InventorySource
+from swarmd.node.facts import current_facts
 from swarmd.node.gossip_verdicts import Liveness
 from swarmd.node.identity_writer import IdentityWriter
 from swarmd.node.liveness_probe import LivenessProbe
@@ -52,10 +54,10 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.peers.trust import Trust
 from swarmd.ports import Address, Connection, Credentials, Peer, Seconds
 from swarmd.ports.bundle import Ports
-from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.store.view import View
 from swarmd.usage.collector import Collector, Sampler
 from swarmd.volumes.report import VolumeReports
+from swarmd.volumes.runner import Runner
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
@@ -98,9 +100,11 @@ class Node:
         self.sampler = Sampler(ports, self.planes.connection_counts, self.planes.container_counts)
         self.collector = Collector(own, self.peers, self.sampler)
         self.volumes = VolumeReports(ports.engine, own, self.peers)
+        self._runner = Runner(ports, identity.node_id, self.peers, self._ask_leader, self._export)
         self._listing = InventorySource(ports.engine)
         self.inventory = InventoryCache(own, self._records, self.peers)
-        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, self._needed_images)
+        needed_images = partial(self._ask_leader, methods.NEEDED_IMAGES)
+        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed_images)
         self.images = Images(ports.engine, own, self.links, self.peers, self._pruner, Copies(ports))
         self.checker = Checker(
             ports, own, self.peers, self.gossip.alive, self.planes, settings.state_dir
@@ -204,6 +208,7 @@ class Node:
                     ("usage", self.sampler.run),
                     ("inventory", self.inventory.run),
                     ("image pruning", self._pruner.run),
+                    ("volumes", self._runner.run),
                 ):
                     group.create_task(self._ports.supervise(name, run))
         finally:
@@ -237,22 +242,8 @@ class Node:
         self.agent.describe_anew()
 
     def _facts(self) -> NodeFacts:
-        """What the daemon knows of its node, as of now: the root that it trusts may change."""
-        # Once all nodes tell of certificates of the next root, the others are worth nothing: also to a
-        # node that is killed before it has written what it tells.
-        crypto, own = self._ports.crypto, self._writer.written
-        issuer = crypto.issuer(own.certificate, own.trusted)
-        host, port = split_address(Address(self.identity.advertise_address))
-        return msgspec.structs.replace(
-            self._settings.facts,
-            tls_info=TLSInfo.of(own.trusted, issuer) if issuer is not None else None,
-            data_path_address=self.identity.data_path_address,
-            subnets=self.planes.host_subnets,
-            feature_level=FEATURE_LEVEL,
-            tunnel_key=self.planes.tunnel.public_key,
-            port=port,
-            other_addresses=tuple(a for a in self.planes.host_addresses if a != host),
-        )
+        written, crypto = self._writer.written, self._ports.crypto
+        return current_facts(self._settings.facts, self.identity, written, self.planes, crypto)
 
     def keep(self, identity: Identity) -> None:
         """Switch to this identity now, and save it in the background.
@@ -327,6 +318,9 @@ class Node:
             await self.manager.attach(connection, claimed)
         elif purpose == methods.API:
             await api_tunnel.admit(connection, self._settings.api_socket, self.trust.permit)
+        elif purpose == methods.VOLUME:
+            self.trust.permit(methods.COPY_VOLUME, connection.peer)
+            await self._runner.transfers.serve(connection)
 
     def _handler(self, method: str) -> Handler | None:
         own: dict[str, Handler] = {
@@ -345,11 +339,16 @@ class Node:
             return own[method]
         return None if self.manager is None else self.manager.handlers.get(method)
 
-    async def _needed_images(self, names: bytes) -> bytes:
+    async def _export(self) -> bytes:
+        if self.manager is None:
+            raise UnavailableError("this node is no manager")
+        return pack(await export(self.manager, self._ports.clock))
+
+    async def _ask_leader(self, method: str, payload: bytes) -> bytes:
         leader, timeout_s = self.manager_picker.leader, self._settings.agent.manager_call_s
         if not leader:
             raise UnavailableError("this node knows no leader")
-        return await self.links.call(leader, methods.NEEDED_IMAGES, names, timeout_s=timeout_s)
+        return await self.links.call(leader, method, payload, timeout_s=timeout_s)
 
     async def visit(self, node: NodeRecord) -> Connection:
         """A connection to another node's API.  Raises UnavailableError."""
@@ -425,6 +424,7 @@ class Node:
         if message.begun_at > self.identity.begun_at:
             self._follow(LeaderAnnouncement(begun_at=message.begun_at, managers=message.managers))
         self.session = message
+        self._runner.on_session(message.operations)
         self.planes.on_session(self.manager_picker.leader, message)
         identity = msgspec.structs.replace(
             self.identity,

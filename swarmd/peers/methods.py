@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from swarmd.ca.authorize import Access
 
 #: What a connection is for: its first frame.
-RPC, RAFT, API = b"rpc", b"raft", b"api"
+RPC, RAFT, API, VOLUME = b"rpc", b"raft", b"api", b"volume"
 
 ROOT = "ca.root"
 JOIN = "ca.join"
@@ -34,6 +34,8 @@ FIND_IMAGE = "images.find"
 OFFER_IMAGE = "images.offer"
 SEND_IMAGE = "images.send"
 NEEDED_IMAGES = "images.needed"
+ORDER = "volumes.order"
+REPORT_OPERATION = "volumes.report"
 WITHDRAWN = "node.withdrawn"
 EXAMINE = "node.examine"
 USAGE = "node.usage"
@@ -47,6 +49,8 @@ FORWARD = "api.forward"
 STEP = "raft.step"
 #: not a call: the permission to connect to a node's API
 VISIT = "api.visit"
+#: not a call: the permission to ask a node for a volume; its session says for which
+COPY_VOLUME = "volumes.copy"
 #: not a call: the permission that a node needs to be told the leader's address
 FOUND = "node.found"
 
@@ -78,6 +82,9 @@ RULES: Mapping[str, Access] = {
     OFFER_IMAGE: Access.MANAGERS,
     SEND_IMAGE: Access.NODES,
     NEEDED_IMAGES: Access.NODES,
+    ORDER: Access.NODES,
+    REPORT_OPERATION: Access.NODES,
+    COPY_VOLUME: Access.NODES,
     WITHDRAWN: Access.NODES,
     EXAMINE: Access.MANAGERS,
     USAGE: Access.MANAGERS,

@@ -20,6 +20,7 @@ from swarmd.ports import (
     Signers,
 )
 from swarmd.ports.resolver import Listen, Probe, StandbyResolver
+from swarmd.ports.volumes import Archive, VolumeFiles
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,6 +35,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     engine: Engine
     kernel: Kernel
     meters: Meters
+    volume_files: VolumeFiles
+    archive: Archive
     prometheus: Prometheus
     signers: Signers
     #: binds the resolver's sockets

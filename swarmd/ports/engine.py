@@ -146,6 +146,9 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     driver: str
     options: Mapping[str, str] = {}
+    labels: Mapping[str, str] = {}
+    #: its mountpoint on the host
+    path: str = ""
     #: names of the containers that mount it; only in a list
     running: tuple[str, ...] = ()
     stopped: tuple[str, ...] = ()
@@ -235,6 +238,14 @@ class Engine(Protocol):
 
     async def inspect_volume(self, name: str) -> Volume | None:
         """None if there is none (404)."""
+        ...
+
+    async def create_volume(self, name: str, labels: Mapping[str, str]) -> Volume:
+        """A local volume; the one of that name, if there is one."""
+        ...
+
+    async def remove_volume(self, name: str) -> None:
+        """No error if it does not exist; 409 while a container has it."""
         ...
 
     async def list_volumes(self) -> Sequence[Volume]:

@@ -12,6 +12,7 @@ The simulated environment:
     net             streams and datagrams, with network faults
     engine          the calls to an engine
     engine_state    its containers, and the registry
+    volumes         copies and backups of their volumes
     kernel          interfaces, entries, routes
     meters          counters of CPU and memory
     packets probes  trace packets through the kernels' tables and between nodes
@@ -24,6 +25,7 @@ Clients:
     workload       changes services and networks
     fleet          changes scheduled, autoscaled, rebalanced and stateful services
     fleet_checks   their invariants
+    data           moves, backs up and restores their data: one writer, on the newest copy
     application    deploys releases of one stack that uses all features at once
     application_checks  the five rules of deployments
     operators      changes nodes

@@ -30,8 +30,8 @@ PAUSE_S = 3.0
 #: Share of the answered requests that are repeated anyway.
 REPEATED = 0.15
 #: Sent without a request id: one is part of a request that also covers the engine's networks, and
-#: one may have nothing to write.
-NAMELESS = ("cluster_network_remove", "stack_report")
+#: the others may have nothing to write.
+NAMELESS = ("cluster_network_remove", "stack_report", "operation_cancel")
 
 
 class Found(msgspec.Struct, rename="pascal"):

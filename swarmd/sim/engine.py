@@ -16,7 +16,7 @@ from swarmd.ports import (
     Volume,
 )
 from swarmd.ports.engine import EngineImage
-from swarmd.sim.engine_state import BROKEN, EngineState, fate_of
+from swarmd.sim.engine_state import BROKEN, EngineState, fate_of, volume_path
 from swarmd.wire.bridge import BRIDGE_OPTION
 
 
@@ -83,8 +83,11 @@ class SimEngine:
 
     async def _call(self, low: float = 0.001, high: float = 0.01) -> EngineState:
         await asyncio.sleep(self._state.chance.uniform(low, high))
-        while self._state.is_hanging:  # noqa: ASYNC110  what hangs looks at nothing
+        while self._state.is_hanging:
+            self._state.failed_at = asyncio.get_running_loop().time()
             await asyncio.sleep(0.1)
+        if not self._state.is_up or self._state.failures:
+            self._state.failed_at = asyncio.get_running_loop().time()
         if not self._is_alive():
             raise asyncio.CancelledError
         if not self._state.is_up:
@@ -159,6 +162,8 @@ class SimEngine:
             ),
         )
         state.sources[container.id] = sources
+        for volume in state.volumes_of(container.id):
+            state.volume(volume, {})
         state.put(container, "create")
         state.on_act("create", container)
         return container.id
@@ -247,8 +252,28 @@ class SimEngine:
         return (await self._call()).volumes.get(name)
 
     async def list_volumes(self) -> Sequence[Volume]:
-        """As `Engine.list_volumes`; without those that only a mount has made."""
-        return list((await self._call()).volumes.values())
+        """As `Engine.list_volumes`."""
+        return [self._with_users(one) for one in (await self._call()).volumes.values()]
+
+    def _with_users(self, volume: Volume) -> Volume:
+        users = [
+            c for c in self._state.containers.values() if volume.name in self._state.sources[c.id]
+        ]
+        running = tuple(c.name for c in users if c.status == "running")
+        stopped = tuple(c.name for c in users if c.status != "running")
+        return msgspec.structs.replace(volume, running=running, stopped=stopped)
+
+    async def create_volume(self, name: str, labels: Mapping[str, str]) -> Volume:
+        """As `Engine.create_volume`."""
+        return (await self._call()).volume(name, labels)
+
+    async def remove_volume(self, name: str) -> None:
+        """As `Engine.remove_volume`."""
+        state = await self._call()
+        if any(name in sources for sources in state.sources.values()):
+            raise EngineError(409, f"remove {name}: volume is in use")
+        state.volumes.pop(name, None)
+        state.directories.pop(volume_path(name), None)
 
     async def volume_sizes(self) -> Mapping[str, int]:
         """As `Engine.volume_sizes`: simulated volumes are empty."""

@@ -6,7 +6,7 @@ calls and lose containers.
 
 import asyncio
 import hashlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from random import Random
 
 import msgspec
@@ -38,6 +38,11 @@ SICK = "sick"
 def fate_of(container: Container) -> str:
     """Its image without tag and digest, which decides how it behaves."""
     return container.image.partition("@")[0].partition(":")[0]
+
+
+def volume_path(name: str) -> str:
+    """A volume's mountpoint."""
+    return f"/volumes/{name}/_data"
 
 
 class Registry:
@@ -79,6 +84,10 @@ class EngineState:
         self.sources: dict[str, tuple[str, ...]] = {}
         self.networks: dict[str, EngineNetwork] = {}
         self.volumes: dict[str, Volume] = {}
+        #: mountpoint → the writes that it has seen
+        self.directories: dict[str, tuple[str, ...]] = {}
+        #: the longest that a part of a copy takes, and whether it fails for lack of room
+        self.copy_s, self.is_full = 1.0, False
         #: pulled so far, by name and by digest
         self.images: set[str] = set()
         self.registry = Registry()
@@ -86,6 +95,8 @@ class EngineState:
         self.pulling = "answers"
         #: calls that fail from now on
         self.failures = 0
+        #: the loop's time when a call last hung or failed
+        self.failed_at = 0.0
         #: starts of a container, by task id: more than one is a restart
         self.starts: dict[str, int] = {}
         #: called at every create, start, end and removal, also at failed starts: ("start", container)
@@ -99,6 +110,25 @@ class EngineState:
         """A new id of 64 hex digits."""
         self._count += 1
         return f"{self.name}-{self._count}".encode().hex().ljust(64, "0")
+
+    def volume(self, name: str, labels: Mapping[str, str]) -> Volume:
+        """The volume of that name, made if there is none."""
+        if name not in self.volumes:
+            self.volumes[name] = Volume(
+                name=name, driver="local", labels=labels, path=volume_path(name)
+            )
+            self.directories[volume_path(name)] = ()
+        return self.volumes[name]
+
+    def volumes_of(self, container_id: str) -> list[str]:
+        """The named volumes that a container mounts."""
+        return [one for one in self.sources[container_id] if one and not one.startswith("/")]
+
+    def _write(self, container: Container, what: str) -> None:
+        """A container writes to its volumes when it starts, and at its end."""
+        for path in map(volume_path, self.volumes_of(container.id)):
+            if path in self.directories:
+                self.directories[path] += (f"{what} {container.name}",)
 
     def put(self, container: Container, action: str) -> None:
         """Store a changed container and send an event for it."""
@@ -124,6 +154,7 @@ class EngineState:
         container = self.containers.get(container_id)
         if container is not None and container.status == "running":
             self._left(container)
+            self._write(container, "end")
             ended = msgspec.structs.replace(
                 container,
                 status="exited",
@@ -164,6 +195,10 @@ class EngineState:
         bound = {published for c in others for _, _, published in c.ports}
         if bound & {published for _, _, published in container.ports}:
             raise EngineError(500, "Bind for 0.0.0.0 failed: port is already allocated")
+        paths = (self.volumes[name].path for name in self.volumes_of(container.id))
+        for path in sorted(set(filter(None, paths)) - self.directories.keys()):
+            raise EngineError(500, f"{path}: no such file or directory")
+        self._write(container, "start")
         self._processes += 1
         self.kernel.tables[self._processes] = ""
         image = fate_of(container)

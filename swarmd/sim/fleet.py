@@ -8,6 +8,7 @@ from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
 from swarmd.model import settings
 from swarmd.model.per_slot import PER, expand_per_slot
 from swarmd.sim.client import Client
+from swarmd.sim.data import MODES, DataClient
 from swarmd.sim.engine_state import WORK
 from swarmd.sim.history import UnansweredError
 from swarmd.sim.world import World
@@ -38,6 +39,7 @@ class Fleet:
         self._world, self._client = world, client
         chance = self._chance = Random(f"fleet {world.seed}")
         self._constraints = chance.choice(_CONSTRAINTS)
+        self._data = DataClient(world, client, DATABASE)
         self._versions = dict.fromkeys(FLEET, 0)
         self._uncreated = chance.sample(FLEET, len(FLEET))
         self._labels: dict[str, dict[str, str]] = {
@@ -51,14 +53,18 @@ class Fleet:
                 settings.SCALE_DOWN_WINDOW: "10s",
             },
             MOBILE: {settings.REBALANCE: chance.choice("12")},
-            DATABASE: chance.choice(({}, {settings.ORDERED: "yes"}, {settings.MOVE_AFTER: "5s"})),
+            DATABASE: {
+                **chance.choice(({}, {settings.ORDERED: "yes"}, {settings.MOVE_AFTER: "5s"})),
+                **chance.choice(MODES),
+                settings.BACKUP: "* * * * *",
+            },
             PICKY: {},
             URGENT: {settings.PRIORITY: "100"},
             FILLER: {settings.PRIORITY: chance.choice("05")},
         }
 
     async def once(self) -> None:
-        """Change the load or one service, or nothing: moves start only in a settled service."""
+        """Change the load, one service or its data, or nothing: moves start only in a settled service."""
         chance, results = self._chance, self._world.prometheus.results
         roll = chance.random()
         try:
@@ -70,6 +76,8 @@ class Fleet:
                 results[QUERY] = chance.choice((0, 1, 2, 4, 50))
             elif roll < 0.35:
                 results.clear()
+            elif roll < 0.5:
+                await self._data.once()
         except UnansweredError:
             pass
         except SwarmError as error:

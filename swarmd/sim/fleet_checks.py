@@ -15,6 +15,7 @@ from swarmd.model.service import Service
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Container
+from swarmd.sim.data import DataChecks
 from swarmd.sim.fleet import CRON, DATABASE, ELASTIC, FILLER, MOBILE, PICKY, QUERY, URGENT, VOLUME
 from swarmd.sim.room import fits, may_be_on, value_on
 from swarmd.sim.world import Machine, World
@@ -34,12 +35,15 @@ class FleetChecks:
         self._led: defaultdict[int, set[int]] = defaultdict(set)
         #: slot → the node that has its volume
         self._volumes: dict[int, str] = {}
+        self._data = DataChecks(world, DATABASE, VOLUME)
         self._also_acted, world.on_act = world.on_act, self._acted
         world.on_newer.append(self._newer)
 
     def _newer(self, before: View | None, view: View, _touched: object) -> None:
         if before is None:
             return
+        for ended in self._data.follow(before, view):
+            self._volumes[ended.slot] = ended.node_id
         checks = {
             CRON: self._runs,
             ELASTIC: _limits,
@@ -73,7 +77,7 @@ class FleetChecks:
             yield "a due run did not start"
 
     def _homes(self, before: View, view: View, service: Service) -> Iterator[str]:
-        """A slot leaves its volume only if the node was removed, or was down for `move-after`.
+        """A slot leaves its volume only by an operation, or if its node was removed or down too long.
 
         If the host has joined again and says that it has the volume, the slot follows it.
         """
@@ -90,6 +94,8 @@ class FleetChecks:
                 del self._volumes[slot]
                 if again := _joined_again(before, view, node_id, slot):
                     self._volumes[slot] = again
+                else:
+                    self._data.forget(slot)
         for task in _wanted(view, service):
             for home in homes(view, task):
                 self._volumes.setdefault(task.slot, home.id)
@@ -100,7 +106,10 @@ class FleetChecks:
     def _acted(self, machine: Machine, what: str, container: Container) -> None:
         """A slot's container mounts the slot's volume, and is the only one that does."""
         self._also_acted(machine, what, container)
-        if what != "start" or not container.name.startswith(f"{DATABASE}."):
+        if not container.name.startswith(f"{DATABASE}."):
+            return
+        self._data.acted(machine, what, container)
+        if what != "start":
             return
         engine, volume = machine.engine, f"{VOLUME}-{container.name.split('.')[1]}"
         running = (one.id for one in engine.containers.values() if one.status == "running")
@@ -114,7 +123,7 @@ class FleetChecks:
         for service in view.services().values():
             if problem := next(self._unsettled(view, service), ""):
                 return f"{service.name}: {problem}"
-        return ""
+        return self._data.unsettled(view)
 
     def _unsettled(self, view: View, service: Service) -> Iterator[str]:
         tasks, replicas = _wanted(view, service), view.scaled_spec(service).replicas

@@ -18,5 +18,4 @@ class IdleMeters:
 
     async def disk(self, path: str) -> DiskSpace:
         """See `Meters`."""
-        del path
-        return DiskSpace()
+        return DiskSpace(total_bytes=100 << 30 if path.startswith("/volumes/") else 0)

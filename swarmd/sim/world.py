@@ -33,6 +33,7 @@ from swarmd.sim.probes import Probes
 from swarmd.sim.prometheus import SimPrometheus
 from swarmd.sim.signers import SimSigners
 from swarmd.sim.trace import Trace
+from swarmd.sim.volumes import SimArchive, SimVolumeFiles, Storage
 from swarmd.store.apply import Touched
 from swarmd.store.view import View
 
@@ -51,6 +52,7 @@ class Machine:
         self.daemon: Daemon | None = None
         #: virtual time since which the daemon has run undisturbed
         self.undisturbed_since = 0.0
+        self.started_at = 0.0
         self.lives = 0
         #: the daemon has found that it can run here
         self.is_up = False
@@ -89,6 +91,7 @@ class World:
         self.prometheus = SimPrometheus()
         self.fabric = Fabric(loop, Random(f"net {seed}"), self.trace)
         self.registry = Registry()
+        self.storage = Storage()
         self.machines = [self._machine(number) for number in range(1, count + 1)]
         #: called with each new life
         self.on_life: Callable[[Machine], None] = lambda _machine: None
@@ -147,6 +150,8 @@ class World:
             engine=SimEngine(machine.engine, lambda: process.is_alive),
             kernel=kernel,
             meters=IdleMeters(),
+            volume_files=SimVolumeFiles(machine.engine, lambda: process.is_alive),
+            archive=SimArchive(machine.engine, lambda: process.is_alive, self.storage),
             signers=self.signers,
             prometheus=self.prometheus,
             resolver_sockets=kernel.listen,
@@ -155,7 +160,7 @@ class World:
         settings = NodeSettings(facts=NodeFacts(hostname=host.name), raft=RAFT)
         machine.daemon = Daemon(ports, settings)
         machine.is_up = machine.is_leaving = False
-        machine.undisturbed_since = self.loop.now
+        machine.undisturbed_since = machine.started_at = self.loop.now
         self.trace("start", host.name)
         return machine.daemon
 

@@ -18,6 +18,7 @@ from swarmd.model.cluster import Cluster
 from swarmd.model.ids import RequestID, TaskID, Version
 from swarmd.model.network import Network
 from swarmd.model.node import Node
+from swarmd.model.operation import Operation
 from swarmd.model.payload import Config, Secret
 from swarmd.model.reason import Reason
 from swarmd.model.service import Service, StoredSpec
@@ -52,6 +53,7 @@ class Kind(StrEnum):
     STACK = "stack"
     STACK_OBJECT = "stack object"
     PLAN = "plan"
+    OPERATION = "operation"
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
@@ -138,6 +140,12 @@ class PutPlan(_Change, frozen=True, kw_only=True, tag="sp"):
     record: SavedPlan
 
 
+class PutOperation(_Change, frozen=True, kw_only=True, tag="o"):
+    """An operation on a slot's data.  From `model.features.OPERATIONS_LEVEL` on."""
+
+    record: Operation
+
+
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     """About 100 bytes: a task's new desired state, or what was observed of it."""
 
@@ -168,6 +176,7 @@ Put = (
     | PutStackRevision
     | PutStackObject
     | PutPlan
+    | PutOperation
 )
 Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)

@@ -17,6 +17,7 @@ from swarmd.model.history import (
     Event,
     NetworkSummary,
     NodeSummary,
+    OperationSummary,
     PayloadSummary,
     ServiceSummary,
     Subject,
@@ -24,10 +25,11 @@ from swarmd.model.history import (
     TaskSummary,
 )
 from swarmd.model.node import Node
+from swarmd.model.operation import Action, Operation, Phase
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.task import Task, TaskState
-from swarmd.store.entry import Change, Delete, Entry, Kind, PatchTask, reason_of
+from swarmd.store.entry import Change, Delete, Entry, Kind, PatchTask, PutOperation, reason_of
 from swarmd.store.rows import ROW_OF, ROW_OF_PUT
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
@@ -70,6 +72,8 @@ def replaced_record(view: View, change: Change) -> Any:
 
 def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: Any) -> None:
     """Append the event, if any, of a change that was just applied to the record `old`."""
+    if isinstance(change, PutOperation):
+        _record_operation(tables, entry, change.record)
     summarize = SUMMARIES.get(kind)
     if summarize is None:
         return
@@ -103,6 +107,24 @@ def _record_access(tables: Tables, entry: Entry, kind: Kind, record: Any, cause:
     if kind is Kind.TASK:
         name, node_id = subject.name.rpartition(".")[0], subject.node_id
         subject = Subject(Kind.SERVICE, record.service_id, name, "", node_id, subject.hostname)
+    event = Event(number, tables.time, entry.principal, subject, summary, summary, reason)
+    tables.object_history = tables.object_history.appended(event)
+
+
+def _record_operation(tables: Tables, entry: Entry, one: Operation) -> None:
+    """Its request and its end are events of its service, or of the swarm."""
+    if not (one.has_ended or (one.is_requested and one.queued_at == entry.time)):
+        return
+    assert tables.cluster is not None
+    node, service = tables.node(one.node_id), tables.service_named(one.service)
+    where = (one.node_id, node.hostname[:_HOSTNAME_CHARS] if node else "")
+    subject = Subject(Kind.CLUSTER, tables.cluster.id, tables.cluster.spec.name, "", *where)
+    if one.service:
+        subject = Subject(Kind.SERVICE, service.id if service else "", one.service, "", *where)
+    is_its_own = one.action is not Action.BACKUP or one.phase is Phase.DONE
+    backup = one.backup.id if one.backup and is_its_own else ""
+    summary = OperationSummary(one.title, one.phase, one.problem, backup)
+    number, reason = _next_number(tables), Reason(Cause.VOLUME, one.subject)
     event = Event(number, tables.time, entry.principal, subject, summary, summary, reason)
     tables.object_history = tables.object_history.appended(event)
 

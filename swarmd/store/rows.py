@@ -29,6 +29,7 @@ from swarmd.store.entry import (
     PutContainer,
     PutNetwork,
     PutNode,
+    PutOperation,
     PutPlan,
     PutSecret,
     PutService,
@@ -192,6 +193,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.plans().values(),
         write=Tables.put_plan,
         delete=Tables.delete_plan,
+    ),
+    Row(
+        kind=Kind.OPERATION,
+        put=PutOperation,
+        find=lambda view, identity: view.operations().get(identity),
+        each=lambda view: view.operations().values(),
+        write=Tables.put_operation,
+        delete=Tables.delete_operation,
     ),
 )
 

@@ -87,7 +87,7 @@ class Store:
 
     def __init__(self, clock: Clock, node_id: str) -> None:
         self._clock = clock
-        self._node_id = node_id
+        self.node_id = node_id
         self._tables = Tables()
         self._view: View | None = None
         self.time = ClusterTime(clock.wall(), clock.monotonic())
@@ -300,7 +300,7 @@ class Store:
         now = max(self.now(), self._tables.time + 1)
         writes = [write for write, _ in batch]
         try:
-            decided = sequence(self._tables, writes, proposer=self._node_id, now=now)
+            decided = sequence(self._tables, writes, proposer=self.node_id, now=now)
         except Exception as error:
             raise _UndecidedError("internal error in the decision of a write") from error
         parts = _parts(decided)

@@ -23,6 +23,7 @@ from swarmd.model.ids import (
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import Network
 from swarmd.model.node import Node
+from swarmd.model.operation import Operation
 from swarmd.model.payload import Config, Payload, Secret, payload_ids
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision, stack_in
@@ -272,6 +273,19 @@ class Tables(View):
         """Delete a saved plan."""
         self._take("_plans")
         self._plans.pop(identity, None)
+
+    def put_operation(self, operation: Operation) -> None:
+        """Add or replace."""
+        self.delete_operation(operation.id)
+        self._operations[operation.id] = operation
+        if not operation.has_ended:
+            self._open_operations[operation.id] = operation
+
+    def delete_operation(self, identity: str) -> None:
+        """Delete an operation."""
+        self._take("_operations", "_open_operations")
+        self._operations.pop(identity, None)
+        self._open_operations.pop(identity, None)
 
     def put_container(self, container: StandaloneContainer) -> None:
         """Add or replace."""

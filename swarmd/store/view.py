@@ -23,6 +23,7 @@ from swarmd.model.ids import (
 )
 from swarmd.model.network import Network
 from swarmd.model.node import Node
+from swarmd.model.operation import Operation
 from swarmd.model.payload import Config, Payload, Secret
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import ServiceSpec
@@ -86,6 +87,8 @@ class View:
         self._stacks: MutableMapping[str, dict[str, StackRevision]] = {}
         self._stack_objects: dict[str, dict[str, StackObject]] = {}
         self._plans: dict[str, SavedPlan] = {}
+        self._operations: MutableMapping[str, Operation] = {}
+        self._open_operations: MutableMapping[str, Operation] = {}
         #: service → version → spec
         self._specs: MutableMapping[ServiceID, dict[Version, StoredSpec]] = {}
         #: service → id → task: the table of tasks
@@ -196,6 +199,16 @@ class View:
     def plans(self) -> Mapping[str, SavedPlan]:
         """The saved plans by id, oldest first."""
         return self._plans
+
+    # ---- operations on volumes
+
+    def operations(self) -> Mapping[str, Operation]:
+        """The latest operation of each kind and slot, by id."""
+        return self._operations
+
+    def open_operations(self) -> Mapping[str, Operation]:
+        """Those that have not ended."""
+        return self._open_operations
 
     # ---- specs
 

@@ -1,5 +1,24 @@
-"""The volumes of all nodes.  Where a sticky slot runs is decided in `dispatcher`.
+"""The volumes of all nodes: lists, moves, backups and restores.  `dispatcher` decides where a slot runs.
 
-report  a node lists its volumes, and a manager asks all nodes
-states  tells from the records who uses each volume, and which are left over
+Decide (no I/O):
+
+    states      tells from the records who uses each volume, and which are left over
+    slots       the volumes of a sticky slot, and the nodes that could take it
+    requests    checks what a client asks for, and queues it
+    schedule    queues the backups, prunes and trial restores that are due
+    phases      takes each operation through its phases
+    scratch     the service into which a dump is loaded
+    orders      what the leader tells a node of an operation, and what it accepts from it
+    repository  where backups are, and the password of each service
+    status      an operation as users see it, and what is wrong with the backups
+
+Act:
+
+    loop        the leader's loop around `schedule` and `phases`
+    runner      a node runs the operations that its session names
+    steps       its work in each phase
+    local       its volumes: checks, new ones, the switch
+    transfer    copies volumes from one node to another
+    catalog     a manager creates the repository, and lists backups
+    report      a node lists its volumes, and a manager asks all nodes
 """

@@ -46,7 +46,10 @@ class VolumeReports:
             with contextlib.suppress(EngineError, TimeoutError):  # the list shows that they lack
                 async with asyncio.timeout(MEASURE_S), self._measuring:
                     sizes = await self._engine.volume_sizes()
-        return [msgspec.structs.replace(one, size_bytes=sizes.get(one.name)) for one in volumes]
+        return [
+            msgspec.structs.replace(one, labels={}, size_bytes=sizes.get(one.name))
+            for one in volumes
+        ]
 
     async def collect(
         self, view: View, *, with_sizes: bool

@@ -10,13 +10,14 @@ import msgspec
 from swarmd.explain.differences import volumes_of
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Node
+from swarmd.model.operation import Action, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
-from swarmd.model.task import Task
 from swarmd.ports import Volume
 from swarmd.store.homes import claims
 from swarmd.store.view import View
-from swarmd.wire.container import volume_name
+from swarmd.volumes.slots import bound_slots, expanded
+from swarmd.wire.times import rfc3339
 
 _ANONYMOUS = re.compile("[0-9a-f]{64}")
 #: A name is tried for so many of its numbers, as slots.
@@ -48,6 +49,8 @@ class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: the tasks and containers that run with it; if none does, those that have it
     used_by: tuple[str, ...]
     is_anonymous: bool
+    #: the time of the last good backup of the slot that has it here; None if there is none
+    last_backup: str | None
 
 
 class _Namer(NamedTuple):
@@ -61,6 +64,7 @@ class _Namer(NamedTuple):
 def node_volumes(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> Iterator[NodeVolume]:
     """The volumes that the nodes reported, each with its state."""
     specs = _Specs(view)
+    saved = _last_backups(view)
     for node_id, volumes in found.items():
         node = view.nodes()[node_id]
         for volume in volumes:
@@ -74,7 +78,21 @@ def node_volumes(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> Iterat
                 state=state,
                 used_by=tuple(sorted(set(used_by))),
                 is_anonymous=bool(_ANONYMOUS.fullmatch(volume.name)),
+                last_backup=saved.get((node_id, volume.name)),
             )
+
+
+def _last_backups(view: View) -> dict[tuple[NodeID, str], str]:
+    """By node and volume.  A dump stands for all local volumes that its slot writes to."""
+    found = {}
+    for service, slot, node in bound_slots(view):
+        last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
+        spec = view.spec(service)
+        for volume in volumes_of(spec) if last else ():
+            if last and last.backup and volume.keeps_data and volume.is_local:
+                name = expanded(volume.name, spec, service, slot, node)
+                found[node.id, name] = rfc3339(last.backup.at)
+    return found
 
 
 def _state(view: View, volume: Volume, namers: Sequence[_Namer]) -> tuple[State, Sequence[str]]:
@@ -125,7 +143,7 @@ class _Specs:
         numbers = [int(n) for n in re.findall("[0-9]{1,9}", volume.name)[-_NUMBERS:]]
         slots = {1, *numbers, *(n + 1 for n in numbers)} - {0} if spec.slots is not None else {0}
         for slot in sorted(slots):
-            if volume_name(template, _task(service, node, slot), spec, node) != volume.name:
+            if expanded(template, spec, service, slot, node) != volume.name:
                 continue
             if not slot or ".Slot" not in template:
                 return [self._whole(node, volume, service)]
@@ -149,14 +167,3 @@ class _Specs:
 def _own(node: Node) -> set[str]:
     """The node's labels, and the homes that it claims: its copy may be the newest."""
     return {*node.spec.labels, *claims(node)}
-
-
-def _task(service: Service, node: Node, slot: int) -> Task:
-    """A task that only fills in templates."""
-    return Task(
-        id=TaskID(""),
-        service_id=service.id,
-        spec_version=service.spec_version,
-        slot=slot,
-        node_id=node.id,
-    )

@@ -21,7 +21,14 @@ _HERE = Path(__file__).parent
 _NODES = 3
 _OLDEST = 26
 #: Modules that take minutes.  They go first, so that parallel runs end at about the same time.
-_LONG = ("test_firewalls", "test_package", "test_planned_moves", "test_shop", "test_upgrade")
+_LONG = (
+    "test_firewalls",
+    "test_package",
+    "test_planned_moves",
+    "test_shop",
+    "test_shop_data",
+    "test_upgrade",
+)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -23,6 +23,7 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.model.cluster import ClusterSpec
+from swarmd.model.settings import BACKUP_TO
 from swarmd.wire.codec import decode
 from swarmd.wire.errors import IN_SWARM, message_of
 from swarmd.wire.swarm import (
@@ -171,6 +172,11 @@ def _check_root(asked: InitRequest) -> None:
 
 def _check_settings(spec: ClusterSpec) -> None:
     """Docker founds the swarm first, and then says that it could not update it."""
+    if spec.labels.get(BACKUP_TO):
+        raise InvalidArgumentError(
+            "backups need a secret, and a new swarm has none: create it afterwards, and run "
+            "`swarmd swarm update --backup-to`"
+        )
     try:
         decide_swarm.check_spec(spec)
     except BadRequestError:

@@ -8,7 +8,8 @@ stacks         revisions of stacks, and their rollback
 saved_plans    saves plans, and applies each in one write
 job_runs       runs a job with other arguments
 rebalance      spreads running tasks evenly, on request
-volumes        the volumes of all nodes
+volumes        the volumes of all nodes, and their backups
+operations     moves, backups and restores of volumes
 usage metrics  what nodes and services use, as JSON and for Prometheus
 state_index    tells pollers whether anything has changed
 users          accounts of the web console

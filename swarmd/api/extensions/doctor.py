@@ -21,7 +21,9 @@ from swarmd.doctor import host_findings, swarm_findings
 from swarmd.doctor.facts import Answered, Finding, Severity
 from swarmd.model.node import Node, NodeState
 from swarmd.model.task import TaskState
+from swarmd.ports import Timestamp
 from swarmd.store.view import View
+from swarmd.volumes.status import problems
 from swarmd.wire.swarm import Standing
 
 #: A finding and the node that it is about, or "" for several.
@@ -37,6 +39,10 @@ class Examination(Protocol):
 
     def standing(self) -> Standing:
         """This node's swarm status and role."""
+        ...
+
+    def now(self) -> Timestamp:
+        """Cluster time.  Managers only."""
         ...
 
     def view(self) -> View:
@@ -69,7 +75,9 @@ class Doctor:
         if is_local or not standing.is_manager:
             return respond.json(report(nodes))
         view = self._examination.view()
-        return respond.json(report(nodes, [*down(view), *doubts(view)]))
+        return respond.json(
+            report(nodes, [*down(view), *doubts(view), *backups(view, self._examination.now())])
+        )
 
 
 def doubts(view: View) -> list[Told]:
@@ -79,6 +87,18 @@ def doubts(view: View) -> list[Told]:
         for service in view.services().values()
         for slot in sorted({t.slot for t in view.tasks_of(service.id).values() if t.is_wanted})
         if (why := doubt(view, service, slot))
+    ]
+
+
+def backups(view: View, now: Timestamp) -> list[Told]:
+    """A finding for each backup that has failed or is overdue, and each failed trial or prune."""
+    remedy = "swarmd volume ps"
+    return [
+        (
+            "",
+            Finding(severity=Severity.PROBLEM, text=f"{text[0].upper()}{text[1:]}.", remedy=remedy),
+        )
+        for _, text in problems(view, now)
     ]
 
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Mapping
 
+import msgspec
+
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions.history import newest
@@ -12,6 +14,7 @@ from swarmd.explain.task import explain_task
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_named_task, find_service
 from swarmd.store.recording import subject_of
+from swarmd.volumes.status import data_lines
 
 #: Events of a slot that are shown: those of about ten tasks.
 _EVENTS = 40
@@ -25,7 +28,9 @@ async def service(call: Call) -> Response:
     explanation = explain(view, found, now)
     if found.job is not None:
         explanation = with_next_run(explanation, view.spec(found).labels, now)
-    return respond.json(explanation)
+    return respond.json(
+        msgspec.structs.replace(explanation, data=data_lines(view, found.name, now))
+    )
 
 
 async def task(call: Call) -> Response:

@@ -10,11 +10,13 @@ import swarmd
 from swarmd.api.docker.services import counted
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import NodeState
+from swarmd.model.operation import Action, Phase
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
 from swarmd.raft.interface import Status
 from swarmd.store.view import View
 from swarmd.usage.recorder import Sample
+from swarmd.volumes.status import overdue, scheduled
 from swarmd.wire.swarm import Standing
 
 
@@ -99,3 +101,21 @@ def of_cluster(view: View) -> Iterator[Metric]:
     states = Counter(task.state for task in view.tasks())
     tasks = [([state.value], states[state]) for state in TaskState]
     yield _metric("tasks", "Tasks by state, including ended ones that are kept.", "state", tasks)
+
+
+def of_backups(view: View, now: Timestamp) -> Iterator[Metric]:
+    """The scheduled backups, by slot; that of the swarm's state is empty.  Only the leader reports it."""
+    found = [(one.subject if one.service else "", one) for one in scheduled(view)]
+    backups = [(slot, one) for slot, one in found if one.action is Action.BACKUP]
+    good = [([slot], one.backup.at / 1e9) for slot, one in backups if one.backup]
+    yield _metric(
+        "backup_success_timestamp_seconds", "When the last good backup began.", "slot", good
+    )
+    late = [([slot], overdue(one, now) / 1e9) for slot, one in backups]
+    yield _metric(
+        "backup_overdue_seconds", "How long a backup is due, once past two hours.", "slot", late
+    )
+    failed = [([slot, one.action.value], one.phase is Phase.FAILED) for slot, one in found]
+    yield _metric(
+        "backup_failed", "1 if the last backup, trial or prune failed.", "slot action", failed
+    )

@@ -1,25 +1,43 @@
-"""`GET /swarmd/volumes`: the volumes of all nodes.  The manager that is asked collects them itself."""
+"""`/swarmd/volumes` and `/swarmd/backups`.  The manager that is asked asks the nodes, or restic."""
 
 import asyncio
 from collections.abc import Callable, Mapping
 
+import msgspec
+
 from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
+from swarmd.api.read import read_json
+from swarmd.api.writes.levels import check_level
+from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.node import Node, NodeState
 from swarmd.store.view import View
+from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.report import VolumeReports
 from swarmd.volumes.states import node_volumes
+from swarmd.volumes.status import shown_backup
+
+
+class _Repository(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    location: str = ""
+    secret: str = ""
 
 
 class VolumeHandlers:
     """The handlers.  Both callables raise NotManagerError on other nodes."""
 
-    def __init__(self, view: Callable[[], View], reports: Callable[[], VolumeReports]) -> None:
-        self._view, self._reports = view, reports
+    def __init__(
+        self, view: Callable[[], View], reports: Callable[[], VolumeReports], catalog: Catalog
+    ) -> None:
+        self._view, self._reports, self._catalog = view, reports, catalog
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
-        return {"swarm_volumes": self.of_nodes}
+        return {
+            "swarm_volumes": self.of_nodes,
+            "backup_list": self.backups,
+            "backup_repository": self.create_repository,
+        }
 
     async def of_nodes(self, request: Request) -> Response:
         """Respond with each node's volumes; with their sizes if `sizes` is set."""
@@ -39,6 +57,19 @@ class VolumeHandlers:
             volumes.append(volume)
             await asyncio.sleep(0)  # there may be thousands, each with templates to expand
         return respond.json({"Volumes": volumes, "Missing": missing})
+
+    async def backups(self, request: Request) -> Response:
+        """Respond with the backups of the service or slot in `of`; without it, of the swarm's state."""
+        service, found = await self._catalog.backups(self._view(), request.query.get("of", ""))
+        return respond.json([shown_backup(service, one) for one in found])
+
+    async def create_repository(self, request: Request) -> Response:
+        """Create the repository at a location, or verify that a secret opens the one there."""
+        view = self._view()
+        check_level(view, OPERATIONS_LEVEL, "backups of volumes")
+        asked = read_json(request, msgspec.json.Decoder(_Repository).decode, _Repository())
+        await self._catalog.create(view, asked.location, asked.secret)
+        return respond.empty()
 
 
 def _why(node: Node) -> str:

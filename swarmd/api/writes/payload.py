@@ -23,6 +23,7 @@ from swarmd.model.ids import RequestID, id_from
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
 from swarmd.model.payload import Payload, PayloadSpec, Secret, has_data, has_same_data
+from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutConfig, PutSecret
 from swarmd.store.find import check_new, find_payload
@@ -151,6 +152,12 @@ def remove(kind: Kind, reference: str) -> Decide:
             raise InvalidArgumentError(
                 f"{kind} '{payload.spec.name}' is in use by the following {services}: "
                 f"{', '.join(users)}"
+            )
+        labels = view.cluster.spec.labels if view.cluster and kind is Kind.SECRET else {}
+        if labels.get(BACKUP_TO) and labels.get(BACKUP_SECRET) == payload.spec.name:
+            raise InvalidArgumentError(
+                f"secret '{payload.spec.name}' opens the swarm's backups: first name another one "
+                "with `swarmd swarm update --backup-secret`"
             )
         return [Delete(kind=kind, id=identity) for identity in view.revisions(payload)]
 

@@ -18,12 +18,13 @@ from swarmd.errors import (
 )
 from swarmd.lib.redact import redacted
 from swarmd.model.cluster import HOUR, Cluster, ClusterSpec, JoinSecrets
-from swarmd.model.features import LOCK_LEVEL, ROTATION_LEVEL
-from swarmd.model.settings import check_swarm_settings
+from swarmd.model.features import LOCK_LEVEL, OPERATIONS_LEVEL, ROTATION_LEVEL
+from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, check_swarm_settings
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.entry import Change, PutCluster
 from swarmd.store.sequencer import check_version
 from swarmd.store.view import View
+from swarmd.volumes.repository import credentials_in
 from swarmd.wire.swarm import SpecChange
 
 _ROTATING = "another root certificate"
@@ -86,6 +87,9 @@ def update(
         check_version(view, cluster.meta.spec_version, version)
         spec = change.over(cluster.spec)
         check_spec(spec)
+        if spec.labels.get(BACKUP_TO):
+            check_level(view, OPERATIONS_LEVEL, "backups of volumes")
+            credentials_in(view, crypto, spec.labels.get(BACKUP_SECRET, ""))
         secrets = JoinSecrets(
             worker=renewal.worker or cluster.join_secrets.worker,
             manager=renewal.manager or cluster.join_secrets.manager,

@@ -2,7 +2,9 @@
 
 service/ stack/ swarm/           the large groups
 node network config secret user  the other groups
-volume                           the volumes of all nodes
+volume volume_operations         lists of volumes and backups; moves, backups and restores
+rebuild                          `restore --from`: a swarm and its volumes from a repository
+pipe                             runs the command of a dump, for the daemon
 network_members                  `network connect` and `disconnect`
 payloads                         what `secret` and `config` have in common
 explain history whatif stats     why, who, what if, and how much

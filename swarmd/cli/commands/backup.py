@@ -8,12 +8,13 @@ import os
 import sys
 from pathlib import Path
 from tempfile import NamedTemporaryFile
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from swarmd.cli.command import Session, command, switch
+from swarmd.cli.command import Parsed, Session, command, switch
 from swarmd.cli.commands.swarm.ca import start_rotation
+from swarmd.cli.flags.parse import unsigned
 from swarmd.client.files import text
 from swarmd.client.http import Client
 from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
@@ -62,26 +63,45 @@ def backup(session: Session, args: list[str], *, output: str, passphrase_file: s
         )
 
 
-@command("restore", "FILE", count=(1, 1))
+@command("restore", "[FILE]", count=(0, 1))
 @click.option("--passphrase-file", default="", help=_FILE_HELP)
+@click.option("--from", "from_", default="", help="Restore from this --backup-to, not from a file")
+@click.option("--secret-file", default="", help="With --from: the content of its --backup-secret")
+@click.option("--at", default="", help="With --from: take the last backups up to this time")
+@click.option(
+    "--nodes",
+    type=Parsed("uint", unsigned),
+    help="With --from: wait until so many nodes are ready, then restore the volumes",
+)
 @click.option("--listen-addr", default="", help=f"Listen address ({_ADDRESS_HELP})")
 @click.option("--advertise-addr", default="", help=f"Advertised address ({_ADDRESS_HELP})")
 @click.option("--data-path-addr", default="", help="Address or interface for data path traffic")
 @switch("--new-ca", text="Rotate to a new root certificate and key")
-def restore(
-    session: Session, args: list[str], *, passphrase_file: str, new_ca: bool, **flags: str
-) -> None:
+def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     """Restore a swarm from a backup, with this host as its only manager.
 
     Use any host that is not in a swarm, at any address.  Nodes that still run reconnect and keep
     their containers.  Former managers rejoin as workers.  The swarm uses the backup's root
     certificate.  With --new-ca, nodes move to a new one as they reconnect.
+
+    With --from and --nodes it also restores the data of each slot whose node does not return.
     """
+    from swarmd.cli.commands import rebuild  # noqa: PLC0415 - help is not to wait
     from swarmd.wire.backup import State  # noqa: PLC0415 - help is not to wait
     from swarmd.wire.packed import unpack  # noqa: PLC0415
 
-    data = read_backup(Path(args[0]), passphrase_file)
-    query = {name.replace("_", "-"): value for name, value in flags.items() if value}
+    location, at, nodes = flags["from_"], flags["at"], flags["nodes"]
+    if bool(location) == bool(args) or (args and (at or nodes or flags["secret_file"])):
+        raise InvalidArgumentError("name either a backup file, or a repository with --from")
+    if location:
+        data = rebuild.saved_state(location, flags["secret_file"], at)
+    else:
+        data = read_backup(Path(args[0]), flags["passphrase_file"])
+    query = {
+        name.replace("_", "-"): text
+        for name, text in flags.items()
+        if name.endswith("_addr") and text
+    }
     session.client.call("POST", "/swarmd/restore", query, body=data).read()
     click.echo(
         f"The swarm is back as of {_moment(unpack(data, State))}. This node is its only "
@@ -90,8 +110,16 @@ def restore(
         "their passwords are those of the backup: check 'swarmd user ls'.\n\nTo add managers, run "
         "'swarmd node promote NODE' when 'swarmd node ls' shows them as ready."
     )
-    if new_ca:
+    if location:
+        rebuild.point_to(session.client, location)
+    if flags["new_ca"]:
         _rotate_root(session.client)
+    if nodes:
+        rebuild.bring_back_volumes(session.client, nodes, at)
+    elif location:
+        click.echo(
+            "\nFor the data of lost nodes, join others and run: swarmd volume restore --lost"
+        )
 
 
 def _rotate_root(client: Client) -> None:

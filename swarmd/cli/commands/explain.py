@@ -70,6 +70,8 @@ def told(found: Json, now: float = 0) -> Iterator[str]:
         yield from ("", f"Its output: swarmd service logs {name}")
     elif running < wanted and not waiting and not found["Update"]:
         yield from ("", f"The state of the other tasks: swarmd service ps {name}")
+    if found.get("Data"):
+        yield from ("", "Its data:", *(f"  {line}" for line in found["Data"]))
 
 
 def _failures(found: Json, now: float) -> Iterator[str]:

@@ -17,7 +17,12 @@ from swarmd.lib.printable import one_line
 #: Events in one request.
 _PAGE = 1_000
 #: The leader's own principals, as users know them.
-_PRINCIPALS = {"control": "leader", "membership": "leader", "dispatcher": "-"}
+_PRINCIPALS = {
+    "control": "leader",
+    "membership": "leader",
+    "volume operations": "leader",
+    "dispatcher": "-",
+}
 #: For `--at`: list of the response → heading → field
 _TABLES = {
     "Nodes": {"NODE": "Name", "STATUS": "State", "AVAILABILITY": "Availability", "ROLE": "Role"},

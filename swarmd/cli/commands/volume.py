@@ -1,10 +1,13 @@
-"""`swarmd volume`: the volumes of all nodes.  `docker volume` still speaks of one engine."""
+"""The lists of `swarmd volume`, for all nodes.  `docker volume` still speaks of one engine."""
+
+from collections.abc import Mapping, Sequence
 
 import click
 
 from swarmd.cli.command import FORMAT_HELP, Session, command, switch
 from swarmd.cli.format.listing import Row, listed
-from swarmd.cli.format.tables import Json, natural_key
+from swarmd.cli.format.tables import Json, age, natural_key, utc_now
+from swarmd.client.operations import OPERATIONS, local_time
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 
@@ -15,8 +18,17 @@ _HEADINGS = {
     "Size": "SIZE",
     "State": "STATE",
     "UsedBy": "USED BY",
+    "LastBackup": "LAST BACKUP",
 }
-_COLUMNS = "\t".join(f"{{{{.{column}}}}}" for column in _HEADINGS)
+_OF_BACKUPS = {"ID": "ID", "Slot": "SLOT", "Time": "TIME", "Mode": "MODE", "Size": "SIZE"}
+_OF_OPERATIONS = {
+    "Slot": "SLOT",
+    "Action": "ACTION",
+    "Node": "NODE",
+    "Since": "SINCE",
+    "Status": "STATUS",
+}
+_STATE = "(swarm)"
 _LEFT_OVER = ("orphan", "old copy")
 
 
@@ -36,11 +48,49 @@ def ls(
         if (is_all or not one["IsAnonymous"]) and (one["State"] in _LEFT_OVER or not orphans)
     ]
     volumes.sort(key=lambda one: (natural_key(one["Name"]), natural_key(one["Hostname"])))
-    rows = [_row(one) for one in volumes]
-    click.echo(listed(rows, _HEADINGS, format_=format_, default=_COLUMNS, is_quiet=False), nl=False)
+    _print([_row(one) for one in volumes], _HEADINGS, format_)
     for node in found["Missing"]:
         name = node["Hostname"] or node["NodeID"]
         click.echo(one_line(f"The volumes of {name} are not listed: {node['Error']}"), err=True)
+
+
+@command("backups", "[SERVICE|SLOT]", count=(0, 1))
+@click.option("--format", "format_", default="", help=FORMAT_HELP)
+def backups(session: Session, args: list[str], *, format_: str) -> None:
+    """List the backups of a service or slot, oldest first; without one, those of the swarm's state."""
+    rows: list[Row] = [
+        {
+            "ID": one["ID"][:8],
+            "Slot": one_line(one["Slot"] or _STATE),
+            "Time": local_time(one["Time"]),
+            "Mode": one["Mode"],
+            "Size": size_text(one["SizeBytes"]),
+        }
+        for one in session.client.list("/swarmd/backups", {"of": "".join(args)})
+    ]
+    _print(rows, _OF_BACKUPS, format_)
+
+
+@command("ps")
+@click.option("--format", "format_", default="", help=FORMAT_HELP)
+def ps(session: Session, _args: list[str], *, format_: str) -> None:
+    """List each slot's latest move, backup, restore, trial restore and prune."""
+    rows: list[Row] = [
+        {
+            "Slot": one_line(one["Slot"] or _STATE),
+            "Action": one["Action"],
+            "Node": one_line(one["Node"]),
+            "Since": age(one["Since"], utc_now()),
+            "Status": one_line(one["Text"]),
+        }
+        for one in session.client.get(OPERATIONS)["Operations"]
+    ]
+    _print(rows, _OF_OPERATIONS, format_)
+
+
+def _print(rows: Sequence[Row], headings: Mapping[str, str], format_: str) -> None:
+    columns = "\t".join(f"{{{{.{column}}}}}" for column in headings)
+    click.echo(listed(rows, headings, format_=format_, default=columns, is_quiet=False), nl=False)
 
 
 def _row(volume: Json) -> Row:
@@ -52,4 +102,5 @@ def _row(volume: Json) -> Row:
         "Size": "N/A" if size is None else size_text(size),
         "State": volume["State"],
         "UsedBy": one_line(", ".join(volume["UsedBy"])),
+        "LastBackup": age(volume["LastBackup"], utc_now()) if volume.get("LastBackup") else "",
     }

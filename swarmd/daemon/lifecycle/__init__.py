@@ -4,7 +4,6 @@ init                 creates a swarm and its first records
 join                 exchanges a join token for a certificate
 leave                notifies the other nodes and cleans up
 recover              continues with one manager after the majority is lost
-backup               exports a manager's state, also without a leader
 restore              restores a swarm from a backup
 transfer_leadership  makes another manager the leader
 """

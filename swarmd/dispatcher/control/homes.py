@@ -4,10 +4,11 @@ from collections.abc import Iterator
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest, stop_grace
-from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.dispatcher.scheduler.stateful import homes, operations_on
 from swarmd.model.homes import Lease, Leases
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
+from swarmd.model.operation import Action
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky, move_after
@@ -92,7 +93,10 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     restored_at = view.cluster.begun_at if view.cluster else 0
     for task in view.tasks_of(service.id).values():
         for node in homes(view, task) if task.is_wanted and not task.node_id else ():
-            if node.status.state is not NodeState.DOWN:
+            is_restored = any(
+                one.action is Action.RESTORE for one in operations_on(view, service, task.slot)
+            )
+            if node.status.state is not NodeState.DOWN or is_restored:
                 continue
             # A backup does not know whether the node has returned since.
             if (at := max(node.status.since, restored_at) + patience) > now:

@@ -67,9 +67,9 @@ class WorkQueue:
                         self._dirty[task.service_id] = None
                 case Kind.SECRET | Kind.CONFIG:
                     self._payload(view, one)
-                case Kind.CONTAINER:
-                    if one.is_deleted:
-                        self.release_waiting()  # for its addresses
+                case Kind.CONTAINER | Kind.OPERATION:
+                    if one.is_deleted or one.kind is Kind.OPERATION:
+                        self.release_waiting()  # for its addresses, or for its slot
                 case Kind.CLUSTER | Kind.NETWORK | Kind.STACK | Kind.STACK_OBJECT | Kind.PLAN:
                     pass  # they concern no service more than others: see `_shared`
                 case _:

@@ -13,6 +13,7 @@ from swarmd.cli.flags.parse import unsigned
 from swarmd.client.http import ApiError, Client, path
 from swarmd.defaults import LISTEN_ADDRESS
 from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
 
 _NEEDS_ADDRESS = (
     "could not choose an IP address to advertise",
@@ -88,7 +89,7 @@ def init(session: Session, args: list[str], /, **flags: Any) -> None:
     except ApiError as error:
         raise _with_advice(error) from error
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
-    address = _show_join_command(session.client, str(node_id), ("worker",))
+    address = show_join_command(session.client, str(node_id), ("worker",))
     if address.startswith(("127.", "[::1]")):
         click.echo(
             f"Only this host reaches {address}. For a swarm of several hosts run 'swarmd swarm leave "
@@ -156,7 +157,7 @@ def join_token(session: Session, args: list[str], *, rotate: bool, quiet: bool) 
     if quiet:
         click.echo(client.get("/swarm")["JoinTokens"][role.capitalize()])
         return
-    _show_join_command(client, client.get("/info")["Swarm"]["NodeID"], (role,))
+    show_join_command(client, client.get("/info")["Swarm"]["NodeID"], (role,))
 
 
 @command("leave")
@@ -190,6 +191,10 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     client = session.client
     swarm = client.get("/swarm")
     spec = merged_spec(swarm["Spec"], flags)
+    labels = spec.get("Labels") or {}
+    if (flags["backup_to"] or flags["backup_secret"]) and labels.get(BACKUP_TO):
+        repository = {"Location": labels[BACKUP_TO], "Secret": labels.get(BACKUP_SECRET, "")}
+        client.post("/swarmd/backups/repository", repository)
     client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
     click.echo("Swarm updated.")
     was_locking = (swarm["Spec"].get("EncryptionConfig") or {}).get("AutoLockManagers")
@@ -203,8 +208,8 @@ def _with_advice(error: ApiError) -> SwarmError:
     return error
 
 
-def _show_join_command(client: Client, node_id: str, roles: Sequence[str]) -> str:
-    """Returns the address in it; empty if the node is no manager."""
+def show_join_command(client: Client, node_id: str, roles: Sequence[str]) -> str:
+    """Print how to join.  Returns the address in it; empty if the node is no manager."""
     tokens = client.get("/swarm")["JoinTokens"]  # refused outside of a swarm, in words
     node = client.get(path("nodes", node_id))
     address = (node.get("ManagerStatus") or {}).get("Addr")

@@ -1,0 +1,64 @@
+"""The parts of `swarmd restore --from`: the swarm's state from a repository, then its volumes."""
+
+import asyncio
+import time
+from pathlib import Path
+
+import click
+import msgspec
+
+from swarmd.cli.commands.swarm.manage import show_join_command
+from swarmd.cli.commands.volume_operations import restore_lost
+from swarmd.client.http import Client
+from swarmd.client.operations import OPERATIONS, chosen_backup
+from swarmd.errors import InvalidArgumentError
+from swarmd.linux.restic import Restic
+from swarmd.model.setting_types import LOCATION
+from swarmd.model.settings import BACKUP_TO
+from swarmd.volumes.repository import backups_among, read_credentials, state_repository
+from swarmd.volumes.status import shown_backup
+
+_POLL_S = 0.5
+
+
+def saved_state(location: str, secret_file: str, at: str) -> bytes:
+    """The swarm's state in a repository.  Raises SwarmError, or OSError."""
+    if not secret_file:
+        raise InvalidArgumentError(
+            "name the file with the repository's password: --secret-file FILE"
+        )
+    credentials = read_credentials(Path(secret_file).read_bytes(), secret_file)
+    repository, restic = state_repository(LOCATION.parse("--from", location), credentials), Restic()
+    listed = backups_among(asyncio.run(restic.snapshots(repository)), "")
+    backups = msgspec.to_builtins([shown_backup("", one) for one in listed])
+    found = chosen_backup(backups, at, f"a swarm at {location}")
+    return asyncio.run(restic.read(repository, found["ID"]))
+
+
+def point_to(client: Client, location: str) -> None:
+    """Make the restored swarm use the location that it came from, which may be a copy."""
+    swarm, location = client.get("/swarm"), LOCATION.parse("--from", location)
+    if swarm["Spec"]["Labels"].get(BACKUP_TO) != location:
+        spec = swarm["Spec"] | {"Labels": swarm["Spec"]["Labels"] | {BACKUP_TO: location}}
+        client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
+        click.echo(f"\nThe swarm keeps its backups at {location} from now on.")
+
+
+def bring_back_volumes(client: Client, nodes: int, at: str) -> None:
+    """Wait for so many nodes, and for the verdict on the former ones.  Then restore the lost slots."""
+    click.echo()
+    show_join_command(client, client.get("/info")["Swarm"]["NodeID"], ("worker",))
+    click.echo("If you stop here, go on later with: swarmd volume restore --lost\n")
+    told = ""
+    while waiting := _waiting(client, nodes):
+        if waiting != told:
+            click.echo(told := waiting)
+        time.sleep(_POLL_S)
+    restore_lost(client, at, dry_run=False, detach=False)
+
+
+def _waiting(client: Client, nodes: int) -> str:
+    if client.get(OPERATIONS)["Silent"]:
+        return "Waiting up to a minute for the former nodes: one that returns keeps its data."
+    ready = sum(node["Status"]["State"] == "ready" for node in client.list("/nodes"))
+    return f"Waiting for nodes to join: {ready} of {nodes} are ready." if ready < nodes else ""

@@ -1,0 +1,254 @@
+"""`swarmd volume move`, `backup`, `restore` and `cancel`, and `swarmd node drain`.
+
+The leader carries an operation out.  A command only queues it, and shows how far it is.
+"""
+
+import json
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Session, SeveralError, command, switch
+from swarmd.cli.format.progress import Line
+from swarmd.cli.format.tables import Json
+from swarmd.cli.wait import Display
+from swarmd.client.http import Client, filters, path
+from swarmd.client.operations import OPERATIONS, chosen_backup, followed, local_time
+from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.lib.printable import in_values, one_line
+
+AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00"), or with this id'
+_DRY_RUN = switch("--dry-run", text="Show what would happen, without doing it")
+#: The longest wait for a slot to run again.
+_START_S, _POLL_S = 300.0, 0.1
+
+
+def _queuing(function: Callable[..., Any]) -> Callable[..., Any]:
+    return _DRY_RUN(switch("-d", "--detach", text="Exit at once, and let it go on")(function))
+
+
+@command("move", "SLOT [NODE]", count=(1, 2))
+@_queuing
+def move(session: Session, args: list[str], /, **how: bool) -> None:
+    """Move a sticky slot, such as db.1, to another node with its volumes.
+
+    The volumes are copied while the task runs.  Then it stops, the changes are copied, and it starts
+    on NODE.  The old volumes stay.  Without NODE, the leader chooses one.
+    """
+    carry_out(
+        session.client, [{"Action": "move", "Slot": args[0], "Node": "".join(args[1:])}], **how
+    )
+
+
+@command("backup", "SERVICE|SLOT [SERVICE|SLOT...]", count=(1, None))
+@switch("--allow-empty", text="Save a volume even if it has become empty")
+@_queuing
+def backup(session: Session, args: list[str], /, *, allow_empty: bool, **how: bool) -> None:
+    """Back up the data of sticky slots now."""
+    homes = [one["Slot"] for one in session.client.get(OPERATIONS)["Homes"]]
+    slots = (sorted(one for one in homes if one.rpartition(".")[0] == arg) or [arg] for arg in args)
+    unique = dict.fromkeys(slot for some in slots for slot in some)
+    requests = [{"Action": "backup", "Slot": slot, "AllowEmpty": allow_empty} for slot in unique]
+    carry_out(session.client, requests, **how)
+
+
+@command("restore", "[SLOT]", count=(0, 1))
+@click.option("--at", default="", help=AT_HELP)
+@click.option("--node", default="", help="Restore it on this node, which becomes its home")
+@switch("--lost", text="Restore every slot whose home is down, each on another node")
+@switch("--trial", text="Only try the restore: the slot keeps running on its data")
+@_queuing
+def restore(session: Session, args: list[str], /, *, at: str, node: str, **how: bool) -> None:
+    """Restore a sticky slot from a backup; by default from the last one.
+
+    The backup is read into new volumes.  Then the task stops, and starts on those.  The data that it
+    had stays in volumes named NAME-before-TIME.
+    """
+    client, is_lost, is_trial = session.client, how.pop("lost"), how.pop("trial")
+    if is_lost == bool(args) or (is_lost and is_trial):
+        raise InvalidArgumentError("name one slot, such as db.1, or give --lost without --trial")
+    if is_lost:
+        restore_lost(client, at, node, **how)
+        return
+    backups = client.list("/swarmd/backups", {"of": args[0]})
+    if len(slots := sorted({one["Slot"] for one in backups})) > 1:
+        raise InvalidArgumentError(f"{args[0]} has backups of {', '.join(slots)}: name one of them")
+    request = _restoring(chosen_backup(backups, at, args[0]), node)
+    carry_out(client, [request | ({"Action": "trial"} if is_trial else {})], **how)
+
+
+def _restoring(found: Json, node: str) -> Json:
+    click.echo(
+        f"{found['Slot']}: the backup of {local_time(found['Time'])} ({found['ID'][:8]}, {found['Mode']})"
+    )
+    return {
+        "Action": "restore",
+        "Slot": found["Slot"],
+        "Backup": found["ID"],
+        "Mode": found["Mode"],
+        "Node": node,
+    }
+
+
+def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
+    """Restore each slot whose home is down.  One that cannot be restored keeps waiting for its home."""
+    homes = client.get(OPERATIONS)["Homes"]
+    requests, problems = [], []
+    for slot in sorted(one["Slot"] for one in homes if one["State"] == "down" and one["IsWanted"]):
+        try:
+            found = chosen_backup(client.list("/swarmd/backups", {"of": slot}), at, slot)
+            request = _restoring(found, node) | {"IfLost": True}
+            client.post(OPERATIONS, request, {"dry-run": "1"})
+        except SwarmError as error:
+            problems.append(f"{slot} keeps waiting for its node: {_words(error)}")
+        else:
+            requests.append(request)
+    if not (requests or problems):
+        click.echo("No slot waits for a node that is down.")
+    try:
+        carry_out(client, requests, **how)
+    except SwarmError as error:
+        problems.append(str(error))
+    if problems:
+        raise SeveralError(problems)
+
+
+@command("cancel", "SERVICE|SLOT", count=(1, 1))
+def cancel(session: Session, args: list[str]) -> None:
+    """End a move, backup or restore.  The slot goes on with the data that it had."""
+    listed = session.client.get(OPERATIONS)["Operations"]
+    own = (one for one in listed if args[0] in (one["Slot"], one["Slot"].rpartition(".")[0]))
+    if not (found := [one for one in own if one["Phase"] not in ("done", "failed")]):
+        raise PreconditionError(f"nothing works on the data of {args[0]}: see `swarmd volume ps`")
+    for one in found:
+        session.client.delete(f"{OPERATIONS}/{one['ID']}")
+        click.echo(one_line(f"Cancelled the {one['Title']}."))
+
+
+@command("drain", "NODE", count=(1, 1))
+@switch("--move-data", text="First move each sticky slot away, with its volumes")
+@_DRY_RUN
+def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) -> None:
+    """Move all tasks off a node, and give it no new ones.
+
+    With --move-data, the node is drained only after all its slots have moved.
+    """
+    client = session.client
+    node_id = client.get(path("nodes", args[0]))["ID"]
+    for warning in client.get("/swarmd/whatif", {"drain": node_id}).get("Warnings") or ():
+        click.echo(one_line(f"WARNING: {warning}"), err=True)
+    while slots := [
+        one["Slot"] for one in client.get(OPERATIONS)["Homes"] if one["NodeID"] == node_id
+    ]:
+        if not move_data:
+            waiting = one_line(", ".join(sorted(slots)))
+            click.echo(f"WARNING: {waiting} will wait for this node: add --move-data", err=True)
+            break
+        moves = [{"Action": "move", "Slot": slot} for slot in sorted(slots)]
+        if not carry_out(client, moves, dry_run=dry_run, detach=False):
+            return
+        if dry_run:
+            break
+    if not dry_run:
+        node = client.get(path("nodes", node_id))
+        version = {"version": str(node["Version"]["Index"])}
+        client.post(
+            path("nodes", node_id, "update"), node["Spec"] | {"Availability": "drain"}, version
+        )
+    click.echo(f"Node {args[0]} {'would be' if dry_run else 'is'} drained.")
+
+
+def carry_out(client: Client, requests: Sequence[Json], *, dry_run: bool, detach: bool) -> bool:
+    """Queue operations, all or none, and follow them.  False if the user stopped waiting.
+
+    Raises SwarmError if one is refused or fails.
+    """
+    plans = [_post(client, request, {"dry-run": "1"}) for request in requests]
+    for warning in (warning for plan in plans for warning in plan["Warnings"]):
+        click.echo(f"WARNING: {warning}", err=True)
+    if dry_run:
+        click.echo("".join(f"{_plan_text(plan['Operation'])}\n" for plan in plans), nl=False)
+        return True
+    begun = [
+        plan["Operation"] | _post(client, request, {})
+        for plan, request in zip(plans, requests, strict=True)
+    ]
+    try:
+        if not detach:
+            _follow(client, begun)
+            return True
+    except KeyboardInterrupt:
+        pass
+    click.echo("It goes on in the background: see `swarmd volume ps`, and `swarmd volume cancel`.")
+    return False
+
+
+def _post(client: Client, request: Json, query: dict[str, str]) -> Json:
+    found: Json = in_values(json.loads(client.call("POST", OPERATIONS, query, body=request).read()))
+    return found
+
+
+def _plan_text(one: Json) -> str:
+    where = f"from {one['Source']} to" if one["Source"] not in ("", one["Node"]) else "on"
+    volumes = f" ({', '.join(one['Volumes'])})" if one["Volumes"] else ""
+    if not one["Node"]:
+        return f"The {one['Title']} would be {one['Text']}."
+    task = "stop for a while" if one["StopsTask"] else "keep running"
+    return f"Would run the {one['Title']}{volumes} {where} {one['Node']}. Its task would {task}."
+
+
+def _follow(client: Client, begun: Sequence[Json]) -> None:
+    display = Display(is_quiet=False)
+
+    def show(operations: Sequence[Json]) -> None:
+        shown = (one for one in operations if one["Phase"] != "failed")
+        display.show([Line(one_line(one["Title"]), one_line(one["Text"])) for one in shown])
+
+    ended = [in_values(one) for one in followed(client, begun, show)]
+    problems = [f"the {one['Title']} {one['Text']}" for one in ended if one["Phase"] == "failed"]
+    for one in (one for one in ended if one["Phase"] == "done"):
+        problem = _start_problem(client, one["Slot"]) if one["StopsTask"] else ""
+        click.echo("\n".join(_outcome(one)))
+        problems += [problem] if problem else []
+    if problems:
+        raise SeveralError(problems)
+
+
+def _outcome(one: Json) -> Iterator[str]:
+    slot, node, volumes = one["Slot"], one["Node"], " ".join(one["Volumes"])
+    match one["Action"]:
+        case "move":
+            yield f"{slot} is on {node} now."
+            if volumes:
+                ended = f"label=com.docker.swarm.service.name={slot.rpartition('.')[0]}"
+                yield f"{one['Source']} keeps the old copy. To remove it, run there:"
+                yield f"    docker container prune -f --filter {ended} && docker volume rm {volumes}"
+        case "restore":
+            yield f"{slot} has the data of the backup now, on {node}."
+        case "backup":
+            yield f"Saved {slot} as {one['Backup']['ID'][:8]} ({one['Backup']['Mode']})."
+        case _:
+            yield f"The backup of {slot} can be restored."
+    if one["Kept"]:
+        yield f"The data that {node} had before is in volume {', '.join(one['Kept'])}."
+
+
+def _start_problem(client: Client, slot: str) -> str:
+    """Wait until the slot runs again; returns why it does not."""
+    service, _, number = slot.rpartition(".")
+    wanted = filters({"service": [service], "desired-state": ["running", "ready"]})
+    first, deadline = "", time.monotonic() + _START_S  # noqa: TID251 - a command has no Clock
+    while tasks := [one for one in client.list("/tasks", wanted) if str(one.get("Slot")) == number]:
+        first = first or tasks[0]["ID"]
+        if tasks[0]["Status"]["State"] == "running":
+            break
+        if tasks[0]["ID"] != first or time.monotonic() > deadline:  # noqa: TID251
+            return f"{slot} has not started: see `swarmd service explain {service}`"
+        time.sleep(_POLL_S)
+    return ""
+
+
+def _words(error: SwarmError) -> str:
+    return one_line(getattr(error, "message", str(error)))

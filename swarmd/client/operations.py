@@ -1,0 +1,96 @@
+"""Chooses a backup by its time, and follows operations on volumes to their ends."""
+
+import re
+import time
+from collections.abc import Callable, Iterator, Sequence
+from datetime import date, datetime, timedelta
+
+from swarmd.client.http import Client, Json
+from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
+from swarmd.lib.golang import moment_ns
+
+OPERATIONS = "/swarmd/operations"
+_POLL_S = 0.2
+_ENDED = ("done", "failed")
+_DAYS_AGO = {"today": 0, "yesterday": 1}
+#: A leader is elected, or the daemon restarts, within this many looks.
+_MOST_MISSES = 5
+
+
+def local_time(text: str) -> str:
+    """A time of the API in this host's zone: `2026-12-27 03:00:00`."""
+    return f"{datetime.fromisoformat(text).astimezone():%Y-%m-%d %H:%M:%S}"
+
+
+def chosen_backup(backups: Sequence[Json], at: str, what: str) -> Json:
+    """The backup with that id, or the last one up to that time.  Raises SwarmError.
+
+    `backups` are oldest first.  A day means its end.
+    """
+    if not backups:
+        raise NotFoundError("backup of", what, hint="check the name, and the swarm's --backup-to")
+    if not at:
+        return backups[-1]
+    if re.fullmatch("[0-9a-f]{8,64}", at):
+        if named := [one for one in backups if one["ID"].startswith(at)]:
+            return named[-1]
+        if not re.fullmatch("[0-9]{10}", at):  # a Unix time
+            raise NotFoundError("backup", at, hint=f"{what} has none with that id")
+    limit = _moment(at.strip().lower())
+    # Times are shown, and typed, in whole seconds.
+    earlier = [
+        one for one in backups if int(datetime.fromisoformat(one["Time"]).timestamp()) <= limit
+    ]
+    if not earlier:
+        oldest = local_time(backups[0]["Time"])
+        raise InvalidArgumentError(
+            f"the oldest backup of {what} is from {oldest}: name a later time"
+        )
+    return earlier[-1]
+
+
+def _moment(text: str) -> float:
+    now = time.time_ns()
+    try:
+        if text in _DAYS_AGO or re.fullmatch(r"\d{4}-\d\d-\d\d", text):
+            today = datetime.fromtimestamp(now / 1e9).astimezone().date()
+            day = (
+                today - timedelta(_DAYS_AGO[text])
+                if text in _DAYS_AGO
+                else date.fromisoformat(text)
+            )
+            return datetime.combine(day, datetime.max.time()).timestamp()
+        if days := re.fullmatch(r"(\d{1,5})d", text):
+            text = f"{24 * int(days[1])}h"
+        return moment_ns(text if text[-1:] in "smh" else text.upper(), now) / 1e9
+    except (ValueError, OverflowError):
+        raise InvalidArgumentError(
+            f"--at {text}: write a backup's id, yesterday, an age such as 6h or 3d, a date, or a "
+            "time such as '2026-12-24 18:00'"
+        ) from None
+
+
+def followed(
+    client: Client, begun: Sequence[Json], show: Callable[[Sequence[Json]], None]
+) -> Iterator[Json]:
+    """Yield each of these operations when it has ended.  `show` gets the open ones at each look."""
+    waiting, misses = {one["ID"]: one for one in begun}, 0
+    while waiting:
+        time.sleep(_POLL_S)
+        try:
+            listed = {one["ID"]: one for one in client.get(OPERATIONS)["Operations"]}
+        except SwarmError:
+            if (misses := misses + 1) > _MOST_MISSES:
+                raise
+            time.sleep(1)
+            continue
+        misses = 0
+        for run, last in list(waiting.items()):
+            lost = {
+                **last,
+                "Phase": "failed",
+                "Text": "a later one took its place: see `swarmd history`",
+            }
+            waiting[run] = listed.get(run, lost)
+        show(list(waiting.values()))
+        yield from (waiting.pop(run) for run in list(waiting) if waiting[run]["Phase"] in _ENDED)

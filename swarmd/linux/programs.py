@@ -1,0 +1,153 @@
+"""Runs a program that may take hours.  It ends when its caller is cancelled, or swarmd dies."""
+
+import asyncio
+import contextlib
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import IO
+
+import msgspec
+
+from swarmd.errors import ProgramError
+from swarmd.lib.printable import one_line
+
+#: restic removes its lock after an interrupt.
+_INTERRUPT_S = 5.0
+_POLL_S = 0.01
+_KEPT_LINES, _LINE_CHARS = 20, 500
+_READ_BYTES = 1 << 16
+#: Of swarmd's own variables, those that a program gets.
+_PASSED = re.compile(r"PATH|TMPDIR|SSL_CERT_(FILE|DIR)|(HTTPS?|NO)_PROXY|PYTHONPATH", re.IGNORECASE)
+
+
+class Ended(msgspec.Struct, frozen=True):
+    """How a program ended."""
+
+    status: int
+    #: the last lines of its standard error
+    errors: Sequence[str]
+
+
+def find(name: str) -> str:
+    """The program that was shipped beside swarmd, or else the host's.  Raises ProgramError."""
+    found = shutil.which(name, path=Path(sys.executable).parent) or shutil.which(name)
+    if found is None:
+        raise ProgramError(f"{name} is not installed on this host: install it, and try again")
+    return found
+
+
+@contextlib.contextmanager
+def in_memory(data: bytes) -> Iterator[IO[bytes]]:
+    """A file with this content that no disk holds."""
+    with os.fdopen(os.memfd_create("swarmd"), "w+b") as file:
+        file.write(data)
+        file.seek(0)
+        yield file
+
+
+async def run(
+    argv: Sequence[str],
+    *,
+    environment: Mapping[str, str] | None = None,
+    cwd: str = "/",
+    stdin: int = subprocess.DEVNULL,
+    stdout: int | Callable[[bytes], None] = subprocess.DEVNULL,
+    errors: deque[str] | None = None,
+) -> Ended:
+    """Run it to its end.  A function as `stdout` gets each line.  Raises ProgramError, OSError.
+
+    Its errors are also appended to `errors`, for a caller that stops waiting.
+    """
+    errors = error_lines() if errors is None else errors
+
+    def on_error(line: bytes) -> None:
+        if text := line.decode(errors="replace").strip():
+            errors.append(one_line(text[:_LINE_CHARS]))
+
+    passed = {name: value for name, value in os.environ.items() if _PASSED.fullmatch(name)}
+    # Not asyncio's: see `kernel._Command`.
+    process = subprocess.Popen(  # noqa: ASYNC220 - it returns at once
+        [find("setpriv"), "--pdeathsig=KILL", "--", find(argv[0]), *argv[1:]],
+        env={**passed, **(environment or {})},
+        cwd=cwd,
+        stdin=stdin,
+        stdout=subprocess.PIPE if callable(stdout) else stdout,
+        stderr=subprocess.PIPE,
+        start_new_session=True,
+    )
+    try:
+        _lose_protection(process.pid)
+        async with asyncio.TaskGroup() as group:
+            for pipe, take in ((process.stderr, on_error), (process.stdout, stdout)):
+                if pipe and callable(take):
+                    group.create_task(_read_lines(pipe, take))
+        await _exit_of(process)
+    finally:
+        await _end(process)
+    return Ended(process.returncode, errors)
+
+
+def error_lines() -> deque[str]:
+    """An empty `errors` for `run`."""
+    return deque(maxlen=_KEPT_LINES)
+
+
+def _lose_protection(pid: int) -> None:
+    """When memory runs out, the kernel spares swarmd.  It should not prefer this to a database."""
+    with contextlib.suppress(OSError):
+        Path(f"/proc/{pid}/oom_score_adj").write_text("500")
+
+
+async def _read_lines(pipe: IO[bytes], take: Callable[[bytes], None]) -> None:
+    rest = bytearray()
+    async for data in _chunks(pipe.fileno()):
+        *ends, start = data.split(b"\n")
+        for end in ends:
+            take(bytes(rest + end))
+            rest.clear()
+        rest += start
+    if rest:
+        take(bytes(rest))
+
+
+async def _chunks(descriptor: int) -> AsyncIterator[bytes]:
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    os.set_blocking(descriptor, False)
+    while True:
+        loop.add_reader(descriptor, readable.set)
+        try:
+            await readable.wait()
+        finally:
+            loop.remove_reader(descriptor)
+            readable.clear()
+        with contextlib.suppress(BlockingIOError):
+            if not (data := os.read(descriptor, _READ_BYTES)):
+                return
+            yield data
+
+
+async def _exit_of(process: "subprocess.Popen[bytes]") -> None:
+    while process.poll() is None:  # noqa: ASYNC110 - it has closed its output, or was signalled
+        await asyncio.sleep(_POLL_S)
+
+
+async def _end(process: "subprocess.Popen[bytes]") -> None:
+    """End it with its children, unless it has ended."""
+    try:
+        for number in (signal.SIGINT, signal.SIGKILL):
+            if process.poll() is None:
+                os.killpg(process.pid, number)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_INTERRUPT_S):
+                        await _exit_of(process)
+    finally:
+        process.kill()
+        for pipe in filter(None, (process.stdout, process.stderr)):
+            pipe.close()

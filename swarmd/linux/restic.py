@@ -1,0 +1,292 @@
+"""The Archive port: restic.
+
+A snapshot of volumes has the directories `NAME/_data`; any other has the one file `dump`.  A dump
+passes from the engine to restic through `swarmd pipe`, and never through the daemon.
+"""
+
+import asyncio
+import contextlib
+import os
+import re
+import subprocess
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from swarmd.errors import ProgramError
+from swarmd.lib.tasks import expire
+from swarmd.linux import programs
+from swarmd.linux.background import own_command
+from swarmd.ports import Seconds
+from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
+
+#: The first with these exit statuses.
+_OLDEST = (0, 17, 1)
+_INCOMPLETE, _MISSING, _LOCKED, _WRONG_PASSWORD = 3, 10, 11, 12
+#: restic itself tries an unreachable repository for a quarter of an hour.
+OPEN_S: Seconds = 30.0
+_LIST_S: Seconds = 120.0
+_DUMP = "dump"
+_ADVICE = {
+    _MISSING: "there is no repository at {}: check the location, and that it is mounted",
+    _LOCKED: "another restic has locked {}: try again later. A stale lock clears after 30 minutes",
+    _WRONG_PASSWORD: "the password does not open {}: use the one that it was created with",
+}
+
+
+class _Message(msgspec.Struct):
+    """A line of restic's JSON; each command has some of the fields."""
+
+    bytes_done: int = 0
+    bytes_restored: int = 0
+    snapshot_id: str = ""
+    total_bytes_processed: int = 0
+    backup_start: datetime | None = None
+    message: str = ""
+    error: "_Message | None" = None
+
+
+class _Listed(msgspec.Struct):
+    id: str
+    time: datetime
+    hostname: str = ""
+    tags: tuple[str, ...] = ()
+    summary: _Message | None = None
+
+
+class Restic:
+    """See `ports.volumes.Archive`.  `engine` is the path of the engine's socket."""
+
+    def __init__(self, *, cache_dir: str = "", engine: str = "") -> None:
+        self._cache = (
+            ("--cache-dir", cache_dir, "--cleanup-cache") if cache_dir else ("--no-cache",)
+        )
+        self._engine = engine
+        self._is_recent = False
+
+    async def open(self, repository: Repository, *, creates: bool) -> None:
+        """See `Archive`."""
+        ended = await self._quick(repository, OPEN_S, "cat", "config")
+        if ended.status == _MISSING and creates:
+            ended = await self._quick(repository, OPEN_S, "init")
+        elif ended.status == _LOCKED:
+            await self._quick(repository, OPEN_S, "unlock")
+            ended = await self._quick(repository, OPEN_S, "cat", "config")
+        _check(repository, ended)
+
+    async def snapshots(self, repository: Repository) -> Sequence[Snapshot]:
+        """See `Archive`."""
+        lines: list[bytes] = []
+        words = ("snapshots", "--json", "--no-lock")
+        ended = await self._quick(repository, _LIST_S, *words, stdout=lines.append)
+        if ended.status == _MISSING:
+            return []
+        _check(repository, ended)
+        try:
+            listed = msgspec.json.decode(b"".join(lines), type=list[_Listed])
+        except msgspec.DecodeError as error:
+            raise ProgramError(f"restic's list of snapshots cannot be read: {error}") from error
+        return sorted(map(_snapshot, listed), key=lambda one: one.at)
+
+    async def save(
+        self,
+        repository: Repository,
+        content: Content,
+        progress: Progress,
+        *,
+        host: str,
+        tags: Sequence[str],
+    ) -> Snapshot:
+        """See `Archive`."""
+        summary = _Message()
+
+        def on_line(line: bytes) -> None:
+            nonlocal summary
+            said = _message(line)
+            summary = said if said.snapshot_id else summary
+            progress(said.bytes_done or said.total_bytes_processed)
+
+        words = ["backup", "--json", f"--host={host}", "--group-by=host"]
+        words += (f"--tag={tag}" for tag in tags)
+        cwd, named = "/", f"--stdin-filename={_DUMP}"
+        if isinstance(content, tuple):
+            cwd = str(Path(content[0]).parents[1])
+            words += ["--", *(str(Path(path).relative_to(cwd)) for path in content)]
+        elif isinstance(content, Command):
+            words += ["--stdin-from-command", named, "--", *self._pipe(content)]
+        else:
+            words += ["--stdin", named]
+        # Not a pipe: if swarmd died, restic would take the part that it has for the whole.
+        with programs.in_memory(content if isinstance(content, bytes) else b"") as file:
+            ended = await self._run(
+                repository, *words, cwd=cwd, stdin=file.fileno(), stdout=on_line
+            )
+        if ended.status == _INCOMPLETE and summary.snapshot_id:
+            await self._run(repository, "forget", summary.snapshot_id)
+        _check(repository, ended)
+        return Snapshot(
+            id=summary.snapshot_id,
+            at=_nanoseconds(summary.backup_start),
+            host=host,
+            tags=tuple(tags),
+            size_bytes=summary.total_bytes_processed,
+        )
+
+    async def restore(
+        self, repository: Repository, snapshot_id: str, volume: str, path: str, progress: Progress
+    ) -> None:
+        """See `Archive`.  restic makes the directory anew, so that it gets its owner and mode."""
+        target = Path(path)
+        await asyncio.to_thread(target.rmdir)
+        words = ("restore", "--json", "--no-lock", "--sparse", "--verify")
+        where = (
+            f"--target={target.parent}",
+            f"--include=/{target.name}",
+            f"{snapshot_id}:/{volume}",
+        )
+        ended = await self._run(
+            repository, *words, *where, stdout=lambda line: progress(_message(line).bytes_restored)
+        )
+        if ended.status and any(f"{volume}: not found" in line for line in ended.errors):
+            raise ProgramError(f"the backup has no volume {volume}: choose another one with --at")
+        _check(repository, ended)
+
+    async def load(self, repository: Repository, snapshot_id: str, into: Command | None) -> None:
+        """See `Archive`."""
+        if into is None:
+            await self._dump(repository, snapshot_id, subprocess.DEVNULL)
+            return
+        loaded: list[programs.Ended] = []
+
+        async def feed(descriptor: int) -> None:
+            with os.fdopen(descriptor, "rb"):
+                loaded.append(await programs.run(self._pipe(into, "--input"), stdin=descriptor))
+
+        reading, writing = os.pipe()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(feed(reading))
+            with os.fdopen(writing, "wb"):
+                words = ("dump", "--no-lock", snapshot_id, f"/{_DUMP}")
+                dumped = await self._run(repository, *words, stdout=writing)
+        if dumped.status > 0:  # not the signal that it gets if the command ends early
+            _check(repository, dumped)
+        if loaded[0].status or dumped.status:
+            raise ProgramError(" ".join(loaded[0].errors) or "the command did not read the dump")
+
+    async def read(self, repository: Repository, snapshot_id: str) -> bytes:
+        """See `Archive`."""
+        with programs.in_memory(b"") as file:
+            await self._dump(repository, snapshot_id, file.fileno())
+            file.seek(0)
+            return file.read()
+
+    async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:
+        """See `Archive`."""
+        _check(repository, await self._quick(repository, OPEN_S, "unlock"))
+        words = ("forget", "--prune", f"--host={host}", "--group-by=host", "--keep-within=1d")
+        counts = (f"--keep-{period}={count}" for period, count in keep.items())
+        _check(repository, await self._run(repository, *words, *counts))
+
+    async def _dump(self, repository: Repository, snapshot_id: str, stdout: int) -> None:
+        words = ("dump", "--no-lock", snapshot_id, f"/{_DUMP}")
+        _check(repository, await self._run(repository, *words, stdout=stdout))
+
+    def _pipe(self, command: Command, *flags: str) -> tuple[str, ...]:
+        return own_command("pipe", *flags, self._engine, command.container_id, *command.argv)
+
+    async def _quick(
+        self, repository: Repository, limit_s: Seconds, *words: str, **more: Any
+    ) -> programs.Ended:
+        """Run a command that needs few requests.  The first error of the storage ends it."""
+        errors = programs.error_lines()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(limit_s) as deadline, asyncio.TaskGroup() as group:
+                watching = group.create_task(_give_up(errors, deadline))
+                ended = await self._tried(repository, words, errors=errors, **more)
+                watching.cancel()
+            return ended
+        cause = re.sub(r".* retrying after [^ ]+ ", "", errors[-1]) if errors else "no answer"
+        raise ProgramError(
+            f"{repository.location} cannot be reached ({cause}): check the location, the network "
+            "and the credentials"
+        )
+
+    async def _tried(
+        self, repository: Repository, words: Sequence[str], **more: Any
+    ) -> programs.Ended:
+        try:
+            return await self._run(repository, *words, **more)
+        except (ProgramError, OSError) as error:
+            return programs.Ended(1, [str(error)])
+
+    async def _run(
+        self,
+        repository: Repository,
+        *words: str,
+        stdout: int | Callable[[bytes], None] = subprocess.DEVNULL,
+        **more: Any,
+    ) -> programs.Ended:
+        await self._check_version()
+        landmark = Path(repository.landmark or "/")
+        if not await asyncio.to_thread(landmark.exists):
+            raise ProgramError(
+                f"this host does not have the swarm's backups in {landmark.parents[1]}: mount the "
+                "same directory there on all nodes"
+            )
+        environment = {
+            **repository.environment,
+            "RESTIC_REPOSITORY": repository.location,
+            "RESTIC_PROGRESS_FPS": "1",
+        }
+        argv = ("restic", *self._cache, "--option=sftp.args=-oBatchMode=yes", *words)
+        return await programs.run(argv, environment=environment, stdout=stdout, **more)
+
+    async def _check_version(self) -> None:
+        if self._is_recent:
+            return
+        lines: list[bytes] = []
+        await programs.run(("restic", "version"), stdout=lines.append)
+        found = re.match(rb"restic (\d+)\.(\d+)\.(\d+)", b"".join(lines))
+        self._is_recent = bool(found and tuple(map(int, found.groups())) >= _OLDEST)
+        if not self._is_recent:
+            oldest = ".".join(map(str, _OLDEST))
+            raise ProgramError(f"{programs.find('restic')} is too old: install {oldest} or later")
+
+
+async def _give_up(errors: deque[str], deadline: asyncio.Timeout) -> None:
+    """End the wait once restic has tried the storage twice in vain."""
+    while sum("retrying after" in line for line in errors) < 2:  # noqa: ASYNC110 - nothing announces it
+        await asyncio.sleep(0.1)
+    expire(deadline)
+
+
+def _check(repository: Repository, ended: programs.Ended) -> None:
+    if ended.status in _ADVICE:
+        raise ProgramError(_ADVICE[ended.status].format(repository.location))
+    if ended.status:
+        said = (_message(line.encode()) for line in ended.errors)
+        lines = [(one.error or one).message for one in said]
+        # What `swarmd pipe` says has the cause.
+        own = [line.partition(": ")[2] for line in lines if line.startswith("subprocess ")]
+        raise ProgramError(" ".join(own or lines[-3:]) or f"restic ended with {ended.status}")
+
+
+def _message(line: bytes) -> _Message:
+    try:
+        return msgspec.json.decode(line, type=_Message)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return _Message(message=line.decode(errors="replace"))
+
+
+def _snapshot(one: _Listed) -> Snapshot:
+    size = one.summary.total_bytes_processed if one.summary else 0
+    at = _nanoseconds(one.time)
+    return Snapshot(id=one.id, at=at, host=one.hostname, tags=one.tags, size_bytes=size)
+
+
+def _nanoseconds(moment: datetime | None) -> int:
+    return round(moment.timestamp() * 1e6) * 1000 if moment else 0

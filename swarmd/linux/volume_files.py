@@ -1,0 +1,180 @@
+"""The VolumeFiles port: rsync over a connection between nodes, and renames of directories.
+
+The sender is rsync's daemon for one connection.  Its one module is read-only and in a chroot, so the
+receiver's arguments cannot lead to other files.
+"""
+
+import asyncio
+import contextlib
+import os
+import socket
+import tempfile
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+
+from swarmd.errors import ProgramError
+from swarmd.linux import programs
+from swarmd.ports import Connection, Timestamp
+from swarmd.ports.volumes import Progress
+
+_CONFIG = b"""
+log file = /dev/null
+reverse lookup = no
+[volume]
+path = %VOLUME%
+use chroot = yes
+read only = yes
+uid = 0
+gid = 0
+numeric ids = yes
+munge symlinks = no
+"""
+#: A window of -1 compares nanoseconds: a database changes a file within a second, at the same size.
+OPTIONS = (
+    *("--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--numeric-ids"),
+    *("--delete", "--modify-window=-1", "--timeout=600"),
+)
+#: rsync reaches its peer only through a program.  So the socket becomes descriptor 3, for two `cat`.
+_ON_THREE = ("sh", "-c", 'exec "$@" 3<&0 </dev/null', "sh")
+_RELAY = "exec 4<&0 2>/dev/null; cat <&4 >&3 & cat <&3; kill $!"
+#: Files vanished or shrank while rsync read them.
+_CHANGED_MEANWHILE = (23, 24)
+#: Some file systems round the times of files.
+_ROUNDING_S = 3
+_CHUNK_BYTES = 1 << 20
+
+
+class HostVolumeFiles:
+    """See `ports.volumes.VolumeFiles`."""
+
+    def check_programs(self) -> None:
+        """See `VolumeFiles`."""
+        programs.find("rsync")
+
+    async def has_files(self, path: str) -> bool | None:
+        """See `VolumeFiles`."""
+        return await asyncio.to_thread(_has_files, Path(path))
+
+    async def size(self, path: str) -> int:
+        """See `VolumeFiles`.  `du` prints the sum even if files vanish meanwhile."""
+        lines: list[bytes] = []
+        argv = ("du", "--summarize", "--block-size=1")
+        ended = await programs.run(argv, cwd=path, stdout=lines.append)
+        if not lines:
+            raise _failure("du", ended)
+        return int(lines[0].split()[0])
+
+    async def sync(self, path: str) -> None:
+        """See `VolumeFiles`."""
+        await _run(path, "sync", "--file-system", ".")
+
+    async def send(self, path: str, connection: Connection) -> None:
+        """See `VolumeFiles`."""
+        # rsync opens no file that is only in memory.  A variable keeps the path out of its syntax.
+        with tempfile.NamedTemporaryFile(prefix="swarmd-rsyncd-", buffering=0) as config:
+            config.write(_CONFIG)
+            argv, volume = ("rsync", "--daemon", f"--config={config.name}"), {"VOLUME": path}
+            await _connected(
+                connection, lambda end: programs.run(argv, environment=volume, stdin=end)
+            )
+
+    async def receive(
+        self, path: str, connection: Connection, progress: Progress, *, live_since: Timestamp | None
+    ) -> None:
+        """See `VolumeFiles`."""
+        argv = (*_ON_THREE, programs.find("rsync"), *OPTIONS, "rsync://source/volume/", "./")
+        relay = {"RSYNC_CONNECT_PROG": _RELAY}
+        ended = await _connected(
+            connection,
+            lambda end: programs.run(argv, environment=relay, cwd=path, stdin=end),
+            progress,
+        )
+        if ended.status and (live_since is None or ended.status not in _CHANGED_MEANWHILE):
+            raise _failure("rsync", ended)
+        if live_since is not None:
+            # Writes to a mapped file change its time only once.  A wrong time makes rsync compare it.
+            newer = ("-type", "f", "-newermt", f"@{live_since // 10**9 - _ROUNDING_S}")
+            await _run(path, "find", ".", *newer, "-exec", "touch", "--date=@1", "{}", "+")
+        await self.sync(path)
+
+    async def rename(self, renames: Sequence[tuple[str, str]]) -> None:
+        """See `VolumeFiles`."""
+        await asyncio.to_thread(_rename, [(Path(old), Path(new)) for old, new in renames])
+
+
+async def _connected(
+    connection: Connection,
+    run: Callable[[int], Awaitable[programs.Ended]],
+    progress: Progress = lambda _: None,
+) -> programs.Ended:
+    """Run a program on a socket that leads to the peer.  A lost connection is the end of its input."""
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        ours.setblocking(False)
+        for end in (ours, theirs):
+            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _CHUNK_BYTES)
+        async with asyncio.TaskGroup() as group:
+            sending = group.create_task(_to_peer(ours, connection))
+            receiving = group.create_task(_from_peer(connection, ours, progress))
+            try:
+                ended = await run(theirs.fileno())
+            except (ProgramError, OSError) as error:
+                ended = programs.Ended(1, [str(error)])
+            with contextlib.suppress(OSError):
+                theirs.shutdown(socket.SHUT_RDWR)
+            await sending
+            receiving.cancel()
+    return ended
+
+
+async def _to_peer(end: socket.socket, connection: Connection) -> None:
+    with contextlib.suppress(ConnectionError):
+        while data := await asyncio.get_running_loop().sock_recv(end, _CHUNK_BYTES):
+            connection.send(data)
+            await connection.drain()
+            await asyncio.sleep(0)  # neither call waits while both ends keep up
+    connection.close()
+    end.shutdown(socket.SHUT_RD)
+
+
+async def _from_peer(connection: Connection, end: socket.socket, progress: Progress) -> None:
+    done = 0
+    with contextlib.suppress(ConnectionError):
+        while True:
+            frame = await connection.receive()
+            await asyncio.get_running_loop().sock_sendall(end, frame)
+            progress(done := done + len(frame))
+    end.shutdown(socket.SHUT_RDWR)
+
+
+async def _run(path: str, *argv: str) -> None:
+    if (ended := await programs.run(argv, cwd=path)).status:
+        raise _failure(argv[0], ended)
+
+
+def _failure(name: str, ended: programs.Ended) -> ProgramError:
+    """The first line has the cause; rsync's later ones are its consequences."""
+    return ProgramError(f"{name} failed: {next(iter(ended.errors), f'status {ended.status}')}")
+
+
+def _has_files(path: Path) -> bool | None:
+    if path.is_symlink() or not path.is_dir():
+        return None
+    with os.scandir(path) as entries:
+        return any(entries)
+
+
+def _rename(renames: Sequence[tuple[Path, Path]]) -> None:
+    with contextlib.ExitStack() as undo:
+        for old, new in renames:
+            if new.is_dir():
+                undo.callback(new.mkdir, exist_ok=True)
+            old.rename(new)
+            undo.callback(new.rename, old)
+        for folder in {path.parent for pair in renames for path in pair}:
+            descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+            try:
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
+        undo.pop_all()

@@ -1,0 +1,183 @@
+"""Operations on the data of a sticky slot: moves, backups and restores.
+
+The leader takes an operation through its phases, and one node does the work of each.  The store
+keeps the latest operation of each kind for each slot.
+"""
+
+from enum import StrEnum
+
+from swarmd.model.base import NO_LABELS, Labels, Record
+from swarmd.model.ids import NO_NODE, NodeID
+from swarmd.ports import Timestamp
+
+#: On a volume that an operation fills, and on its scratch service.  The value is its `run`.
+OPERATION_LABEL = "swarmd.operation"
+#: What the swarm's own state is called where a slot has its name.
+STATE = "the swarm's state"
+
+
+class Action(StrEnum):
+    """What an operation does."""
+
+    RESTORE = "restore"
+    MOVE = "move"
+    BACKUP = "backup"
+    #: a restore whose result is thrown away
+    TRIAL = "trial"
+    PRUNE = "prune"
+
+
+class Phase(StrEnum):
+    """How far an operation is."""
+
+    QUEUED = "queued"
+    #: the node works while the slot runs
+    ONLINE = "online"
+    #: a scratch service runs on the new volumes, and the node feeds it a dump
+    LOADING = "loading"
+    #: the scratch service stops
+    UNLOADING = "unloading"
+    STOPPING = "stopping"
+    #: the node works while the slot is stopped
+    OFFLINE = "offline"
+    #: the node gives the new volumes their names
+    SWITCHING = "switching"
+    DONE = "done"
+    FAILED = "failed"
+
+
+_HOLDING = (Phase.STOPPING, Phase.OFFLINE, Phase.SWITCHING)
+_OF_NODE = (Phase.ONLINE, Phase.LOADING, Phase.OFFLINE, Phase.SWITCHING)
+
+
+class Mode(StrEnum):
+    """What a backup holds."""
+
+    #: the output of a command in the task
+    DUMP = "dump"
+    #: the volumes, while no task runs
+    STOPPED = "stopped"
+    #: the volumes, while the task may write to them
+    LIVE = "live"
+
+
+class SlotVolume(Record, frozen=True, kw_only=True):
+    """A local volume of a slot, with its templates expanded."""
+
+    name: str
+    labels: Labels = NO_LABELS
+
+
+class Backup(Record, frozen=True, kw_only=True):
+    """One snapshot in a repository."""
+
+    #: restic's
+    id: str
+    mode: Mode
+    slot: int = 0
+    at: Timestamp = 0
+    size_bytes: int = 0
+    #: the volumes that had files
+    filled: tuple[str, ...] = ()
+
+
+class Operation(Record, frozen=True, kw_only=True):
+    """One operation; from `features.OPERATIONS_LEVEL` on."""
+
+    action: Action
+    #: its name, like a home's: the data outlives the service.  Empty for the swarm's own state
+    service: str
+    slot: int
+    #: tells it from earlier operations with the same `id`
+    run: str
+    phase: Phase = Phase.QUEUED
+    #: the phases that follow
+    ahead: tuple[Phase, ...] = ()
+    queued_at: Timestamp
+    #: when `phase` began
+    since: Timestamp
+    #: a client asked for it, not a schedule
+    is_requested: bool = False
+    #: the slot's home when it began
+    source: NodeID = NO_NODE
+    #: does the work, and is the home afterwards; the leader chooses one if it is empty
+    node_id: NodeID = NO_NODE
+    volumes: tuple[SlotVolume, ...] = ()
+    #: of a backup
+    mode: Mode | None = None
+    #: what is restored; for a backup, the slot's last good one
+    backup: Backup | None = None
+    #: a backup: volumes that had files may be empty
+    allows_empty: bool = False
+    #: a restore: it is given up if the home returns
+    is_for_lost_home: bool = False
+    #: in which a dump is made or loaded
+    container_id: str = ""
+    #: the node has done its work of this phase
+    is_reported: bool = False
+    #: it has stopped the slot
+    has_stopped: bool = False
+    done_bytes: int = 0
+    total_bytes: int = 0
+    #: why it waits, or why it failed
+    problem: str = ""
+    #: the volumes that have the data from before the switch
+    kept: tuple[str, ...] = ()
+    #: a backup: when the first was queued since the last good one; 0 if this one is good
+    owed_since: Timestamp = 0
+
+    @property
+    def id(self) -> str:
+        """Its key in the store."""
+        return operation_id(self.service, self.slot, self.action)
+
+    @property
+    def subject(self) -> str:
+        """`db.1`."""
+        return f"{self.service}.{self.slot}" if self.service else STATE
+
+    @property
+    def title(self) -> str:
+        """`trial restore of db.1`."""
+        what = "trial restore" if self.action is Action.TRIAL else self.action
+        return f"{what} of {self.subject}"
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether it is done or has failed."""
+        return self.phase in (Phase.DONE, Phase.FAILED)
+
+    @property
+    def is_under_way(self) -> bool:
+        """Whether it has begun and not ended."""
+        return not self.has_ended and self.phase is not Phase.QUEUED
+
+    @property
+    def holds_slot(self) -> bool:
+        """Whether no task of the slot may start."""
+        return self.phase in _HOLDING
+
+    @property
+    def awaits_node(self) -> bool:
+        """Whether its node has work to do now."""
+        has_task = self.phase is not Phase.LOADING or bool(self.container_id)
+        return self.phase in _OF_NODE and has_task and not self.is_reported
+
+    @property
+    def must_finish(self) -> bool:
+        """Whether some of the home's volumes may be switched already, so that there is no way back."""
+        return self.phase is Phase.SWITCHING and self.source == self.node_id
+
+    @property
+    def scratch_name(self) -> str:
+        """Of the service that loads a dump."""
+        return f"{self.service[:40]}-restore-{self.run[-8:]}"
+
+    def incoming(self, volume: str) -> str:
+        """The name of the volume that is filled to take the place of `volume`."""
+        return f"{volume}-incoming-{self.run[-8:]}"
+
+
+def operation_id(service: str, slot: int, action: Action) -> str:
+    """`db.1/backup`."""
+    return f"{service}.{slot}/{action}"

@@ -1,0 +1,133 @@
+"""The files of local volumes, and the repositories that hold their backups.
+
+A `path` is a volume's mountpoint.  Every method raises ProgramError, with what to do about it, or
+OSError.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Protocol, TypeAlias
+
+import msgspec
+
+from swarmd.ports.clock import Timestamp
+from swarmd.ports.network import Connection
+
+#: Called with the bytes that are done so far.
+Progress: TypeAlias = Callable[[int], None]
+
+
+class VolumeFiles(Protocol):
+    """The directories of this host's local volumes."""
+
+    def check_programs(self) -> None:
+        """Raise unless this host has the programs that a copy needs."""
+        ...
+
+    async def has_files(self, path: str) -> bool | None:
+        """None if the directory is missing."""
+        ...
+
+    async def size(self, path: str) -> int:
+        """The bytes that it takes on the disk."""
+        ...
+
+    async def sync(self, path: str) -> None:
+        """Write it to the disk.  Any later change of a file then changes the file's time."""
+        ...
+
+    async def send(self, path: str, connection: Connection) -> None:
+        """Let the peer `receive` it.  The peer can read nothing else, and write nothing."""
+        ...
+
+    async def receive(
+        self, path: str, connection: Connection, progress: Progress, *, live_since: Timestamp | None
+    ) -> None:
+        """Make it a durable copy of what the peer sends.
+
+        `live_since` is the sender's time of its `sync`, if its files may change meanwhile.  The next
+        call compares the content of the files that changed since.
+        """
+        ...
+
+    async def rename(self, renames: Sequence[tuple[str, str]]) -> None:
+        """Rename directories, in order, durably, and all or none.  A target is empty or missing."""
+        ...
+
+
+class Repository(msgspec.Struct, frozen=True, kw_only=True):
+    """One of restic's repositories."""
+
+    location: str
+    #: the password, and the credentials of the storage
+    environment: Mapping[str, str]
+    #: of one in a directory: a file that only the right directory has
+    landmark: str = ""
+
+    def __repr__(self) -> str:
+        return f"Repository({self.location})"
+
+
+class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
+    """What restic says of a snapshot."""
+
+    id: str
+    at: Timestamp
+    host: str
+    tags: tuple[str, ...] = ()
+    size_bytes: int = 0
+
+
+class Command(msgspec.Struct, frozen=True, kw_only=True):
+    """A program to run in a container of the local engine."""
+
+    container_id: str
+    argv: tuple[str, ...]
+
+
+#: What is saved: volumes of one engine by their paths, a command's output, or these bytes.
+Content: TypeAlias = tuple[str, ...] | Command | bytes
+
+
+class Archive(Protocol):
+    """Makes backups, and reads them."""
+
+    async def open(self, repository: Repository, *, creates: bool) -> None:
+        """Verify that it can be written to.  Removes stale locks."""
+        ...
+
+    async def snapshots(self, repository: Repository) -> Sequence[Snapshot]:
+        """Oldest first; none if the repository does not exist."""
+        ...
+
+    async def save(
+        self,
+        repository: Repository,
+        content: Content,
+        progress: Progress,
+        *,
+        host: str,
+        tags: Sequence[str],
+    ) -> Snapshot:
+        """Leaves no snapshot unless it is complete.  A command that fails or prints nothing is not."""
+        ...
+
+    async def restore(
+        self, repository: Repository, snapshot_id: str, volume: str, path: str, progress: Progress
+    ) -> None:
+        """Fill an empty volume with what the snapshot has of `volume`, and verify it."""
+        ...
+
+    async def load(self, repository: Repository, snapshot_id: str, into: Command | None) -> None:
+        """Feed a saved output to a command; without one, only verify that it can be read."""
+        ...
+
+    async def read(self, repository: Repository, snapshot_id: str) -> bytes:
+        """Saved bytes."""
+        ...
+
+    async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:
+        """Delete the host's snapshots, except those of its last day and those that `keep` counts.
+
+        Its keys are last, hourly, daily, weekly, monthly and yearly.
+        """
+        ...

@@ -1,0 +1,58 @@
+"""A manager creates the swarm's repository, and lists the backups in it."""
+
+import asyncio
+
+from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
+from swarmd.model.names import dns_name_problem
+from swarmd.model.operation import Backup
+from swarmd.model.setting_types import LOCATION
+from swarmd.model.settings import BACKUP_TO
+from swarmd.ports.bundle import Ports
+from swarmd.store.view import View
+from swarmd.volumes.repository import (
+    backups_among,
+    credentials_in,
+    repository_of,
+    state_repository,
+)
+from swarmd.volumes.slots import find_slot, split_slot
+
+
+class Catalog:
+    """Every method raises SwarmError."""
+
+    def __init__(self, ports: Ports) -> None:
+        self._archive, self._crypto = ports.archive, ports.crypto
+        #: Each restic takes about 100 MiB to check a password.
+        self._running = asyncio.Semaphore(2)
+
+    async def create(self, view: View, location: str, secret: str) -> None:
+        """Create the repository of the swarm's state, or verify the password of the one there."""
+        credentials = credentials_in(view, self._crypto, secret)
+        repository = state_repository(LOCATION.parse(BACKUP_TO, location), credentials)
+        async with self._running:
+            await self._archive.open(repository, creates=True)
+
+    async def backups(self, view: View, reference: str) -> tuple[str, list[Backup]]:
+        """The service that a reference means, and the backups of it or its slot, oldest first.
+
+        The service may be gone.  An empty reference means the swarm's state.
+        """
+        service, slot = split_slot(reference)
+        if known := view.service_named(service):
+            service = known.name
+        elif reference:
+            service, slot = _by_volume(view, reference) or (service, slot)
+        if service and (problem := dns_name_problem(service)):
+            raise InvalidArgumentError(f"{reference} is no service or slot: {problem}")
+        async with self._running:
+            snapshots = await self._archive.snapshots(repository_of(view, self._crypto, service))
+        return service, [one for one in backups_among(snapshots, service) if slot in (0, one.slot)]
+
+
+def _by_volume(view: View, reference: str) -> tuple[str, int] | None:
+    try:
+        service, slot = find_slot(view, reference)
+    except (NotFoundError, PreconditionError):
+        return None
+    return service.name, slot

@@ -1,0 +1,133 @@
+"""This node's volumes in an operation: checks them, makes new ones, and switches to those.
+
+The engine cannot rename a volume.  So a switch renames the directories below the volumes' names.
+"""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+
+from swarmd.errors import PreconditionError
+from swarmd.lib.golang import size_text
+from swarmd.model.operation import OPERATION_LABEL, Operation
+from swarmd.model.spec import SECOND
+from swarmd.ports import Volume
+from swarmd.ports.bundle import Ports
+
+#: What stays free on the disk for the node's other work.
+_SPARE_BYTES = 256 << 20
+
+
+class LocalVolumes:
+    """Every method raises SwarmError or OSError."""
+
+    def __init__(self, ports: Ports) -> None:
+        self._engine, self._files, self._meters = ports.engine, ports.volume_files, ports.meters
+
+    async def _listed(self) -> Mapping[str, Volume]:
+        return {one.name: one for one in await self._engine.list_volumes()}
+
+    async def own(self, operation: Operation, *, may_run: str | None) -> list[Volume]:
+        """The slot's volumes.  Only containers whose names begin with `may_run` may run with them."""
+        listed, found = await self._listed(), []
+        for name in (one.name for one in operation.volumes):
+            volume = listed.get(name)
+            if volume is not None:
+                _check(volume, may_run)
+            if volume is None or await self._files.has_files(volume.path) is None:
+                raise PreconditionError(f"volume {name} is missing: restore it from a backup")
+            found.append(volume)
+        return found
+
+    async def size(self, operation: Operation) -> int:
+        """The bytes that those of the slot's volumes take which are here."""
+        listed = await self._listed()
+        paths = [listed[one.name].path for one in operation.volumes if one.name in listed]
+        return sum([await self._files.size(p) for p in paths if await self._files.has_files(p)])
+
+    async def prepare(
+        self, operation: Operation, size_bytes: int, *, may_run: str | None
+    ) -> list[str]:
+        """Make an empty volume for each of the slot's, if there is room.  Returns their paths.
+
+        What an interrupted attempt has left may not have reached the disk whole, so it is removed.
+        """
+        listed, paths = await self._listed(), []
+        for one in operation.volumes:
+            if one.name in listed:
+                _check(listed[one.name], may_run)
+            name = operation.incoming(one.name)
+            await self._engine.remove_volume(name)
+            made = await self._engine.create_volume(name, {OPERATION_LABEL: operation.run})
+            if await self._files.has_files(made.path) is None:
+                raise PreconditionError(
+                    f"swarmd does not see {made.path}: run it on the engine's host, outside any container"
+                )
+            paths.append(made.path)
+        if paths:
+            space = await self._meters.disk(paths[0])
+            free, needed = space.total_bytes - space.used_bytes, size_bytes + _SPARE_BYTES
+            if free < needed:
+                raise PreconditionError(
+                    f"the data needs {size_text(needed)} of the engine's disk, and "
+                    f"{size_text(free)} are free: make room. `swarmd volume ls --orphans` may help"
+                )
+        return paths
+
+    async def incoming(self, operation: Operation) -> list[Volume]:
+        """The volumes that `prepare` has made."""
+        listed = await self._listed()
+        names = [operation.incoming(one.name) for one in operation.volumes]
+        for name in names:
+            if name not in listed or listed[name].labels.get(OPERATION_LABEL) != operation.run:
+                raise PreconditionError(f"somebody removed volume {name}: try again")
+            _check(listed[name], None)
+        return [listed[name] for name in names]
+
+    async def switch(self, operation: Operation) -> tuple[str, ...]:
+        """Give the slot's volumes the new data.  Returns the volumes that now have the old data.
+
+        It may be repeated after a crash: a new volume without its directory is switched already.
+        """
+        incoming, listed = await self.incoming(operation), await self._listed()
+        stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(operation.queued_at // SECOND))
+        renames: list[tuple[str, str]] = []
+        kept = []
+        for one, new in zip(operation.volumes, incoming, strict=True):
+            before = f"{one.name}-before-{stamp}"
+            if await self._files.has_files(new.path) is not None:
+                live = listed.get(one.name) or await self._engine.create_volume(
+                    one.name, one.labels
+                )
+                _check(live, None)
+                if await self._files.has_files(live.path):
+                    keeper = listed.get(before) or await self._engine.create_volume(before, {})
+                    renames.append((live.path, keeper.path))
+                    kept.append(before)
+                renames.append((new.path, live.path))
+            kept += [before] if before in listed and before not in kept else []
+        await self._files.rename(renames)
+        return tuple(kept)
+
+    async def tidy(self, is_open: Callable[[str], bool]) -> Sequence[str]:
+        """Remove the new volumes of operations that have ended.  Returns those that a container still has."""
+        left = []
+        for volume in (await self._listed()).values():
+            run = volume.labels.get(OPERATION_LABEL)
+            if run and not is_open(run) and volume.name.endswith(f"-incoming-{run[-8:]}"):
+                if volume.running or volume.stopped:
+                    left.append(volume.name)
+                else:
+                    await self._engine.remove_volume(volume.name)
+        return left
+
+
+def _check(volume: Volume, may_run: str | None) -> None:
+    if volume.driver != "local" or volume.options:
+        raise PreconditionError(
+            f"volume {volume.name} has a driver or options of its own here, so swarmd leaves it alone"
+        )
+    for name in volume.running:
+        if may_run is None or not name.startswith(may_run):
+            raise PreconditionError(
+                f"container {name} runs with volume {volume.name}: stop it, and try again"
+            )

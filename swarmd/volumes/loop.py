@@ -1,0 +1,93 @@
+"""The leader's loop around `schedule` and `phases`, and its answers to the nodes that do the work."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+
+from swarmd.errors import SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import NodeID, RequestID
+from swarmd.model.spec import SECOND
+from swarmd.ports import Crypto, Peer, Seconds, Timestamp
+from swarmd.store.apply import Touched, touches
+from swarmd.store.entry import Change, Kind
+from swarmd.store.sequencer import Write, nothing
+from swarmd.store.store import Store
+from swarmd.store.view import View
+from swarmd.volumes.orders import Report, accepted, order_for
+from swarmd.volumes.phases import advance
+from swarmd.volumes.schedule import due
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+_PRINCIPAL = "volume operations"
+_MINUTE = 60 * SECOND
+#: Between two looks, however much changes; and after a commit that failed.
+_PAUSE_S: Seconds = 0.05
+_RETRY_S: Seconds = 0.5
+
+
+class Operations:
+    """Runs during one leadership term.  The operations themselves outlast it."""
+
+    def __init__(self, store: Store, crypto: Crypto) -> None:
+        self._store, self._crypto = store, crypto
+        self._bell = Bell()
+        #: when `due` is asked next
+        self._due_at: Timestamp = 0
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        unwatch = self._store.watch(self._on_change)
+        try:
+            while True:
+                try:
+                    await self._look()
+                except SwarmError as error:
+                    extra = {"reason": str(error)}
+                    log.info(
+                        "could not commit a step of a move or backup, trying again", extra=extra
+                    )
+                    await asyncio.sleep(_RETRY_S)
+                    continue
+                if await self._bell.wait(max(0, self._due_at - self._store.now()) / SECOND):
+                    await asyncio.sleep(_PAUSE_S)
+        finally:
+            unwatch()
+
+    def _on_change(self, touched: Sequence[Touched] | None) -> None:
+        if touches(touched, Kind.OPERATION) or touches(touched, Kind.CLUSTER):
+            self._due_at = 0
+        if not self._due_at or self._store.glance().open_operations():
+            self._bell.ring()
+
+    async def _look(self) -> None:
+        now = self._store.now()
+        if now >= self._due_at:
+            if due(self._store.view(), now):
+                await self._write(due)
+            self._due_at = (now // _MINUTE + 1) * _MINUTE
+        if self._store.glance().open_operations() and self._advance(self._store.view(), now):
+            await self._write(self._advance)
+
+    def _advance(self, view: View, now: Timestamp) -> Sequence[Change]:
+        return advance(view, now, NodeID(self._store.node_id))
+
+    async def _write(self, decide: Callable[[View, Timestamp], Sequence[Change]]) -> None:
+        await self._store.write(
+            Write(request_id=RequestID(""), principal=_PRINCIPAL, decide=decide)
+        )
+
+    async def order(self, peer: Peer, payload: bytes) -> bytes:
+        """Report → Order.  A deposed leader gives none."""
+        await self._write(nothing)
+        return pack(
+            order_for(self._store.view(), self._crypto, peer.node_id, unpack(payload, Report))
+        )
+
+    async def report(self, peer: Peer, payload: bytes) -> bytes:
+        """Report → empty, once committed."""
+        report = unpack(payload, Report)
+        await self._write(lambda view, now: accepted(view, peer.node_id, report, now))
+        return b""

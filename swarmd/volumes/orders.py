@@ -1,0 +1,118 @@
+"""What the leader tells a node of an operation, and what it accepts from the node.  Pure.
+
+The session names a node's operations.  The node asks for the order of a phase when it begins the
+work, so credentials go only to a node that needs them now.
+"""
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from swarmd.defaults import NODE_PORT
+from swarmd.errors import NotPermittedError, PreconditionError
+from swarmd.lib.printable import one_line
+from swarmd.model.base import Record
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.node import Role
+from swarmd.model.operation import Action, Backup, Operation, Phase
+from swarmd.model.settings import BACKUP_COMMAND, BACKUP_KEEP, RESTORE_COMMAND, value
+from swarmd.peers.pool import address_of
+from swarmd.ports import Crypto, Timestamp
+from swarmd.ports.volumes import Repository
+from swarmd.store.entry import Change, PutOperation
+from swarmd.store.view import View
+from swarmd.volumes.phases import failed
+from swarmd.volumes.repository import SNAPSHOT_ID, repository_of
+from swarmd.volumes.slots import name_of
+
+_PROBLEM_CHARS, _NAME_CHARS = 600, 255
+_MOST_BYTES = 1 << 62
+
+
+class Order(Record, frozen=True, kw_only=True):
+    """What a node needs for its work, beyond the operation's record."""
+
+    repository: Repository | None = None
+    #: of the node that a move copies from
+    source_address: str = ""
+    #: makes or loads a dump
+    command: tuple[str, ...] = ()
+    keep: Mapping[str, int] = {}
+    stack: str = ""
+
+
+class Report(Record, frozen=True, kw_only=True):
+    """A node's progress in one phase.  It also asks for that phase's order."""
+
+    id: str
+    run: str
+    phase: Phase
+    done_bytes: int = 0
+    total_bytes: int = 0
+    is_done: bool = False
+    error: str = ""
+    #: the snapshot that a backup has made
+    backup: Backup | None = None
+    kept: tuple[str, ...] = ()
+
+
+def _awaiting(view: View, node_id: str, report: Report) -> Operation | None:
+    found = view.open_operations().get(report.id)
+    asked = (report.run, report.phase, node_id)
+    is_same = found is not None and (found.run, found.phase, found.node_id) == asked
+    return found if found and is_same and found.awaits_node else None
+
+
+def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order:
+    """The order of the phase that a report names.  Raises SwarmError."""
+    operation, node = _awaiting(view, node_id, report), view.node(node_id)
+    if operation is None or node is None or not (operation.service or node.role is Role.MANAGER):
+        raise NotPermittedError("this node has no such work")
+    if operation.phase is Phase.SWITCHING:
+        return Order()
+    if operation.action is Action.MOVE:
+        if (source := view.node(operation.source)) is None:
+            raise PreconditionError("the slot's home was removed from the swarm")
+        return Order(source_address=address_of(source, f"0.0.0.0:{NODE_PORT}"))
+    service = view.service_named(operation.service)
+    labels = view.spec(service).labels if service else {}
+    command = BACKUP_COMMAND if operation.action is Action.BACKUP else RESTORE_COMMAND
+    return Order(
+        repository=repository_of(view, crypto, operation.service),
+        command=value(labels, command) or (),
+        keep=value(labels, BACKUP_KEEP),
+        stack=labels.get(NAMESPACE_LABEL, ""),
+    )
+
+
+def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequence[Change]:
+    """The changes that record a report; none if its phase is over."""
+    operation, node = _awaiting(view, node_id, report), view.node(node_id)
+    if operation is None or node is None:
+        return ()
+    if report.error:
+        why = f"on {name_of(node)}: {one_line(report.error)}"[:_PROBLEM_CHARS]
+        return failed(view, operation, why, now)
+    changed = msgspec.structs.replace(
+        operation,
+        done_bytes=_bounded(report.done_bytes),
+        total_bytes=_bounded(report.total_bytes) or operation.total_bytes,
+        is_reported=report.is_done,
+        kept=tuple(one_line(name)[:_NAME_CHARS] for name in report.kept[: len(operation.volumes)]),
+    )
+    made = report.backup
+    if made and operation.mode and report.is_done and SNAPSHOT_ID.fullmatch(made.id):
+        backup = Backup(
+            id=made.id,
+            mode=operation.mode,
+            slot=operation.slot,
+            at=operation.since,
+            size_bytes=_bounded(made.size_bytes),
+            filled=tuple(one.name for one in operation.volumes if one.name in made.filled),
+        )
+        changed = msgspec.structs.replace(changed, backup=backup)
+    return () if changed == operation else [PutOperation(record=changed)]
+
+
+def _bounded(size_bytes: int) -> int:
+    return min(max(size_bytes, 0), _MOST_BYTES)

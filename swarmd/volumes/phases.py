@@ -1,0 +1,276 @@
+"""Takes each operation through its phases.  Pure.
+
+    move            online → stopping → offline → switching
+    backup          online; a stopped copy goes on: stopping → offline
+    restore         online → (a dump: loading → unloading) → stopping → switching
+    trial restore   online → (a dump: loading → unloading)
+    prune           online
+
+A node fills only new volumes, and the home changes in the commit that ends the last phase.  So an
+operation that fails leaves the slot on the data that it had.  The exception is `must_finish`.
+"""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from swarmd.dispatcher.control.draft import Draft
+from swarmd.dispatcher.control.restart import may_run
+from swarmd.dispatcher.control.slots import in_version, new_task
+from swarmd.errors import PreconditionError, SwarmError
+from swarmd.lib.golang import duration_text
+from swarmd.model.cluster import HOUR
+from swarmd.model.ids import NodeID
+from swarmd.model.node import NodeState, Role
+from swarmd.model.operation import Action, Mode, Operation, Phase
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, min_running
+from swarmd.model.task import TaskState, ending
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutNode, PutOperation, PutTask
+from swarmd.store.homes import relabelled
+from swarmd.store.view import View
+from swarmd.volumes import scratch
+from swarmd.volumes.requests import WaitError, planned, volumes_for
+from swarmd.volumes.slots import absence, find_slot, homes_of, name_of, refusal, tasks_in
+
+#: The longest that a backup keeps its slot stopped.
+HOLD_LIMIT = HOUR
+#: The longest phase of a scheduled operation, and the longest start of a scratch service.
+_PHASE_LIMIT, _START_LIMIT = 24 * HOUR, HOUR // 4
+_ORDER = list(Action)
+replace = msgspec.structs.replace
+
+
+def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
+    """Take each open operation one step further, if it can go.  Requests come before schedules."""
+    draft = Draft(view, now)
+    for operation in sorted(view.open_operations().values(), key=_precedence):
+        try:
+            changes = list(_step(draft.after, operation, now, leader))
+        except WaitError as error:
+            changes = [PutOperation(record=replace(operation, problem=str(error)))]
+        except SwarmError as error:
+            changes = failed(draft.after, operation, str(error), now)
+        draft.add(change for change in changes if change != PutOperation(record=operation))
+    return draft.changes()
+
+
+def _precedence(one: Operation) -> tuple[bool, bool, int, Timestamp, str]:
+    return (
+        not one.is_under_way,
+        not one.is_requested,
+        _ORDER.index(one.action),
+        one.queued_at,
+        one.id,
+    )
+
+
+def failed(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
+    """End the operation, which releases its slot."""
+    ended = replace(operation, phase=Phase.FAILED, ahead=(), since=now, problem=why)
+    return [*_without_scratch(view, operation), PutOperation(record=ended)]
+
+
+def _without_scratch(view: View, operation: Operation) -> list[Change]:
+    identity = scratch.scratch_id(operation)
+    return [Delete(kind=Kind.SERVICE, id=identity)] if view.service(identity) else []
+
+
+def _step(view: View, operation: Operation, now: Timestamp, leader: NodeID) -> Iterator[Change]:
+    """Raises WaitError while it cannot go on, and another SwarmError if it never will."""
+    if view.cluster and operation.queued_at < view.cluster.begun_at and not operation.must_finish:
+        raise PreconditionError("the swarm was restored or recovered meanwhile")
+    if operation.phase is Phase.QUEUED:
+        yield from _next(view, _begun(view, operation, leader), now)
+        return
+    _check(view, operation, now)
+    if operation.phase is Phase.LOADING and not operation.container_id:
+        yield PutOperation(record=_with_scratch_task(view, operation, now))
+    elif operation.is_reported or (not operation.awaits_node and _has_stopped(view, operation)):
+        yield from _next(view, operation, now)
+
+
+def _begun(view: View, operation: Operation, leader: NodeID) -> Operation:
+    """The operation with its nodes and phases.  A service, and its repository, has one at a time."""
+    running = [one for one in view.open_operations().values() if one.is_under_way]
+    for other in running:
+        if other.service == operation.service or other.action is operation.action is Action.PRUNE:
+            raise WaitError(f"the {other.title} comes first")
+    if not operation.service:
+        return replace(operation, node_id=leader, mode=Mode.DUMP, ahead=(Phase.ONLINE,))
+    operation = planned(view, operation)
+    service, _ = find_slot(view, operation.subject)
+    if operation.mode is Mode.STOPPED and (why := _shortage(view, operation, service)):
+        raise WaitError(why)
+    for other in running:
+        is_alike = other.is_requested and other.action is operation.action
+        is_near = {other.node_id, other.source} & {operation.node_id, operation.source} - {""}
+        if is_near and other.service and (is_alike or not operation.is_requested):
+            raise WaitError(f"the {other.title} comes first")
+    return replace(operation, ahead=_phases(operation))
+
+
+def _phases(operation: Operation) -> tuple[Phase, ...]:
+    is_dump = operation.backup is not None and operation.backup.mode is Mode.DUMP
+    loads = (Phase.LOADING, Phase.UNLOADING) if is_dump and operation.volumes else ()
+    copies = (Phase.STOPPING, Phase.OFFLINE)
+    rest = {
+        Action.MOVE: (*copies, Phase.SWITCHING),
+        Action.BACKUP: copies if operation.mode is Mode.STOPPED else (),
+        Action.RESTORE: (*loads, Phase.STOPPING, Phase.SWITCHING),
+        Action.TRIAL: loads,
+        Action.PRUNE: (),
+    }
+    return (Phase.ONLINE, *rest[operation.action])
+
+
+def _check(view: View, operation: Operation, now: Timestamp) -> None:
+    """Raise if what the operation began with no longer holds."""
+    node = view.node(operation.node_id)
+    if node is None:
+        raise PreconditionError("its node was removed from the swarm")
+    if operation.must_finish:
+        if not operation.is_reported and (why := absence(node)):
+            raise WaitError(f"{name_of(node)} {why}, and may have switched some of the volumes")
+        return
+    needed = (node, view.node(operation.source) if operation.action is Action.MOVE else None)
+    for one in filter(None, needed):
+        if one.status.state is NodeState.DOWN:
+            raise PreconditionError(f"{name_of(one)} went down")
+    is_held = operation.action is Action.BACKUP and operation.holds_slot
+    limit = HOLD_LIMIT if is_held else None if operation.is_requested else _PHASE_LIMIT
+    if limit and now - operation.since > limit:
+        advice = ": use --backup-command, or --backup-mode live" if is_held else ""
+        raise PreconditionError(f"it took longer than {duration_text(limit)}{advice}")
+    if operation.service:
+        _check_slot(view, operation)
+    elif node.role is not Role.MANAGER:
+        raise PreconditionError(f"{name_of(node)} is no longer a manager")
+
+
+def _check_slot(view: View, operation: Operation) -> None:
+    if view.service_named(operation.service) is None:
+        raise PreconditionError(f"service {operation.service} was removed")
+    service, slot = find_slot(view, operation.subject)
+    homes = homes_of(view, service.name, slot)
+    if [node.id for node in homes] != list(filter(None, [operation.source])):
+        raise PreconditionError(f"the home of {operation.subject} changed meanwhile")
+    if operation.is_for_lost_home and homes and not absence(homes[0]):
+        raise PreconditionError(f"{name_of(homes[0])} is back with the data of {operation.subject}")
+    if operation.volumes:
+        names = {one.name for one in volumes_for(view, operation, service)}
+        if not names <= {one.name for one in operation.volumes}:
+            raise PreconditionError(f"{operation.subject} got another volume meanwhile: try again")
+
+
+def _with_scratch_task(view: View, operation: Operation, now: Timestamp) -> Operation:
+    """The operation with the container of its scratch service, once that is healthy."""
+    identity, why = scratch.scratch_id(operation), ""
+    if view.service(identity) is None:
+        raise PreconditionError(f"its service {operation.scratch_name} was removed")
+    for task in view.tasks_of(identity).values():
+        if task.is_terminal:
+            raise PreconditionError(f"a task on the new, empty volumes {ending(task)}")
+        if task.is_running and task.status.container:
+            return replace(operation, container_id=task.status.container.container_id, problem="")
+        why = f" ({task.status.full_error})" if task.status.full_error else ""
+    if now - operation.since > _START_LIMIT:
+        raise PreconditionError(f"a task on the new, empty volumes did not become healthy{why}")
+    raise WaitError(f"service {operation.scratch_name} is starting{why}")
+
+
+def _has_stopped(view: View, operation: Operation) -> bool:
+    """Whether what the phase waits for has ended: the scratch service, or the slot."""
+    if operation.phase is Phase.UNLOADING:
+        return not any(
+            may_run(view, t) for t in view.tasks_of(scratch.scratch_id(operation)).values()
+        )
+    # By name, because a task may belong to a service that was removed and created again.
+    return not any(
+        (view.spec_of(task).name, task.slot) == (operation.service, operation.slot)
+        and may_run(view, task)
+        for node_id in (operation.source, operation.node_id)
+        for task in view.tasks_on(node_id).values()
+    )
+
+
+def _next(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
+    """Begin the next phase."""
+    phase, *ahead = operation.ahead or (Phase.DONE,)
+    if phase is Phase.LOADING:
+        yield from scratch.created(view, operation, find_slot(view, operation.subject)[0])
+    elif phase is Phase.UNLOADING:
+        yield from _without_scratch(view, operation)
+    elif phase is Phase.STOPPING:
+        yield from _stop(view, operation, find_slot(view, operation.subject)[0], now)
+    elif operation.phase is Phase.SWITCHING:
+        yield from _rehome(view, operation, now)
+    yield PutOperation(
+        record=replace(
+            operation,
+            phase=phase,
+            ahead=tuple(ahead),
+            since=now,
+            is_reported=False,
+            has_stopped=operation.has_stopped or phase is Phase.STOPPING,
+            problem="",
+            done_bytes=0,
+            owed_since=0 if phase is Phase.DONE else operation.owed_since,
+        )
+    )
+
+
+def _stop(view: View, operation: Operation, service: Service, now: Timestamp) -> Iterator[Change]:
+    """Stop the slot's task, and create the next one, which waits for the operation's end."""
+    spec, node = view.scaled_spec(service), view.nodes()[operation.node_id]
+    wanted = [task for task in tasks_in(view, service, operation.slot) if task.is_wanted]
+    placed = [task for task in wanted if task.node_id and not task.is_terminal]
+    is_needed = placed or operation.source != node.id
+    if is_needed and (why := refusal(view, service, operation.slot, node)):
+        raise PreconditionError(
+            f"{operation.subject} could not start on {name_of(node)}, which {why}"
+        )
+    if why := _shortage(view, operation, service):
+        # While it waited here, nobody could restore the slot that it waits for.
+        raise WaitError(why) if operation.is_requested else PreconditionError(why)
+    reason = Reason(Cause.OPERATION, operation.title)
+    for task in placed:
+        yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
+    new = new_task(view, service, now, slot=operation.slot)
+    if placed and len(placed) == len(wanted):
+        old = max(placed, key=lambda task: task.created_at)
+        new = replace(new, not_before=now, restarts=old.restarts)
+        yield PutTask(record=in_version(view, new, old.spec_version), reason=reason)
+    elif not wanted and operation.action is Action.RESTORE and operation.slot <= spec.replicas:
+        yield PutTask(record=new, reason=reason)  # its restart policy had given it up
+
+
+def _shortage(view: View, operation: Operation, service: Service) -> str:
+    """Why the service cannot spare the slot's task now; empty if it can.
+
+    Without `swarmd.min-running`, the last running task waits for others that are starting.
+    """
+    spec = view.scaled_spec(service)
+    wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
+    others = [task for task in wanted if task.slot != operation.slot]
+    least = min_running(spec.labels, spec.replicas)
+    if least is None:
+        least = int(any(task.node_id or not task.status.err for task in others))
+    is_running = any(task.is_running for task in wanted if task.slot == operation.slot)
+    if is_running and sum(task.is_running for task in others) < least:
+        return f"too few other tasks of {service.name} run to stop this one (--min-running)"
+    return ""
+
+
+def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
+    """Make the operation's node the slot's only home."""
+    if operation.source == operation.node_id:
+        return
+    label = home_label(operation.service, operation.slot)
+    reason = Reason(Cause.OPERATION, operation.title)
+    for node in filter(None, (view.node(operation.source), view.node(operation.node_id))):
+        labels = {key: text for key, text in node.spec.labels.items() if key != label}
+        labels |= {label: "yes"} if node.id == operation.node_id else {}
+        yield PutNode(record=relabelled(view, node, labels, now), reason=reason)

@@ -1,0 +1,134 @@
+"""Where backups are, and which password opens them.  Pure.
+
+Below the swarm's location, `swarm` is the repository of its state, and `services/NAME` that of a
+service.  A service's password is derived from the swarm's, so a worker can read only what it runs.
+"""
+
+import hmac
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.operation import Backup, Mode
+from swarmd.model.payload import Secret, unseal
+from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, value
+from swarmd.ports import Crypto
+from swarmd.ports.volumes import Repository, Snapshot
+from swarmd.store.entry import Kind
+from swarmd.store.find import find_newest
+from swarmd.store.view import View
+
+_PASSWORD = "RESTIC_PASSWORD"  # noqa: S105  a name
+#: A worker can try passwords against the one that it gets.
+_SHORTEST = 20
+#: Any other variable could make restic run a program.
+_VARIABLES = (
+    _PASSWORD,
+    *("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_DEFAULT_REGION"),
+)
+_ASSIGNMENT = re.compile(r"(?:export\s+)?([A-Z][A-Z0-9]*_[A-Z0-9_]+)\s*=\s*(.*)")
+_QUOTED = re.compile(r"""(["'])(.*)\1""")
+_MODE = "mode="
+#: The `host` of the snapshots of the swarm's state.
+_STATE_HOST = "swarm"
+SNAPSHOT_ID = re.compile("[0-9a-f]{64}")
+NO_REPOSITORY = (
+    "the swarm has no place for backups: run "
+    "`swarmd swarm update --backup-to LOCATION --backup-secret SECRET`"
+)
+
+
+def read_credentials(data: bytes, what: str) -> dict[str, str]:
+    """The variables in lines of `NAME=value`, or a password alone.  Raises InvalidArgumentError.
+
+    Values are literal but for quotes around them.  No error quotes the text.
+    """
+    try:
+        text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+    except UnicodeDecodeError:
+        text = "\0"
+    if "\0" in text:
+        raise InvalidArgumentError(f"{what} is not text: write {_PASSWORD}=… into it")
+    lines = [line.strip() for line in text.strip().split("\n")]
+    is_alone = len(lines) == 1 and not _ASSIGNMENT.fullmatch(lines[0])
+    found = {_PASSWORD: lines[0]} if is_alone else dict(_assignments(lines, what))
+    if len(found.get(_PASSWORD, "")) < _SHORTEST:
+        raise InvalidArgumentError(
+            f"{what} needs a {_PASSWORD} of at least {_SHORTEST} characters: make one with "
+            "`openssl rand -hex 32`, and keep a copy outside the swarm"
+        )
+    return found
+
+
+def _assignments(lines: Sequence[str], what: str) -> Iterator[tuple[str, str]]:
+    for number, line in enumerate(lines, 1):
+        if not line or line.startswith("#"):
+            continue
+        found = _ASSIGNMENT.fullmatch(line)
+        if found is None or found[1] not in _VARIABLES:
+            raise InvalidArgumentError(
+                f"line {number} of {what}: write NAME=value, with one of {', '.join(_VARIABLES)}"
+            )
+        quoted = _QUOTED.fullmatch(found[2])
+        yield found[1], quoted[2] if quoted else found[2]
+
+
+def state_repository(location: str, credentials: Mapping[str, str]) -> Repository:
+    """The repository of the swarm's own state."""
+    return Repository(location=f"{location}/swarm", environment=credentials)
+
+
+def credentials_in(view: View, crypto: Crypto, secret_name: str) -> dict[str, str]:
+    """The credentials in a secret of the swarm.  Raises SwarmError."""
+    if not secret_name:
+        raise InvalidArgumentError("backups need a password: name its secret with --backup-secret")
+    secret = find_newest(view, Kind.SECRET, secret_name)
+    if not isinstance(secret, Secret):
+        raise PreconditionError(
+            f"there is no secret {secret_name} with the password of the backups: create it first"
+        )
+    return read_credentials(unseal(crypto, secret), f"secret {secret_name}")
+
+
+def location_of(view: View) -> str:
+    """Where the swarm keeps its backups; empty if it keeps none."""
+    return (view.cluster and value(view.cluster.spec.labels, BACKUP_TO)) or ""
+
+
+def repository_of(view: View, crypto: Crypto, service: str) -> Repository:
+    """The repository of a service; of the swarm's state if that is empty.  Raises SwarmError."""
+    if view.cluster is None or not (location := location_of(view)):
+        raise PreconditionError(NO_REPOSITORY)
+    credentials = credentials_in(view, crypto, view.cluster.spec.labels.get(BACKUP_SECRET, ""))
+    state = state_repository(location, credentials)
+    # Otherwise a host without the mount would fill its own disk with backups that nobody finds.
+    landmark = f"{state.location}/config" if location.startswith("/") else ""
+    if not service:
+        return Repository(location=state.location, environment=credentials, landmark=landmark)
+    password = hmac.digest(credentials[_PASSWORD].encode(), service.encode(), "sha256").hex()
+    return Repository(
+        location=f"{location}/services/{service}",
+        environment={**credentials, _PASSWORD: password},
+        landmark=landmark,
+    )
+
+
+def host_of(service: str, slot: int) -> str:
+    """What restic calls the host of a snapshot: the slot, wherever it ran."""
+    return f"{service}.{slot}" if service else _STATE_HOST
+
+
+def tags_of(mode: Mode, stack: str) -> list[str]:
+    """The tags of a new snapshot."""
+    is_plain = re.fullmatch(r"[\w.-]+", stack, re.ASCII)
+    return [f"{_MODE}{mode}", *([f"stack={stack}"] if is_plain else [])]
+
+
+def backups_among(snapshots: Sequence[Snapshot], service: str) -> Iterator[Backup]:
+    """Those of a repository's snapshots that swarmd has made."""
+    for one in snapshots:
+        number = re.search(r"\.([0-9]{1,9})$", one.host)
+        slot = int(number[1]) if number else 0
+        mode = next((mode for mode in Mode if f"{_MODE}{mode}" in one.tags), None)
+        if mode and one.host == host_of(service, slot) and SNAPSHOT_ID.fullmatch(one.id):
+            yield Backup(id=one.id, mode=mode, slot=slot, at=one.at, size_bytes=one.size_bytes)

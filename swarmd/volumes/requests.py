@@ -1,0 +1,201 @@
+"""Checks what a client asks for, and makes the record of the operation.  Pure."""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from swarmd.dispatcher.scheduler.stateful import doubt
+from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
+from swarmd.model.ids import NO_NODE
+from swarmd.model.node import Node
+from swarmd.model.operation import Action, Backup, Mode, Operation, SlotVolume, operation_id
+from swarmd.model.service import Service
+from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, value
+from swarmd.ports import Timestamp
+from swarmd.store.find import find_node
+from swarmd.store.view import View
+from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, location_of
+from swarmd.volumes.slots import (
+    absence,
+    best_node,
+    find_slot,
+    homes_of,
+    name_of,
+    refusal,
+    slot_volumes,
+    tasks_in,
+)
+
+
+class Request(
+    msgspec.Struct, frozen=True, kw_only=True, rename="pascal", forbid_unknown_fields=True
+):
+    """The body of `POST /swarmd/operations` (docs/api.md)."""
+
+    action: Action
+    slot: str
+    node: str = ""
+    backup: str = ""
+    mode: Mode | None = None
+    allow_empty: bool = False
+    if_lost: bool = False
+
+
+def queued(
+    view: View, action: Action, service: str, slot: int, run: str, now: Timestamp
+) -> Operation:
+    """A new operation.  A backup inherits what is known of the slot's last good one."""
+    operation = Operation(
+        action=action, service=service, slot=slot, run=run, queued_at=now, since=now
+    )
+    last = view.operations().get(operation_id(service, slot, Action.BACKUP))
+    if action is Action.BACKUP:
+        owed_since = (last and last.owed_since) or now
+        operation = msgspec.structs.replace(operation, owed_since=owed_since)
+    if last and action in (Action.BACKUP, Action.TRIAL):
+        operation = msgspec.structs.replace(operation, backup=last.backup)
+    return operation
+
+
+def requested(view: View, request: Request, run: str, now: Timestamp) -> Operation:
+    """The operation to queue.  Raises SwarmError, with the remedy, if it could not work."""
+    service, slot = find_slot(view, request.slot)
+    operation = msgspec.structs.replace(
+        queued(view, request.action, service.name, slot, run, now),
+        is_requested=True,
+        allows_empty=request.allow_empty,
+        is_for_lost_home=request.if_lost,
+        node_id=find_node(view, request.node).id if request.node else NO_NODE,
+    )
+    if request.backup or request.action is Action.RESTORE:
+        operation = msgspec.structs.replace(operation, backup=_backup(request, slot))
+    if request.node and request.action not in (Action.MOVE, Action.RESTORE):
+        raise InvalidArgumentError(f"the {operation.title} runs on the slot's home: name no node")
+    earlier = view.open_operations().get(operation.id)
+    if earlier and (earlier.is_under_way or earlier.is_requested):
+        raise ConflictError(
+            f"a {operation.title} has not ended yet: wait for it, or run "
+            f"`swarmd volume cancel {operation.subject}`"
+        )
+    try:
+        planned(view, operation)
+    except WaitError:
+        if not request.if_lost:  # that one waits for a node to join
+            raise
+    return operation
+
+
+def _backup(request: Request, slot: int) -> Backup:
+    if request.action not in (Action.RESTORE, Action.TRIAL):
+        raise InvalidArgumentError(f"a {request.action} takes no backup: leave it out")
+    if request.mode is None or not SNAPSHOT_ID.fullmatch(request.backup):
+        raise InvalidArgumentError("name a backup by its full id, and with its mode")
+    return Backup(id=request.backup, mode=request.mode, slot=slot)
+
+
+class WaitError(PreconditionError):
+    """The operation cannot begin now.  If it is queued already, it waits."""
+
+
+def planned(view: View, operation: Operation) -> Operation:
+    """An operation on a slot with its nodes and volumes, as it would begin now.
+
+    Raises WaitError, or PreconditionError if waiting would not help.
+    """
+    service, slot = find_slot(view, operation.subject)
+    if operation.action is not Action.MOVE and not location_of(view):
+        raise PreconditionError(NO_REPOSITORY)
+    home = _home(view, operation, service)
+    node = _node(view, operation, service, home)
+    mode = backup_mode(view, service) if operation.action is Action.BACKUP else None
+    operation = msgspec.structs.replace(
+        operation, source=home.id if home else NO_NODE, node_id=node.id, mode=mode
+    )
+    if mode is Mode.DUMP:
+        running = [t for t in tasks_in(view, service, slot) if t.is_wanted and t.is_running]
+        if not (running and running[0].status.container):
+            raise WaitError(f"{operation.subject} does not run, and a dump needs its task")
+        container_id = running[0].status.container.container_id
+        return msgspec.structs.replace(operation, container_id=container_id)
+    return msgspec.structs.replace(operation, volumes=volumes_for(view, operation, service))
+
+
+def backup_mode(view: View, service: Service) -> Mode:
+    """How the service is backed up."""
+    labels = view.spec(service).labels
+    return Mode.DUMP if value(labels, BACKUP_COMMAND) else Mode(value(labels, BACKUP_MODE))
+
+
+def _home(view: View, operation: Operation, service: Service) -> Node | None:
+    homes, subject = homes_of(view, service.name, operation.slot), operation.subject
+    if len(homes) > 1:
+        names = " and ".join(map(name_of, homes))
+        raise PreconditionError(f"{subject} has its home on {names}: remove all labels but one")
+    if operation.action is Action.RESTORE:
+        if operation.is_for_lost_home and homes and not absence(homes[0]):
+            raise PreconditionError(f"{name_of(homes[0])} is back with the data of {subject}")
+        return homes[0] if homes else None
+    if not homes:
+        raise PreconditionError(f"{subject} has never run, so it has no data")
+    if why := doubt(view, service, operation.slot):
+        raise WaitError(why)
+    if why := absence(homes[0]):
+        raise WaitError(f"{name_of(homes[0])}, which has the data of {subject}, {why}")
+    return homes[0]
+
+
+def _node(view: View, operation: Operation, service: Service, home: Node | None) -> Node:
+    """The node that does the work."""
+    subject, is_move = operation.subject, operation.action is Action.MOVE
+    node = view.node(operation.node_id)
+    if operation.node_id and node is None:
+        raise PreconditionError("its node was removed from the swarm")
+    if node is None and home and not is_move and not absence(home):
+        return home
+    node = node or best_node(view, service, operation.slot, home)
+    if node is None:
+        raise WaitError(f"no other node can run {subject}: name one to see why")
+    if node is home and is_move:
+        raise PreconditionError(f"{subject} is on {name_of(node)} already")
+    if why := absence(node) or (node is not home and refusal(view, service, operation.slot, node)):
+        raise PreconditionError(f"{subject} cannot run on {name_of(node)}, which {why}")
+    return node
+
+
+def volumes_for(view: View, operation: Operation, service: Service) -> tuple[SlotVolume, ...]:
+    """The volumes that an operation with its nodes works on.  Raises PreconditionError."""
+    action, slot, labels = operation.action, operation.slot, view.spec(service).labels
+    is_dump = operation.backup is not None and operation.backup.mode is Mode.DUMP
+    if action is Action.TRIAL and operation.backup is None:
+        raise PreconditionError(f"{operation.subject} has no backup yet")
+    if action is Action.RESTORE and is_dump and not value(labels, RESTORE_COMMAND):
+        raise PreconditionError(
+            "this backup is a dump, and nothing says how to load it: run "
+            f"`swarmd service update --restore-command COMMAND {service.name}`"
+        )
+    is_only_read = action is Action.TRIAL and is_dump and not value(labels, RESTORE_COMMAND)
+    if action is Action.PRUNE or is_only_read:
+        return ()
+    nodes = filter(None, (view.node(operation.node_id), view.node(operation.source)))
+    here, *there = (
+        slot_volumes(view, service, slot, node, writable_only=action is not Action.MOVE)
+        for node in nodes
+    )
+    if action is Action.MOVE and there != [here]:
+        raise PreconditionError(
+            f"the volumes of {operation.subject} have other names on another node: remove .Node "
+            "from their sources"
+        )
+    if not here and (action is not Action.MOVE or any(left_behind(view, service))):
+        raise PreconditionError(
+            f"{operation.subject} has no named local volume: swarmd leaves other mounts alone"
+        )
+    return here
+
+
+def left_behind(view: View, service: Service) -> Iterator[str]:
+    """The directories of the host that the service writes to."""
+    container = view.spec(service).task_template.container_spec
+    for mount in container.mounts if container else ():
+        if mount.type == "bind" and not mount.read_only and not mount.source.endswith(".sock"):
+            yield mount.source

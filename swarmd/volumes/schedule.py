@@ -1,0 +1,109 @@
+"""Queues the backups, prunes and trial restores that are due, and forgets removed services.  Pure.
+
+A due time that passed without a leader is made up for, once.
+"""
+
+from collections.abc import Iterator
+
+from swarmd.model.cluster import HOUR
+from swarmd.model.features import OPERATIONS_LEVEL
+from swarmd.model.ids import id_from
+from swarmd.model.operation import Action, Operation, Phase, operation_id
+from swarmd.model.schedule import backup_schedule
+from swarmd.model.service import Service
+from swarmd.model.settings import BACKUP, BACKUP_TRIAL
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PutOperation, level_of
+from swarmd.store.view import View
+from swarmd.volumes.repository import location_of
+from swarmd.volumes.requests import queued
+from swarmd.volumes.slots import bound_slots
+
+#: After a failure.  A stale lock has cleared by then.
+RETRY = HOUR * 31 // 60
+#: The least time between two prunes of a slot, and the most between two backups of the state.
+_DAY = 23 * HOUR
+
+
+def due(view: View, now: Timestamp) -> list[Change]:
+    """The changes that queue what is due, and delete the records of services that are gone."""
+    if level_of(view.cluster) < OPERATIONS_LEVEL:
+        return []
+    slots = {
+        (service.name, slot): service
+        for service, slot, _ in bound_slots(view)
+        if slot <= view.scaled_spec(service).replicas
+    }
+    wanted = [
+        (action, name, slot)
+        for (name, slot), service in slots.items()
+        for action in _of_slot(view, service, slot, now)
+    ]
+    wanted += [(action, "", 0) for action in _of_state(view, now)]
+    new = (queued(view, *one, id_from("operation", *one, now), now) for one in wanted)
+    gone = (
+        one
+        for one in view.operations().values()
+        if one.has_ended and one.service and view.service_named(one.service) is None
+    )
+    return [
+        *(PutOperation(record=one) for one in new if one.id not in view.open_operations()),
+        *(Delete(kind=Kind.OPERATION, id=one.id) for one in gone if now - one.since > HOUR),
+    ]
+
+
+def _last(view: View, service: str, slot: int, action: Action) -> Operation | None:
+    return view.operations().get(operation_id(service, slot, action))
+
+
+def _of_slot(view: View, service: Service, slot: int, now: Timestamp) -> Iterator[Action]:
+    labels = view.spec(service).labels
+    if (schedule := backup_schedule(labels, BACKUP)) is None:
+        return
+    backup, trial = (_last(view, service.name, slot, one) for one in (Action.BACKUP, Action.TRIAL))
+    since = backup.queued_at if backup else service.meta.updated_at
+    if schedule.last_due(now) > since or _is_retried(view, backup, now):
+        yield Action.BACKUP
+    elif backup and backup.phase is Phase.DONE:
+        trials = backup_schedule(labels, BACKUP_TRIAL)
+        # After a failed trial, the next backup is tried too.
+        if trials and (
+            trial is None
+            or trials.last_due(now) > trial.queued_at
+            or (trial.phase is Phase.FAILED and backup.since > trial.since + RETRY)
+        ):
+            yield Action.TRIAL
+        if _needs_prune(view, backup, now):
+            yield Action.PRUNE
+
+
+def _of_state(view: View, now: Timestamp) -> Iterator[Action]:
+    """The state is saved after each round of the services' backups, and at least daily."""
+    if not location_of(view):
+        return
+    state = _last(view, "", 0, Action.BACKUP)
+    if state is None or now - state.queued_at > _DAY or _is_retried(view, state, now):
+        yield Action.BACKUP
+        return
+    backups = [
+        one for one in view.operations().values() if one.service and one.action is Action.BACKUP
+    ]
+    has_news = any(one.phase is Phase.DONE and one.since > state.queued_at for one in backups)
+    is_round_over = not any(one.is_under_way for one in backups) or now - state.since > HOUR
+    if has_news and is_round_over:
+        yield Action.BACKUP
+    elif state.phase is Phase.DONE and _needs_prune(view, state, now):
+        yield Action.PRUNE
+
+
+def _is_retried(view: View, backup: Operation | None, now: Timestamp) -> bool:
+    """One that stopped its slot waits for the schedule: each attempt is an outage."""
+    if backup is None or backup.phase is not Phase.FAILED or backup.has_stopped:
+        return False
+    is_of_earlier_epoch = view.cluster is not None and backup.queued_at < view.cluster.begun_at
+    return is_of_earlier_epoch or now - backup.since > RETRY
+
+
+def _needs_prune(view: View, backup: Operation, now: Timestamp) -> bool:
+    prune = _last(view, backup.service, backup.slot, Action.PRUNE)
+    return prune is None or (prune.queued_at < backup.since and now - prune.queued_at > _DAY)

@@ -1,0 +1,86 @@
+"""The scratch service: a copy of a service, on the new volumes, into which a dump is loaded.  Pure.
+
+It has the service's image, variables, secrets and health check.  It has no network, and can write to
+nothing of the service's.
+"""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from swarmd.dispatcher.control.versions import untried
+from swarmd.model.container_options import NETWORK_OF, VOLUMES_FROM
+from swarmd.model.ids import ServiceID, Version, id_from
+from swarmd.model.operation import OPERATION_LABEL, Operation
+from swarmd.model.service import Service
+from swarmd.model.settings import SHARE_IMAGE, TOLERATE
+from swarmd.model.spec import (
+    ContainerSpec,
+    Mount,
+    NetworkAttachmentConfig,
+    Placement,
+    Replicated,
+    RestartCondition,
+    RestartPolicy,
+    ServiceMode,
+    ServiceSpec,
+)
+from swarmd.store.entry import Change, PutService, PutSpec
+from swarmd.store.view import View
+from swarmd.volumes.slots import expanded
+
+_VERSION = Version(1)
+replace = msgspec.structs.replace
+
+
+def scratch_id(operation: Operation) -> ServiceID:
+    """The id of the operation's scratch service."""
+    return ServiceID(id_from("scratch", operation.run))
+
+
+def created(view: View, operation: Operation, service: Service) -> list[Change]:
+    """The changes that create it."""
+    current = view.current(service)
+    template = current.spec.task_template
+    container = template.container_spec or ContainerSpec()
+    labels = {k: v for k, v in container.labels.items() if k not in (NETWORK_OF, VOLUMES_FROM)}
+    template = replace(
+        template,
+        container_spec=replace(
+            container, labels=labels, mounts=tuple(_mounts(view, operation, service))
+        ),
+        resources=template.resources and replace(template.resources, reservations=None),
+        restart_policy=RestartPolicy(condition=RestartCondition.NONE, max_attempts=0),
+        placement=Placement(constraints=(f"node.id=={operation.node_id}",)),
+        networks=(NetworkAttachmentConfig(target="none"),),
+    )
+    shared = {key: text for key, text in current.spec.labels.items() if key == SHARE_IMAGE}
+    spec = ServiceSpec(
+        name=operation.scratch_name,
+        labels={OPERATION_LABEL: operation.run, TOLERATE: "*", **shared},
+        task_template=template,
+        mode=ServiceMode(replicated=Replicated(replicas=1)),
+    )
+    identity = scratch_id(operation)
+    stored = untried(view, identity, _VERSION, spec)
+    record = Service(
+        id=identity,
+        name=spec.name,
+        spec_version=_VERSION,
+        registry_auth=service.registry_auth,
+        registry=service.registry,
+        declined=service.declined,
+    )
+    stored = replace(stored, digest=current.digest, local_images=current.local_images)
+    return [PutSpec(record=stored), PutService(record=record)]
+
+
+def _mounts(view: View, operation: Operation, service: Service) -> Iterator[Mount]:
+    spec, node = view.spec(service), view.nodes()[operation.node_id]
+    container = spec.task_template.container_spec
+    for mount in container.mounts if container else ():
+        source = expanded(mount.source, spec, service, operation.slot, node)
+        if mount.type == "volume" and any(one.name == source for one in operation.volumes):
+            yield replace(mount, source=operation.incoming(source))
+        elif mount.read_only or not source:
+            yield replace(mount, source=source)

@@ -1,0 +1,191 @@
+"""The volumes of a sticky slot, and the nodes that could take the slot.  Pure."""
+
+import re
+from collections.abc import Callable, Iterator
+
+import msgspec
+
+from swarmd.dispatcher.control.slots import new_task
+from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
+from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
+from swarmd.explain.differences import volumes_of
+from swarmd.model.features import OPERATIONS_LEVEL
+from swarmd.model.ids import TaskID
+from swarmd.model.node import Node, NodeState
+from swarmd.model.operation import SlotVolume
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, home_service, is_sticky
+from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.model.task import Task, TaskState, TaskStatus
+from swarmd.model.volumes import Volume
+from swarmd.store.tables import Tables
+from swarmd.store.view import View
+from swarmd.wire.container import volume_name
+
+_SLOT = re.compile(r"(.+)\.([1-9][0-9]{0,8})")
+#: What the engine takes for a local volume.
+_VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,200}")
+
+
+def name_of(node: Node) -> str:
+    """What users call the node."""
+    return node.hostname or node.id
+
+
+def split_slot(reference: str) -> tuple[str, int]:
+    """`db.1` as its parts; the slot is 0 if there is none."""
+    found = _SLOT.fullmatch(reference)
+    return (found[1], int(found[2])) if found else (reference, 0)
+
+
+def homes_of(view: View, service: str, slot: int) -> list[Node]:
+    """The nodes with the slot's home label."""
+    label = home_label(service, slot)
+    return [node for node in view.nodes().values() if label in node.spec.labels]
+
+
+def bound_slots(view: View) -> Iterator[tuple[Service, int, Node]]:
+    """Each slot of a sticky service that has a home, with that node."""
+    for node in view.nodes().values():
+        for label in filter(home_service, node.spec.labels):
+            name, slot = split_slot(home_service(label) + label[label.rindex(".") :])
+            service = view.service_named(name) if slot else None
+            if service and service.name == name and is_sticky(view.spec(service).labels):
+                yield service, slot, node
+
+
+def find_slot(view: View, reference: str) -> tuple[Service, int]:
+    """A slot by its name, by its service's if it is the only one, or by one of its volumes.
+
+    Raises SwarmError.
+    """
+    name, slot = split_slot(reference)
+    service = view.service_named(name)
+    if service and not is_sticky(view.spec(service).labels):
+        raise PreconditionError(
+            f"service {service.name} is not sticky, so its data has no home: run "
+            f"`swarmd service update --sticky {service.name}`"
+        )
+    if service and slot:
+        return service, slot
+    found = {
+        f"{one.name}.{number}": (one, number)
+        for one, number, node in bound_slots(view)
+        if one is service or reference in _names(view.spec(one), one, number, node)
+    }
+    if len(found) > 1:
+        raise InvalidArgumentError(
+            f"{reference} fits {len(found)} slots ({', '.join(sorted(found)[:5])}): name one of them"
+        )
+    if not (found or service):
+        hint = "name a slot of a sticky service, such as db.1. `swarmd volume ls` shows them"
+        raise NotFoundError("slot", reference, hint=hint)
+    return (service, 1) if service and not found else found.popitem()[1]
+
+
+def tasks_in(view: View, service: Service, slot: int) -> list[Task]:
+    """The slot's tasks, ended ones too."""
+    return [task for task in view.tasks_of(service.id).values() if task.slot == slot]
+
+
+def volume_mounts(spec: ServiceSpec) -> Iterator[tuple[Mount, Volume]]:
+    """The spec's mounts of volumes, each with what is known of its volume."""
+    container = spec.task_template.container_spec
+    mounts = (one for one in (container.mounts if container else ()) if one.type == "volume")
+    return zip(mounts, volumes_of(spec), strict=True)
+
+
+def expanded(source: str, spec: ServiceSpec, service: Service, slot: int, node: Node) -> str:
+    """The volume that a mount's source names for the slot on that node."""
+    task = Task(
+        id=TaskID(""),
+        service_id=service.id,
+        spec_version=service.spec_version,
+        slot=slot,
+        node_id=node.id,
+    )
+    return volume_name(source, task, spec, node)
+
+
+def _names(spec: ServiceSpec, service: Service, slot: int, node: Node) -> list[str]:
+    return [expanded(one.name, spec, service, slot, node) for one in volumes_of(spec)]
+
+
+def slot_volumes(
+    view: View, service: Service, slot: int, node: Node, *, writable_only: bool
+) -> tuple[SlotVolume, ...]:
+    """The slot's named volumes on the engine's own disk.  Raises PreconditionError.
+
+    A task of another version counts too: an update may be rolled back.
+    """
+    wanted = (task for task in tasks_in(view, service, slot) if task.is_wanted)
+    found: dict[str, SlotVolume] = {}
+    for spec in (*map(view.spec_of, wanted), view.spec(service)):
+        for mount, volume in volume_mounts(spec):
+            is_lasting = volume._replace(is_writable=True).keeps_data
+            if not (is_lasting and volume.is_local and (volume.is_writable or not writable_only)):
+                continue
+            name = expanded(volume.name, spec, service, slot, node)
+            if volume.device and not volume.is_writable:
+                continue  # like a bind mount
+            if volume.device or not _VOLUME_NAME.fullmatch(name):
+                raise PreconditionError(
+                    f"volume {name or volume.name} is a directory of its host, which swarmd "
+                    "leaves alone: use a volume without driver options"
+                )
+            labels = mount.volume_options.labels if mount.volume_options else {}
+            plain = {key: text for key, text in labels.items() if "{{" not in text}
+            found[name] = SlotVolume(name=name, labels=plain)
+    return tuple(found[name] for name in sorted(found))
+
+
+def absence(node: Node) -> str:
+    """Why the node cannot work on volumes now, to follow its name; empty if it can."""
+    if node.status.state is not NodeState.READY:
+        return f"is {node.status.state}"
+    if node.feature_level < OPERATIONS_LEVEL:
+        return "runs an older swarmd: upgrade it"
+    return "" if node.status.engine_reachable else "cannot reach its engine"
+
+
+def refusal(view: View, service: Service, slot: int, node: Node) -> str:
+    """Why the slot could not start on the node if that were its home; empty if it could."""
+    return _refusals(view, service, slot, node)(node)
+
+
+def best_node(view: View, service: Service, slot: int, home: Node | None) -> Node | None:
+    """A new home for the slot: the same host, if it has joined again; else the one with least data."""
+    refuses = _refusals(view, service, slot, None)
+    coming = [one.node_id for one in view.open_operations().values()]
+
+    def rank(node: Node) -> tuple[bool, int, int, str]:
+        slots = sum(map(bool, map(home_service, node.spec.labels))) + coming.count(node.id)
+        is_same_host = home is not None and node.hostname == home.hostname
+        return not is_same_host, slots, view.usage(node.id).active, node.id
+
+    others = (node for node in view.nodes().values() if node is not home and not absence(node))
+    return next((node for node in sorted(others, key=rank) if not refuses(node)), None)
+
+
+def _refusals(view: View, service: Service, slot: int, home: Node | None) -> Callable[[Node], str]:
+    """Asks the scheduler's filters in a copy, in which the slot has stopped and has that home."""
+    fork, label = Tables.of(view), home_label(service.name, slot)
+    for task in tasks_in(view, service, slot):
+        if not task.is_terminal:
+            ended = task.observed(TaskStatus(state=TaskState.SHUTDOWN), view.time)
+            fork.put_task(ended.asked_to(TaskState.REMOVE))
+    for node in (*homes_of(view, service.name, slot), *filter(None, [home])):
+        labels = {key: text for key, text in node.spec.labels.items() if key != label}
+        spec = msgspec.structs.replace(
+            node.spec, labels=labels | ({label: "yes"} if node is home else {})
+        )
+        fork.put_node(msgspec.structs.replace(node, spec=spec))
+    filters = pipeline(fork, new_task(fork, service, view.time, slot=slot))
+    needs, own = Needs.of(view.spec(service)), own_counts(fork, service.id)
+
+    def refuses(node: Node) -> str:
+        one = candidate(fork, fork.nodes()[node.id], needs, own=own.get(node.id, 0))
+        first = first_no(filters, one)
+        return "" if first is None else filters[first].tell(one).text
+
+    return refuses

@@ -1,0 +1,157 @@
+"""An operation as users see it, and what is wrong with the backups.  Pure."""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from swarmd.lib.golang import duration_text, size_text
+from swarmd.model.base import docker_name
+from swarmd.model.cluster import HOUR
+from swarmd.model.operation import Action, Backup, Mode, Operation, Phase
+from swarmd.model.settings import BACKUP
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+from swarmd.volumes.repository import location_of
+from swarmd.wire.times import rfc3339
+
+#: A backup is overdue this long after it was due.
+GRACE = 2 * HOUR
+_MINUTE = 60 * SECOND
+_SCHEDULED = (Action.BACKUP, Action.TRIAL, Action.PRUNE)
+_DOING = {
+    (Action.MOVE, Phase.ONLINE): "copying while the task runs",
+    (Action.MOVE, Phase.OFFLINE): "copying the last changes",
+    (Action.BACKUP, Phase.ONLINE): "saving",
+    (Action.BACKUP, Phase.OFFLINE): "saving while the task is stopped",
+    (Action.PRUNE, Phase.ONLINE): "deleting old backups",
+}
+_PHASES = {
+    Phase.ONLINE: "reading the backup",
+    Phase.LOADING: "loading the dump into new volumes",
+    Phase.UNLOADING: "stopping the service that loaded the dump",
+    Phase.STOPPING: "stopping the task",
+    Phase.SWITCHING: "switching to the new volumes",
+}
+
+
+class ShownBackup(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
+    """A backup as the API returns it (docs/api.md)."""
+
+    id: str
+    #: `db.1`; empty for the swarm's state
+    slot: str
+    time: str
+    mode: Mode
+    size_bytes: int
+
+
+class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
+    """An operation as the API returns it (docs/api.md)."""
+
+    id: str
+    action: Action
+    #: `backup of db.1`
+    title: str
+    #: `db.1`; empty for the swarm's state
+    slot: str
+    phase: Phase
+    since: str
+    #: one line on what it does, waits for or failed at
+    text: str
+    #: hostnames
+    source: str
+    node: str
+    volumes: tuple[str, ...]
+    #: the volumes that have the data from before
+    kept: tuple[str, ...]
+    backup: ShownBackup | None
+    stops_task: bool
+
+
+def shown_backup(service: str, backup: Backup) -> ShownBackup:
+    """Describe a backup of that service."""
+    return ShownBackup(
+        id=backup.id,
+        slot=f"{service}.{backup.slot}" if service else "",
+        time=rfc3339(backup.at),
+        mode=backup.mode,
+        size_bytes=backup.size_bytes,
+    )
+
+
+def shown(view: View, operation: Operation) -> ShownOperation:
+    """Describe an operation."""
+    source, node = view.node(operation.source), view.node(operation.node_id)
+    return ShownOperation(
+        id=operation.run,
+        action=operation.action,
+        title=operation.title,
+        slot=operation.subject if operation.service else "",
+        phase=operation.phase,
+        since=rfc3339(operation.since),
+        text=status_text(operation),
+        source=source.hostname if source else "",
+        node=node.hostname if node else "",
+        volumes=tuple(one.name for one in operation.volumes),
+        kept=operation.kept,
+        backup=shown_backup(operation.service, operation.backup) if operation.backup else None,
+        stops_task=operation.action in (Action.MOVE, Action.RESTORE)
+        or operation.mode is Mode.STOPPED,
+    )
+
+
+def status_text(operation: Operation) -> str:
+    """`copying while the task runs (1.2GiB of 2GiB)`."""
+    phase, done, total = operation.phase, operation.done_bytes, operation.total_bytes
+    if operation.problem:
+        return f"{'failed' if phase is Phase.FAILED else 'waiting'}: {operation.problem}"
+    text = _DOING.get((operation.action, phase)) or _PHASES.get(phase) or phase.value
+    if phase is Phase.ONLINE and operation.mode is Mode.STOPPED:
+        return "opening the repository"
+    if not (done and operation.is_under_way):
+        return text
+    whole = f" of {size_text(total)}" if phase is Phase.ONLINE and done <= total else ""
+    return f"{text} ({size_text(done)}{whole})"
+
+
+def scheduled(view: View) -> Iterator[Operation]:
+    """The latest backups, trials and prunes of all that is still to be backed up."""
+    for one in view.operations().values():
+        service = view.service_named(one.service)
+        is_wanted = (
+            view.spec(service).labels.get(BACKUP) and one.slot <= view.scaled_spec(service).replicas
+            if service
+            else not one.service and location_of(view)
+        )
+        if is_wanted and one.action in _SCHEDULED:
+            yield one
+
+
+def overdue(operation: Operation, now: Timestamp) -> int:
+    """For how many nanoseconds a backup has been due, once that exceeds `GRACE`; else 0."""
+    late = now - operation.owed_since if operation.owed_since else 0
+    return late if late > GRACE else 0
+
+
+def problems(view: View, now: Timestamp) -> Iterator[tuple[Operation, str]]:
+    """A sentence for each scheduled operation that has failed, and each backup that is overdue."""
+    for one in scheduled(view):
+        if one.phase is Phase.FAILED:
+            yield one, f"the last {one.title} failed: {one.problem}"
+        elif late := overdue(one, now) // _MINUTE * _MINUTE:
+            yield one, f"the {one.title} was due {duration_text(late)} ago; {status_text(one)}"
+
+
+def data_lines(view: View, service: str, now: Timestamp) -> tuple[str, ...]:
+    """For `service explain`: what works on the service's data, and how its backups are."""
+    lines = {one.id: text for one, text in problems(view, now) if one.service == service}
+    for one in (one for one in view.operations().values() if one.service == service):
+        if not one.has_ended:
+            lines.setdefault(one.id, f"{one.title}: {status_text(one)}")
+        elif one.action is Action.BACKUP and one.backup:
+            when = f"{rfc3339(one.backup.at)[:19]}Z"
+            lines[f"{one.id}/good"] = (
+                f"the last good {one.title} is from {when} ({one.backup.mode})"
+            )
+    return tuple(lines[key] for key in sorted(lines))

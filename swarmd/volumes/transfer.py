@@ -1,0 +1,115 @@
+"""Copies a slot's volumes from its home to the node that it moves to.
+
+The receiver opens one connection for each `Ask`.  The sender answers only if its own session names
+that very move, and reads only that slot's volumes.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Sequence
+
+from swarmd.errors import NotPermittedError, PreconditionError, SwarmError, UnavailableError
+from swarmd.model.base import Record
+from swarmd.model.operation import Action, Operation
+from swarmd.peers import methods
+from swarmd.peers.pool import ConnectionPool
+from swarmd.ports import Connection, Seconds, Timestamp
+from swarmd.ports.bundle import Ports
+from swarmd.ports.volumes import Progress
+from swarmd.volumes.local import LocalVolumes
+from swarmd.wire.packed import pack, unpack
+
+#: The sender may learn of a move later than the receiver.
+_TOLD_S: Seconds = 20.0
+_LOOK_S: Seconds = 0.1
+
+
+class Ask(Record, frozen=True, kw_only=True):
+    """A receiver's request for one volume; without one, for the size of all."""
+
+    run: str
+    volume: str = ""
+    #: the slot has stopped
+    is_final: bool = False
+
+
+class Answer(Record, frozen=True, kw_only=True):
+    """The sender's first frame.  The volume follows, unless there is an error."""
+
+    error: str = ""
+    size_bytes: int = 0
+    #: the sender's time before it synced the volume
+    at: Timestamp = 0
+
+
+class Transfers:
+    """Both ends of a copy.  `operations` are those that the node's session names."""
+
+    def __init__(
+        self, ports: Ports, peers: ConnectionPool, operations: Callable[[], Sequence[Operation]]
+    ) -> None:
+        self._files, self._clock, self._local = ports.volume_files, ports.clock, LocalVolumes(ports)
+        self._peers, self._operations = peers, operations
+
+    async def serve(self, connection: Connection) -> None:
+        """Answer one receiver."""
+        try:
+            async with asyncio.timeout(_TOLD_S):
+                ask = unpack(await connection.receive(), Ask)
+                while not (move := self._move(ask.run, connection.peer.node_id)):  # noqa: ASYNC110
+                    await asyncio.sleep(_LOOK_S)
+            answer, path = await self._answer(move, ask)
+        except TimeoutError:
+            answer, path = Answer(error="the leader has not told it of this move"), ""
+        except (SwarmError, OSError) as error:
+            answer, path = Answer(error=str(error)), ""
+        connection.send(pack(answer))
+        if path:
+            await self._files.send(path, connection)
+
+    def _move(self, run: str, receiver: str) -> Operation | None:
+        moves = (one for one in self._operations() if one.action is Action.MOVE)
+        return next((one for one in moves if (one.run, one.node_id) == (run, receiver)), None)
+
+    async def _answer(self, move: Operation, ask: Ask) -> tuple[Answer, str]:
+        volumes = await self._local.own(move, may_run=None if ask.is_final else f"{move.subject}.")
+        if not ask.volume:
+            self._files.check_programs()
+            return Answer(size_bytes=await self._local.size(move)), ""
+        path = next((one.path for one in volumes if one.name == ask.volume), None)
+        if path is None:
+            raise NotPermittedError(f"volume {ask.volume} is not part of this move")
+        at = self._clock.wall()
+        if not ask.is_final:
+            await self._files.sync(path)
+        return Answer(at=at), path
+
+    async def size(self, move: Operation, address: str) -> int:
+        """The bytes that the slot's volumes take at home.  Raises SwarmError."""
+        self._files.check_programs()
+        async with self._asked(move, address, Ask(run=move.run)) as (_, answer):
+            return answer.size_bytes
+
+    async def receive(
+        self, move: Operation, address: str, ask: Ask, path: str, progress: Progress
+    ) -> None:
+        """Copy one volume into `path`.  Raises SwarmError or OSError."""
+        async with self._asked(move, address, ask) as (connection, answer):
+            live_since = None if ask.is_final else answer.at
+            await self._files.receive(path, connection, progress, live_since=live_since)
+
+    @contextlib.asynccontextmanager
+    async def _asked(
+        self, move: Operation, address: str, ask: Ask
+    ) -> AsyncIterator[tuple[Connection, Answer]]:
+        connection = await self._peers.dial(address, methods.VOLUME, node_id=move.source)
+        try:
+            connection.send(pack(ask))
+            answer = unpack(await connection.receive(), Answer)
+            if answer.error:
+                raise PreconditionError(f"the slot's home refuses: {answer.error}")
+            yield connection, answer
+        except ConnectionError as error:
+            raise UnavailableError(f"the connection to the slot's home broke: {error}") from error
+        finally:
+            connection.close()

@@ -1,0 +1,121 @@
+"""Copies and renames of directories, with the real rsync."""
+
+import asyncio
+import contextlib
+import mmap
+import os
+import time
+from pathlib import Path
+
+import pytest
+
+from swarmd.errors import ProgramError
+from swarmd.linux.volume_files import HostVolumeFiles
+from swarmd.ports import Peer
+
+pytestmark = pytest.mark.real
+
+FILES = HostVolumeFiles()
+
+
+class End:
+    """One end of a connection, which breaks after it has received so many bytes."""
+
+    peer = Peer()
+
+    def __init__(self, most: int = 1 << 60) -> None:
+        self.frames: asyncio.Queue[bytes | None] = asyncio.Queue()
+        self.other, self.left = self, most
+
+    def send(self, frame: bytes) -> None:
+        self.other.frames.put_nowait(frame)
+
+    async def drain(self) -> None:
+        pass
+
+    async def receive(self) -> bytes:
+        frame = await self.frames.get()
+        if frame is None or self.left < 0:
+            self.close()
+            raise ConnectionError
+        self.left -= len(frame)
+        return frame
+
+    def close(self) -> None:
+        self.frames.put_nowait(None)
+        self.other.frames.put_nowait(None)
+
+
+async def copy(source: Path, target: Path, *, is_live: bool = False, most: int = 1 << 60) -> None:
+    sender, receiver = End(), End(most)
+    sender.other, receiver.other = receiver, sender
+    since = time.time_ns() if is_live else None
+    async with asyncio.timeout(30):
+        await FILES.sync(str(source))
+        sending = asyncio.get_running_loop().create_task(FILES.send(str(source), sender))
+        try:
+            await FILES.receive(str(target), receiver, lambda _: None, live_since=since)
+        finally:
+            await sending
+
+
+@pytest.fixture
+def folders(tmp_path: Path) -> tuple[Path, Path]:
+    """Names that would be an option, a host or a variable to rsync."""
+    made = tmp_path / "-e x:%HOME%", tmp_path / "--delete y:z"
+    for folder in made:
+        folder.mkdir()
+    return made
+
+
+async def test_the_last_copy_has_changes_that_kept_size_and_time(
+    folders: tuple[Path, Path],
+) -> None:
+    source, target = folders
+    (source / "gone").write_text("soon")
+    (source / "pages").write_bytes(bytes(8192))
+    with (source / "pages").open("r+b") as file, mmap.mmap(file.fileno(), 0) as pages:
+        pages[:3] = b"old"
+        await copy(source, target, is_live=True)
+        copied = (source / "pages").stat()
+        pages[:3] = b"new"
+    os.utime(source / "pages", ns=(copied.st_atime_ns, copied.st_mtime_ns))
+    (source / "gone").unlink()
+    await copy(source, target)
+    assert [path.name for path in target.iterdir()] == ["pages"]
+    assert (target / "pages").read_bytes()[:3] == b"new"
+    assert (target / "pages").stat().st_mtime_ns == copied.st_mtime_ns
+
+
+@pytest.mark.parametrize("is_live", [True, False])
+async def test_a_copy_fails_if_its_connection_breaks(
+    folders: tuple[Path, Path], is_live: bool
+) -> None:
+    (folders[0] / "large").write_bytes(os.urandom(8 << 20))
+    with pytest.raises(ProgramError, match="rsync failed"):
+        await copy(*folders, is_live=is_live, most=1 << 20)
+
+
+async def test_a_cancelled_copy_leaves_no_process(folders: tuple[Path, Path]) -> None:
+    silent = End()
+    silent.other = End()
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(0.5):
+            await FILES.receive(str(folders[1]), silent, lambda _: None, live_since=None)
+    await asyncio.sleep(0.2)
+    for process in Path("/proc").glob("[0-9]*"):  # noqa: ASYNC240
+        with contextlib.suppress(OSError):
+            assert (process / "cwd").readlink() != folders[1]
+
+
+async def test_renames_are_undone_if_one_fails(tmp_path: Path) -> None:
+    for name in ("live", "kept"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "live" / "file").touch()
+    renames = [("live", "kept"), ("missing", "live")]
+    with pytest.raises(FileNotFoundError):
+        await FILES.rename([(str(tmp_path / old), str(tmp_path / new)) for old, new in renames])
+    assert [await FILES.has_files(str(tmp_path / name)) for name in ("live", "kept")] == [
+        True,
+        False,
+    ]

@@ -1,0 +1,136 @@
+"""The shop's database moves, is backed up to S3, and comes back after all hosts are destroyed.
+
+The tests are the steps of one story, in this order.
+"""
+
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import pytest
+
+from tests.real.s3 import Store, s3
+from tests.real.shop import ROOT, Shop, opened
+from tests.real.swarm import RealSwarm
+
+pytestmark = pytest.mark.real
+
+DUMP, LOAD = "pg_dump -U shop shop", "psql -U shop -v ON_ERROR_STOP=1 shop"
+
+
+@pytest.fixture(scope="module")
+def shop(hosts: RealSwarm, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
+    hosts.reset()
+    hosts.form(managers=3)
+    with opened(hosts, tmp_path_factory.mktemp("shop")) as made:
+        made.environment["DUMP_SCHEDULE"] = "@yearly"
+        made.push("1")
+        deployed = made.deploy("1")
+        assert deployed.returncode == 0, deployed.stdout
+        yield made
+
+
+@pytest.fixture(scope="module")
+def store(hosts: RealSwarm, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Store]:
+    with s3(hosts, tmp_path_factory.mktemp("s3")) as made:
+        yield made
+
+
+def said(shop: Shop, *argv: str) -> str:
+    done = shop.swarmd(*argv)
+    assert done.returncode == 0, done.stdout + shop.swarm.logs()
+    return done.stdout
+
+
+def place(shop: Shop) -> int:
+    (database,) = shop.swarm.settled("shop_db", 1)
+    return database.place
+
+
+def confirmed(shop: Shop) -> set[tuple[int | None, str]]:
+    return {one.row for one in shop.load.seen() if one.order is not None}
+
+
+def test_the_database_moves_under_writes_and_loses_no_order(shop: Shop) -> None:
+    old = place(shop)
+    new = old % 3 + 1
+    with shop.load.running():
+        shop.load.next()
+        moved = said(shop, "volume", "move", "shop_db.1", shop.swarm.host(new))
+        since = shop.load.mark()
+        shop.swarm.eventually(
+            "it takes orders", lambda: any(one.order for one in shop.load.seen(since))
+        )
+    assert f"shop_db.1 is on {shop.swarm.host(new)} now." in moved
+    assert place(shop) == new
+    assert shop.lost() == []
+    listed = said(shop, "volume", "ls", "--no-size", "--format", "{{.Name}} {{.Node}} {{.State}}")
+    assert f"shop_data-1 {shop.swarm.host(old)} old copy\n" in listed
+
+
+def test_a_scheduled_dump_is_saved_tried_and_followed_by_the_state(
+    shop: Shop, store: Store
+) -> None:
+    said(shop, "secret", "create", "store", str(store.secret_file))
+    said(shop, "swarm", "update", "--backup-to", store.location, "--backup-secret", "store")
+    commands = ("--backup-command", DUMP, "--restore-command", LOAD)
+    database = shop.swarm.containers("shop_db")
+    said(shop, "service", "update", "-d", "--backup", "* * * * *", *commands, "shop_db")
+    wanted = {"shop_db.1 backup done", "shop_db.1 trial done", "(swarm) backup done"}
+    form = ("volume", "ps", "--format", "{{.Slot}} {{.Action}} {{.Status}}")
+    with shop.load.running():
+        shop.swarm.eventually(
+            "all are done", lambda: wanted <= set(said(shop, *form).splitlines()), 180
+        )
+    said(shop, "service", "update", "-d", "--backup", "@yearly", "shop_db")
+    assert shop.swarm.containers("shop_db") == database
+    assert "trial restore of shop_db.1 done" in said(shop, "history", "shop_db")
+
+
+def test_one_command_rebuilds_the_shop_on_empty_hosts(shop: Shop, store: Store) -> None:
+    swarm = shop.swarm
+
+    def statuses() -> set[str]:
+        return set(said(shop, "volume", "ps", "--format", "{{.Status}}").splitlines())
+
+    swarm.eventually("nothing is under way", lambda: statuses() == {"done"})
+    with shop.load.running():
+        shop.load.next()
+        before = confirmed(shop)
+        said(shop, "volume", "backup", "shop_db")
+        shop.load.next()
+    swarm.eventually("the state is saved", lambda: statuses() == {"done"})
+
+    swarm.reset()
+    for number in swarm.numbers:
+        if volumes := swarm.engine_docker(number, "volume", "ls", "-qf", "name=shop_").split():
+            swarm.engine_docker(number, "volume", "rm", *volumes)
+    swarm.start()
+    source = ("--from", store.location, "--secret-file", str(store.secret_file))
+    restore = ("restore", *source, "--nodes=3", "--advertise-addr", swarm.ip(1))
+    argv = [
+        "env",
+        "-C",
+        str(ROOT),
+        sys.executable,
+        "-m",
+        "swarmd",
+        "-H",
+        swarm.daemons[1].url,
+        *restore,
+    ]
+    log = shop.files / "restore.log"
+    with log.open("w") as output:
+        restoring = swarm.lab.popen(swarm.host(1), argv, output=output.fileno())
+        try:
+            swarm.eventually("it says how to join", lambda: "swarm join" in log.read_text())
+            for number in (2, 3):
+                swarm.join(number, swarm.token("worker"))
+            assert restoring.wait(240) == 0, log.read_text() + swarm.logs()
+        except (AssertionError, subprocess.TimeoutExpired) as error:
+            restoring.terminate()
+            restoring.wait()
+            raise AssertionError(log.read_text()) from error
+    assert "shop_db.1 has the data of the backup now" in log.read_text()
+    assert before
+    assert before <= shop.orders()

@@ -1,0 +1,156 @@
+"""Moves, backups and restores of a volume with real rsync and restic.
+
+The tests are the steps of one story, in this order.
+"""
+
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.real.swarm import SLEEP, RealSwarm
+
+pytestmark = pytest.mark.real
+
+PASSWORD = "a password of more than twenty characters"
+#: All that a copy must keep, and a name that is an option.
+FILL = """
+mkdir -p folder; echo one >folder/file; ln folder/file link; ln -s /etc/passwd symlink; mkfifo pipe
+echo two >./'--delete $(x)'; truncate -s 64M sparse; echo end >>sparse
+chown 70:71 . folder/file; chmod 4750 folder/file; chmod 710 .
+"""
+XATTR = "import os, sys; os.setxattr(sys.argv[1] + '/link', 'user.kept', b'yes')"
+SHOW = """
+find . -printf '%p %y %m %U:%G %l\\n' -type f -printf '%p %n %s %T@\\n' | sort
+cat link ./--delete*; test $(du -k sparse | cut -f1) -lt 9000 && echo sparse
+python3 -c "import os; print(os.getxattr('link', 'user.kept'))"
+"""
+
+
+@pytest.fixture(scope="module")
+def swarm(hosts: RealSwarm) -> Iterator[RealSwarm]:
+    """One manager and two workers, and a sticky slot on the first of these."""
+    hosts.reset()
+    hosts.form(managers=1)
+    hosts.docker(1, "node", "update", "--label-add=swarmd.home.db.1=yes", hosts.host(2))
+    mount = "--mount=type=volume,source=moved,target=/data,per=slot"
+    said(hosts, "service", "create", "-d", "--no-resolve-image", "--name=db", mount, *SLEEP)
+    hosts.settled("db", 1)
+    yield hosts
+    hosts.empty()
+    for number in hosts.numbers:
+        if volumes := hosts.engine_docker(number, "volume", "ls", "-qf", "name=moved-").split():
+            hosts.engine_docker(number, "volume", "rm", *volumes)
+
+
+@pytest.fixture(scope="module")
+def store(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """All hosts of a lab see this folder, as if it were mounted on each."""
+    return tmp_path_factory.mktemp("store")
+
+
+def said(swarm: RealSwarm, *argv: str, status: int = 0, text: str = "") -> str:
+    command = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url, *argv]
+    done = subprocess.run(
+        command, input=text, capture_output=True, text=True, timeout=90, check=False
+    )
+    assert done.returncode == status, done.stdout + done.stderr + swarm.logs()
+    print(f"$ swarmd {' '.join(argv)}\n{done.stdout}{done.stderr}")  # noqa: T201 - for a failure
+    return done.stdout + done.stderr
+
+
+def within(swarm: RealSwarm, number: int, script: str, volume: str = "moved-1") -> str:
+    """What a script prints in a volume's directory."""
+    path = swarm.engine_docker(number, "volume", "inspect", "-f", "{{.Mountpoint}}", volume).strip()
+    return swarm.lab.run(swarm.host(number), ["env", "-C", path, "sh", "-ec", script])
+
+
+def volumes(swarm: RealSwarm, number: int) -> list[str]:
+    return swarm.engine_docker(number, "volume", "ls", "-qf", "name=moved-").split()
+
+
+def test_a_move_keeps_owners_modes_links_attributes_and_holes(swarm: RealSwarm) -> None:
+    within(swarm, 2, f'{FILL}python3 -c "{XATTR}" .')
+    before = within(swarm, 2, SHOW)
+    plan = said(swarm, "volume", "move", "--dry-run", "moved-1", swarm.host(3))
+    assert f"(moved-1) from {swarm.host(2)} to {swarm.host(3)}" in plan
+    assert volumes(swarm, 3) == []
+
+    said(swarm, "volume", "move", "db.1", swarm.host(3))
+    assert [one.place for one in swarm.running("db")] == [3]
+    assert within(swarm, 3, SHOW) == before == within(swarm, 2, SHOW)
+    swarm.eventually("only the volume is left", lambda: volumes(swarm, 3) == ["moved-1"])
+
+
+def test_a_drain_takes_the_data_along_and_keeps_the_old_copy_that_it_meets(
+    swarm: RealSwarm,
+) -> None:
+    within(swarm, 3, "echo newer >>link")
+    before = within(swarm, 3, SHOW)
+    swarm.docker(1, "node", "update", "--availability=pause", swarm.host(1))
+    drained = said(swarm, "node", "drain", "--move-data", swarm.host(3))
+    assert drained.endswith(f"Node {swarm.host(3)} is drained.\n")
+    assert within(swarm, 2, SHOW) == before
+    (kept,) = [name for name in volumes(swarm, 2) if "-before-" in name]
+    assert kept in drained
+    assert within(swarm, 2, "cat link", kept) == "one\n"
+
+
+def test_a_wrong_place_or_password_is_refused(swarm: RealSwarm, store: Path) -> None:
+    said(swarm, "secret", "create", "store", "-", text=f"{PASSWORD}\n")
+    said(swarm, "secret", "create", "wrong", "-", text=f"not {PASSWORD}\n")
+    keys = "AWS_ACCESS_KEY_ID=some-key\nAWS_SECRET_ACCESS_KEY=some-secret\n"
+    said(swarm, "secret", "create", "s3", "-", text=f"RESTIC_PASSWORD={PASSWORD}\n{keys}")
+    update = ("swarm", "update", "--backup-to")
+    said(swarm, *update, str(store), "--backup-secret=store")
+    assert "password does not open" in said(
+        swarm, *update, str(store), "--backup-secret=wrong", status=1
+    )
+    closed = said(swarm, *update, "s3:http://127.0.0.1:9/bucket", "--backup-secret=s3", status=1)
+    assert "cannot be reached" in closed
+    assert "opens the swarm's backups" in said(swarm, "secret", "rm", "store", status=1)
+    labels = swarm.daemons[1].get("/swarm")["Spec"]["Labels"]
+    assert labels == {"swarmd.backup-to": str(store), "swarmd.backup-secret": "store"}
+
+
+def test_a_restore_brings_a_stopped_copy_back_and_keeps_what_was_there(swarm: RealSwarm) -> None:
+    before = within(swarm, 2, SHOW)
+    assert "(stopped)" in said(swarm, "volume", "backup", "db")
+    within(swarm, 2, "find . -mindepth 1 -delete")
+    assert "is empty, and had files" in said(swarm, "volume", "backup", "db", status=1)
+    within(swarm, 2, "echo mistake >link")
+    assert "oldest backup" in said(swarm, "volume", "restore", "db.1", "--at=yesterday", status=1)
+
+    restored = said(swarm, "volume", "restore", "db.1")
+    assert within(swarm, 2, SHOW) == before
+    assert within(swarm, 2, "cat link", restored.split()[-1].removesuffix(".")) == "mistake\n"
+    assert [one.place for one in swarm.running("db")] == [2]
+
+
+def test_a_dump_that_fails_or_is_empty_is_no_backup(swarm: RealSwarm) -> None:
+    for command, error in (
+        ("sh -c 'echo half; echo broken >&2; exit 3'", "sh exited with 3: broken"),
+        ("true", "true printed nothing"),
+    ):
+        said(swarm, "service", "update", "-d", "--backup-command", command, "db")
+        assert error in said(swarm, "volume", "backup", "db", status=1)
+    assert (
+        said(swarm, "volume", "backups", "db", "--format", "{{.Slot}} {{.Mode}}")
+        == "db.1 stopped\n"
+    )
+
+
+def test_a_dump_that_does_not_load_leaves_the_slot_running_on_its_data(swarm: RealSwarm) -> None:
+    commands = ("--backup-command=cat /data/link", "--restore-command=sh -c 'cat; exit 4'")
+    said(swarm, "service", "update", "-d", *commands, "db")
+    said(swarm, "volume", "backup", "db")
+    tasks, before = swarm.running("db"), set(volumes(swarm, 2))
+    assert "sh exited with 4" in said(swarm, "volume", "restore", "db", status=1)
+    assert swarm.running("db") == tasks
+    swarm.eventually("it leaves nothing", lambda: set(volumes(swarm, 2)) <= before)
+    assert swarm.docker(1, "service", "ls", "--format", "{{.Name}}") == "db\n"
+    assert "restore of db.1 failed" in said(swarm, "history", "db")
+    assert " ago" in said(swarm, "volume", "ls", "--format", "{{.LastBackup}}")
+    said(swarm, "volume", "ps")
