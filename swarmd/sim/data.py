@@ -106,6 +106,8 @@ class DataChecks:
         #: slot → the writes that its next task must find, and who made the last
         self._newest: dict[int, tuple[tuple[str, ...], str]] = {}
         self._view: View | None = None
+        #: (slot, node): the slot was restored elsewhere while that home was down
+        self._given_up: set[tuple[int, str]] = set()
 
     def forget(self, slot: int) -> None:
         """The slot has lost its home, and may start on anything."""
@@ -122,9 +124,11 @@ class DataChecks:
             if is_new and one.phase is Phase.DONE and one.action in (Action.MOVE, Action.RESTORE):
                 ended.append(one)
                 if one.backup:
+                    self._given_up.add((one.slot, one.source))
                     (saved,) = self._world.storage.contents[one.backup.id].values()
                     assert isinstance(saved, tuple)
                     self._newest[one.slot] = self._own(saved), ""
+                self._given_up.discard((one.slot, one.node_id))
         return ended
 
     def _own(self, writes: tuple[str, ...]) -> tuple[str, ...]:
@@ -137,6 +141,8 @@ class DataChecks:
         writes = self._own(
             machine.engine.directories.get(volume_path(f"{self._volume}-{slot}"), ())
         )
+        if self._is_given_up(machine, slot):
+            return
         expected, writer = self._newest.get(slot, (None, ""))
         if what == "start":
             if expected is not None and writes[:-1] != expected:
@@ -148,7 +154,7 @@ class DataChecks:
                 if (
                     other is not machine
                     and self._writes(other, slot)
-                    and not self._is_excused(other)
+                    and not self._is_excused(other, slot)
                 ):
                     self._world.violate(
                         f"{container.name} starts while {other.name} runs slot {slot}"
@@ -160,14 +166,15 @@ class DataChecks:
         running = (one for one in machine.engine.containers.values() if one.status == "running")
         return any(one.name.startswith(f"{self._service}.{slot}.") for one in running)
 
-    def _is_excused(self, machine: Machine) -> bool:
-        """Whether its swarmd or engine could not stop the task, or an operator has given its node up."""
-        view, now = self._view, self._world.loop.now
-        if view is None or view.node(machine.node_id) is None:
-            return True
-        restored = (one for one in view.operations().values() if one.action is Action.RESTORE)
-        is_given_up = any(machine.node_id == one.source != one.node_id for one in restored)
-        return is_given_up or now - max(machine.started_at, machine.engine.failed_at) < _RECENT_S
+    def _is_given_up(self, machine: Machine, slot: int) -> bool:
+        """Whether an operator has decided to go on without what the host runs."""
+        is_removed = self._view is None or self._view.node(machine.node_id) is None
+        return is_removed or (slot, machine.node_id) in self._given_up
+
+    def _is_excused(self, machine: Machine, slot: int) -> bool:
+        """Whether it was given up, or its swarmd or engine could not stop the task."""
+        troubled_at = max(machine.started_at, machine.engine.failed_at)
+        return self._is_given_up(machine, slot) or self._world.loop.now - troubled_at < _RECENT_S
 
     def unsettled(self, view: View) -> str:
         """An operation that has not ended, or a volume that one has left; empty if there is none."""

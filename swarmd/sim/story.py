@@ -67,7 +67,7 @@ class Story:
 
     def _traced(self, _now: Seconds, parts: tuple[object, ...]) -> None:
         is_told = parts[0] in _FAULTS
-        if parts[0] in ("engine", "acknowledged", "refused"):
+        if parts[0] in ("engine", "acknowledged", "refused", "operation"):
             is_told = any(self._about in str(part) for part in parts[1:])
         if is_told:
             self._say("       " + " ".join(map(str, parts)))

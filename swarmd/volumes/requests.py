@@ -7,7 +7,7 @@ import msgspec
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.model.ids import NO_NODE
-from swarmd.model.node import Node
+from swarmd.model.node import Node, NodeState
 from swarmd.model.operation import Action, Backup, Mode, Operation, SlotVolume, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, value
@@ -150,14 +150,18 @@ def _node(view: View, operation: Operation, service: Service, home: Node | None)
     node = view.node(operation.node_id)
     if operation.node_id and node is None:
         raise PreconditionError("its node was removed from the swarm")
-    if node is None and home and not is_move and not absence(home):
+    if node is None and home and not is_move and home.status.state is not NodeState.DOWN:
+        if why := absence(home):
+            raise WaitError(f"{name_of(home)}, which has the data of {subject}, {why}")
         return home
     node = node or best_node(view, service, operation.slot, home)
     if node is None:
         raise WaitError(f"no other node can run {subject}: name one to see why")
     if node is home and is_move:
         raise PreconditionError(f"{subject} is on {name_of(node)} already")
-    if why := absence(node) or (node is not home and refusal(view, service, operation.slot, node)):
+    if why := absence(node) or (
+        "" if node is home else refusal(view, service, operation.slot, node)
+    ):
         raise PreconditionError(f"{subject} cannot run on {name_of(node)}, which {why}")
     return node
 

@@ -36,6 +36,7 @@ from swarmd.store import apply as store
 from swarmd.store.entry import (
     PutNetwork,
     PutNode,
+    PutOperation,
     PutPlan,
     PutSpec,
     PutStackObject,
@@ -45,6 +46,8 @@ from swarmd.store.entry import (
 )
 from swarmd.store.history import NO_TASK_HISTORY, Chunk, _Head
 from swarmd.store.tables import Tables
+from swarmd.volumes.orders import Order, Report
+from swarmd.volumes.transfer import Answer, Ask
 from swarmd.wire.packed import unpack
 from tests.fuzz.damage import damaged, json, packed
 from tests.fuzz.decoder import Decoder
@@ -70,6 +73,7 @@ PAYLOADS: tuple[Any, ...] = (
     ),
     *(PutPlan, PutStackObject, PutStackRevision, NodeDescription),
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
+    *(PutOperation, Order, Report, Ask, Answer),
     *(Notice, list[Notice], frozenset[Notice]),
     *(Offer, Source, Search, list[bytes], _Listing),
     *(

@@ -35,16 +35,17 @@ IO = {
     "autoscale": "loop",
     "cli": "main registry wait",
     "cli.commands": (
-        "background backup completion console_run docker_cli doctor front importing stats user"
+        "background backup completion console_run docker_cli doctor front importing pipe rebuild "
+        "stats user volume_operations"
     ),
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files manage wait",
     "cli.commands.swarm": "ca flags",
     "cli.plan": "backup_client run",
-    "client": "files http planned",
+    "client": "files http operations planned",
     "console": "access assets client feed main planner server stacks terminal",
     "daemon": "daemon main metrics_server node_runner preflight systemd",
-    "daemon.lifecycle": "backup init join leave recover restore transfer_leadership",
+    "daemon.lifecycle": "init join leave recover restore transfer_leadership",
     "dataplane": "loop nameservers standalone stream withdrawal_delivery withdrawals",
     "deploy": "files revision",
     "dispatcher": "logs server",
@@ -61,11 +62,12 @@ IO = {
     "lib": "bell tasks",
     "linux": (
         "background clock conntrack core_dumps disk kernel listings memory_files meters mounts "
-        "netlink nft_batch nft_sockets nftables port_users rtnetlink thread"
+        "netlink nft_batch nft_sockets nftables port_users programs restic rtnetlink thread "
+        "volume_files"
     ),
     "manager": (
-        "announce_leader atomic_deployments autolock ca_server gossip_keys leader_loops manager "
-        "raft_membership role_watcher secret_keys stack_cleanup"
+        "announce_leader atomic_deployments autolock ca_server export gossip_keys leader_loops "
+        "manager raft_membership role_watcher secret_keys stack_cleanup"
     ),
     "net": "caller contexts datagrams https serve streams tls",
     "node": (
@@ -79,11 +81,11 @@ IO = {
     "sim": (
         "application chance client council disk engine engine_state faults fleet host jobs kernel "
         "loop many members memory_files net operators payloads probes releases rivals run sitting "
-        "workload world writers"
+        "volumes workload world writers"
     ),
     "store": "store",
     "usage": "collector",
-    "volumes": "report",
+    "volumes": "catalog local loop report runner transfer",
 }
 
 

@@ -27,7 +27,7 @@ def s3(swarm: RealSwarm, folder: Path) -> Iterator[Store]:
         pytest.skip("there is no rclone to serve S3: run `make .rclone/bin/rclone`")
     outside = swarm.numbers[-1] + 1
     host, address = swarm.host(outside), f"{swarm.ip(outside)}:9000"
-    (folder / "buckets").mkdir()
+    (folder / "buckets" / "backups").mkdir(parents=True)
     (folder / "store.env").write_text(
         f"RESTIC_PASSWORD={secrets.token_hex(32)}\n"
         f"AWS_ACCESS_KEY_ID={_KEY}\nAWS_SECRET_ACCESS_KEY={_SECRET}\n"

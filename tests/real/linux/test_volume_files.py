@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.errors import ProgramError
+from swarmd.linux import programs, volume_files
 from swarmd.linux.volume_files import HostVolumeFiles
 from swarmd.ports import Peer
 
@@ -119,3 +120,30 @@ async def test_renames_are_undone_if_one_fails(tmp_path: Path) -> None:
         True,
         False,
     ]
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ("./", "rsync://source/volume/"),
+        ("-L", "rsync://source/volume/../beside", "rsync://source/volume/out", "./"),
+    ],
+)
+async def test_the_receiver_can_neither_write_nor_leave_the_volume(
+    folders: tuple[Path, Path], words: tuple[str, ...]
+) -> None:
+    source, target = folders
+    (source.parent / "beside").write_text("not of this volume")
+    (source / "out").symlink_to(source.parent / "beside")
+    (target / "own").touch()
+    sender, receiver = End(), End()
+    sender.other, receiver.other = receiver, sender
+    argv = (*volume_files._ON_THREE, "rsync", "-r", *words)
+    relay = {"RSYNC_CONNECT_PROG": volume_files._RELAY}
+    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
+        group.create_task(FILES.send(str(source), sender))
+        ended = await volume_files._connected(
+            receiver, lambda end: programs.run(argv, environment=relay, cwd=str(target), stdin=end)
+        )
+    assert ended.status
+    assert [[path.name for path in folder.iterdir()] for folder in folders] == [["out"], ["own"]]

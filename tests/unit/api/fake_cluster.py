@@ -146,6 +146,9 @@ class FakeCluster:
     def manager_statuses(self) -> Mapping[NodeID, ManagerStatus]:
         return self.managers
 
+    def silent_nodes(self) -> list[NodeID]:
+        return []
+
     async def hand_over(self, to: NodeID | None) -> NodeID:
         if self.failures:
             raise self.failures.pop(0)
@@ -364,7 +367,14 @@ class Api:
             raise AssertionError(request)
 
         # These need a whole daemon.
-        local = ("doctor", "usage", "service_usage", "swarm_volumes")
+        local = (
+            "doctor",
+            "usage",
+            "service_usage",
+            "swarm_volumes",
+            "backup_list",
+            "backup_repository",
+        )
         others = {*routes.names(routes.Kind.MERGED), *local}
         backups = Backups(cluster).handlers()
         without_tasks = vacating(lambda _: asyncio.sleep(0, (0, 0)))

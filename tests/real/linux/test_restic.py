@@ -1,0 +1,85 @@
+"""Repositories in a directory, with the real restic."""
+
+import asyncio
+import os
+import signal
+import subprocess
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from swarmd.errors import ProgramError
+from swarmd.linux import programs
+from swarmd.linux.restic import Restic
+from swarmd.ports.volumes import Repository
+
+pytestmark = pytest.mark.real
+
+RESTIC = Restic()
+
+
+def created(folder: Path) -> Repository:
+    repository = Repository(
+        location=str(folder / "repository"), environment={"RESTIC_PASSWORD": "x"}
+    )
+    asyncio.run(RESTIC.open(repository, creates=True))
+    return repository
+
+
+def by_hand(repository: Repository, *words: str) -> "subprocess.Popen[bytes]":
+    argv = [programs.find("restic"), "--no-cache", "-q", "-r", repository.location, *words]
+    return subprocess.Popen(argv, env=repository.environment, stdin=subprocess.PIPE)
+
+
+def test_the_password_of_one_service_opens_no_other_repository(tmp_path: Path) -> None:
+    other = msgspec.structs.replace(created(tmp_path), environment={"RESTIC_PASSWORD": "y"})
+    with pytest.raises(ProgramError, match="the password does not open"):
+        asyncio.run(RESTIC.snapshots(other))
+
+
+def test_a_host_without_the_mount_creates_no_repository_of_its_own(tmp_path: Path) -> None:
+    landmark = str(tmp_path / "swarm" / "config")
+    repository = Repository(location=str(tmp_path / "db"), environment={}, landmark=landmark)
+    with pytest.raises(ProgramError, match="mount the same directory"):
+        asyncio.run(RESTIC.open(repository, creates=True))
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_prune_clears_a_stale_lock_and_keeps_what_is_counted(tmp_path: Path) -> None:
+    repository = created(tmp_path)
+    for host, day in (("db.1", 1), ("db.1", 2), ("db.2", 1)):
+        words = ("backup", "--stdin", f"--host={host}", f"--time=2026-01-0{day} 03:00:00")
+        by_hand(repository, *words).communicate(b"old")
+    made = asyncio.run(
+        RESTIC.save(repository, b"new", lambda _: None, host="db.1", tags=["mode=dump"])
+    )
+    with by_hand(repository, "backup", "--stdin") as dying:
+        while not any(
+            len(lock.name) == 64 for lock in Path(repository.location, "locks").iterdir()
+        ):
+            assert dying.poll() is None
+            os.sched_yield()
+        dying.send_signal(signal.SIGKILL)
+
+    asyncio.run(RESTIC.prune(repository, "db.1", {"daily": 2}))
+    left = asyncio.run(RESTIC.snapshots(repository))
+    assert [one.host for one in left] == ["db.2", "db.1", "db.1"]
+    assert (left[-1].id, left[-1].size_bytes, left[-1].tags) == (made.id, 3, ("mode=dump",))
+    assert asyncio.run(RESTIC.read(repository, made.id)) == b"new"
+
+
+@pytest.mark.parametrize(
+    ("script", "error"), [("", "is not installed"), ("echo restic 0.14.0", "too old")]
+)
+def test_a_missing_or_old_restic_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, script: str, error: str
+) -> None:
+    (tmp_path / "setpriv").symlink_to(programs.find("setpriv"))
+    if script:
+        (tmp_path / "restic").write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / "restic").chmod(0o755)
+    monkeypatch.setattr("sys.executable", str(tmp_path / "python"))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(ProgramError, match=f"restic.* {error}"):
+        asyncio.run(Restic().snapshots(Repository(location=str(tmp_path), environment={})))

@@ -1,0 +1,226 @@
+"""Moves, backups and restores among the other features, on simulated hosts."""
+
+import asyncio
+import json
+
+import pytest
+
+from swarmd.api.extensions import doctor
+from swarmd.errors import SwarmError
+from swarmd.model import settings
+from swarmd.model.operation import Phase
+from swarmd.sim.engine_state import volume_path
+from swarmd.volumes.repository import repository_of
+from swarmd.volumes.status import data_lines, problems
+from swarmd.wire.backup import State
+from swarmd.wire.packed import unpack
+from tests.unit.daemon.asking import ask
+from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
+from tests.unit.volumes.scene import DUMPS, Scene
+
+MINUTELY = {settings.BACKUP: "* * * * *"}
+
+
+@pytest.mark.parametrize(
+    ("request_", "error"),
+    [
+        ({"slot": "web.1"}, "slot web.1 not found: name a slot"),
+        ({"slot": "db.7"}, "db.7 has never run"),
+        ({"slot": "db"}, r"db fits 2 slots \(db.1, db.2\)"),
+        ({"Node": "h2"}, "db.1 is on h2 already"),
+        ({"Node": "h1"}, "db.1 cannot run on h1, which .*role"),
+        ({"Node": "nowhere"}, "node nowhere not found"),
+        ({"action": "restore", "Backup": "--help", "Mode": "dump"}, "by its full id"),
+        ({"action": "restore", "Backup": "a" * 64, "Mode": "dump"}, "--restore-command COMMAND db"),
+        ({"action": "restore", "Backup": "a" * 64, "Mode": "live", "IfLost": True}, "h2 is back"),
+        ({"action": "trial"}, "db.1 has no backup yet"),
+    ],
+)
+def test_a_request_that_cannot_work_is_refused_with_the_cause(request_: dict, error: str) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.update({}, 2)
+        await asyncio.sleep(10)
+        with pytest.raises(SwarmError, match=error):
+            await scene.ask(**{"action": "move", **request_})
+        assert [one for one in scene.view.operations().values() if one.service] == []
+
+    scene.play(story)
+
+
+def test_a_slot_moves_at_zero_replicas_and_from_a_drained_node() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.update({}, 0)
+        await scene.set_node(scene.home, Availability="drain")
+        assert (await scene.outcome("move", slot="data-1")).phase is Phase.DONE
+        assert scene.hosts() == []
+        await scene.update({}, 1)
+        await scene.runs_on(scene.other)
+
+    scene.play(story)
+
+
+def test_a_task_that_may_not_restart_is_started_again_after_its_move() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.update({}, RestartPolicy={"Condition": "none"})
+        await asyncio.sleep(20)
+        await scene.outcome("move")
+        await scene.runs_on(scene.other)
+
+    scene.play(story)
+
+
+def test_an_update_during_a_move_starts_on_the_moved_data() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.ask("move")
+        await scene.reaches("move", Phase.OFFLINE)
+        await scene.update({}, ForceUpdate=1)
+        await scene.runs_on(scene.other)
+        await scene.until(lambda: scene.view.service_named("db").update_status.state == "completed")
+
+    scene.play(story)
+
+
+def test_a_slot_is_not_stopped_if_it_could_not_start_again() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.set_node(scene.home, Availability="pause")
+        assert "could not start on h2, which is paused" in (await scene.outcome("backup")).problem
+        await scene.set_node(scene.home)
+        scene.world.storage.is_reachable = False
+        assert "cannot be reached" in (await scene.outcome("backup")).problem
+        assert len(scene.writes(scene.home)) == 1
+
+    scene.play(story)
+
+
+def test_a_stopped_copy_that_hangs_gives_the_slot_back() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        scene.home.engine.copy_s = 1e9
+        await scene.ask("backup")
+        await scene.reaches("backup", Phase.OFFLINE)
+        await asyncio.sleep(130)
+        assert "took longer than" in scene.last("backup").problem
+        await scene.runs_on(scene.home)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("swarmd.volumes.phases.HOLD_LIMIT", 60 * 10**9)
+        scene.play(story)
+
+
+def test_a_missing_or_emptied_volume_is_no_backup() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        good = await scene.backed_up()
+        directories = scene.home.engine.directories
+        directories[volume_path("data-1")] = ()
+        assert "is empty, and had files" in (await scene.outcome("backup")).problem
+        assert scene.last("backup").backup.id == good["Backup"]
+        assert (await scene.outcome("backup", AllowEmpty=True)).phase is Phase.DONE
+        del directories[volume_path("data-1")]
+        assert "data-1 is missing" in (await scene.outcome("backup", AllowEmpty=True)).problem
+
+    scene.play(story, {settings.BACKUP_MODE: "live"})
+
+
+@pytest.mark.parametrize("labels", [{}, {settings.BACKUP_COMMAND: "dump"}, DUMPS])
+def test_a_scheduled_backup_is_followed_by_a_trial_a_prune_and_the_state(labels: dict) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        backup = await scene.reaches("backup", Phase.DONE)
+        await scene.reaches("trial", Phase.DONE)
+        await scene.reaches("prune", Phase.DONE)
+        await scene.until(lambda: scene.last("backup", "", 0).backup.at > backup.since)
+        await scene.settled()
+        assert list(scene.home.engine.volumes) == ["data-1"]
+        assert list(problems(scene.view, scene.view.time)) == []
+
+    scene.play(story, MINUTELY | labels)
+
+
+def test_a_backup_that_fails_or_is_late_is_told() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        scene.world.storage.is_reachable = False
+        await scene.reaches("backup", Phase.FAILED)
+        ((_, finding),) = [one for one in doctor.backups(scene.view, 0) if "db.1" in one[1].text]
+        assert finding.text.startswith("The last backup of db.1 failed: on h2: s3:")
+        scene.world.kill(scene.home, power=True)
+        await scene.until(lambda: scene.last("backup").problem.endswith("is down"))
+        (line,) = data_lines(scene.view, "db", scene.last("backup").owed_since + 3 * 3600 * 10**9)
+        assert line == (
+            "the backup of db.1 was due 3h0m0s ago; waiting: h2, which has the data of db.1, is down"
+        )
+
+    scene.play(story, MINUTELY)
+
+
+def test_a_restore_of_the_swarm_ends_the_move_that_its_backup_had_seen() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.ask("move")
+        await scene.reaches("move", Phase.OFFLINE)
+        state = await taken(scene.swarm.first)
+        await scene.runs_on(scene.other)
+        await asyncio.sleep(5)
+        await empty(scene.swarm, scene.swarm.first)
+        await bring_back(scene.swarm.first, state)
+        await asyncio.sleep(60)
+        (move,) = [
+            one for one in scene.swarm.first.daemon.view().operations().values() if one.service
+        ]
+        assert move.problem == "the swarm was restored or recovered meanwhile"
+        assert scene.hosts() == [scene.other]
+
+    scene.play(story)
+
+
+def test_a_lost_slot_waits_for_a_node_and_its_restore_despite_move_after() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        backup = await scene.backed_up()
+        await scene.set_node(scene.other, Availability="pause")
+        scene.world.kill(scene.home, power=True)
+        await asyncio.sleep(10)
+        await scene.ask("restore", IfLost=True, **backup)
+        await asyncio.sleep(60)
+        assert "no other node can run db.1" in scene.last("restore").problem
+        await scene.set_node(scene.other)
+        await scene.runs_on(scene.other)
+        assert scene.last("restore").phase is Phase.DONE
+
+    scene.play(story, {settings.MOVE_AFTER: "40s"})
+
+
+def test_the_repository_has_a_state_from_which_the_swarm_returns() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.backed_up()
+        await asyncio.sleep(10)
+        ports = scene.swarm.first.daemon._ports
+        repository = repository_of(scene.view, ports.crypto, "")
+        saved = await ports.archive.read(repository, scene.last("backup", "", 0).backup.id)
+        await empty(scene.swarm, scene.swarm.first)
+        await bring_back(scene.swarm.first, unpack(saved, State))
+        await asyncio.sleep(60)
+        listed = json.loads((await ask(scene.swarm.first.daemon, "operation_list")).body)
+        assert (listed["Problems"], listed["Silent"]) == ([], [])
+        assert [one["Slot"] for one in listed["Homes"]] == ["db.1"]
+
+    scene.play(story)
