@@ -8,19 +8,15 @@ from swarmd.ca.former import is_former_manager, issued_at
 from swarmd.dispatcher.control.homes import leases_on
 from swarmd.dispatcher.sessions import TICK_S
 from swarmd.model.assignment import ManagerAddress, SessionMessage
-from swarmd.model.cluster import Cluster
+from swarmd.model.cluster import BEGINNING, Cluster
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, Role
 from swarmd.model.settings import is_sticky
-from swarmd.model.spec import SECOND
 from swarmd.ports import Peer, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
 from swarmd.store.homes import recorded_changes
 from swarmd.store.view import View
-
-#: For this long after a recovery or restore, the former managers count as lost.
-BEGINNING: Timestamp = 600 * SECOND
 
 
 def session_message(
@@ -45,7 +41,7 @@ def session_message(
         homes=recorded_changes(view, node),
         leases=leases_on(view, node),
         operations=tuple(
-            msgspec.structs.replace(one, done_bytes=0, total_bytes=0, problem="")
+            msgspec.structs.replace(one, done_bytes=0, problem="")
             for _, one in sorted(view.open_operations().items())
             if one.is_under_way and node.id in (one.node_id, one.source)
         ),

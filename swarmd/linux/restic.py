@@ -24,13 +24,16 @@ from swarmd.linux.background import own_command
 from swarmd.ports import Seconds
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
 
-#: The first with these exit statuses.
-_OLDEST = (0, 17, 1)
+#: The first that can leave attributes out of a restore.
+_OLDEST = (0, 18, 0)
 _INCOMPLETE, _MISSING, _LOCKED, _WRONG_PASSWORD = 3, 10, 11, 12
 #: restic itself tries an unreachable repository for a quarter of an hour.
 OPEN_S: Seconds = 30.0
 _LIST_S: Seconds = 120.0
 _DUMP = "dump"
+#: The host labels its files itself, and refuses to remove a label.
+_OWN_LABELS = "--exclude-xattr=security.selinux"
+_SSH = "--option=sftp.args=-oBatchMode=yes -oServerAliveInterval=15"
 _ADVICE = {
     _MISSING: "there is no repository at {}: check the location, and that it is mounted",
     _LOCKED: "another restic has locked {}: try again later. A stale lock clears after 30 minutes",
@@ -56,6 +59,17 @@ class _Listed(msgspec.Struct):
     hostname: str = ""
     tags: tuple[str, ...] = ()
     summary: _Message | None = None
+
+
+class _ReadErrors(deque[str]):
+    """The errors of a backup.  A file that vanishes from a live volume is none."""
+
+    has_unreadable = False
+
+    def append(self, line: str) -> None:
+        if "no such file or directory" not in line or '"during"' not in line:
+            self.has_unreadable |= '"message_type":"error"' in line
+            super().append(line)
 
 
 class Restic:
@@ -102,7 +116,7 @@ class Restic:
         tags: Sequence[str],
     ) -> Snapshot:
         """See `Archive`."""
-        summary = _Message()
+        summary, errors = _Message(), _ReadErrors(maxlen=programs.error_lines().maxlen)
 
         def on_line(line: bytes) -> None:
             nonlocal summary
@@ -123,10 +137,13 @@ class Restic:
         # Not a pipe: if swarmd died, restic would take the part that it has for the whole.
         with programs.in_memory(content if isinstance(content, bytes) else b"") as file:
             ended = await self._run(
-                repository, *words, cwd=cwd, stdin=file.fileno(), stdout=on_line
+                repository, *words, cwd=cwd, stdin=file.fileno(), stdout=on_line, errors=errors
             )
         if ended.status == _INCOMPLETE and summary.snapshot_id:
-            await self._run(repository, "forget", summary.snapshot_id)
+            if errors.has_unreadable:
+                await self._run(repository, "forget", summary.snapshot_id)
+            else:
+                ended = programs.Ended(0, ())
         _check(repository, ended)
         return Snapshot(
             id=summary.snapshot_id,
@@ -142,7 +159,7 @@ class Restic:
         """See `Archive`.  restic makes the directory anew, so that it gets its owner and mode."""
         target = Path(path)
         await asyncio.to_thread(target.rmdir)
-        words = ("restore", "--json", "--no-lock", "--sparse", "--verify")
+        words = ("restore", "--json", "--no-lock", "--sparse", "--verify", _OWN_LABELS)
         where = (
             f"--target={target.parent}",
             f"--include=/{target.name}",
@@ -242,7 +259,7 @@ class Restic:
             "RESTIC_REPOSITORY": repository.location,
             "RESTIC_PROGRESS_FPS": "1",
         }
-        argv = ("restic", *self._cache, "--option=sftp.args=-oBatchMode=yes", *words)
+        argv = ("restic", *self._cache, _SSH, *words)
         return await programs.run(argv, environment=environment, stdout=stdout, **more)
 
     async def _check_version(self) -> None:

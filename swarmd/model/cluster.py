@@ -15,6 +15,8 @@ CFSSL = "cfssl"
 HOUR = 3600 * SECOND
 #: How long nodes accept a gossip key.
 GOSSIP_KEY_LIFE: Timestamp = 36 * HOUR
+#: For this long after a recovery or restore, the former managers and silent nodes count as lost.
+BEGINNING: Timestamp = 600 * SECOND
 #: Where networks get their subnets, unless `swarm init` names others.
 DEFAULT_ADDR_POOL = ("10.0.0.0/8",)
 

@@ -169,6 +169,12 @@ class Operation(Record, frozen=True, kw_only=True):
         return self.phase is Phase.SWITCHING and self.source == self.node_id
 
     @property
+    def reads_dump(self) -> bool:
+        """Whether it restores a dump, or tries to."""
+        is_dump = self.backup is not None and self.backup.mode is Mode.DUMP
+        return is_dump and self.action is not Action.BACKUP
+
+    @property
     def scratch_name(self) -> str:
         """Of the service that loads a dump."""
         return f"{self.service[:40]}-restore-{self.run[-8:]}"

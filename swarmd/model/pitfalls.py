@@ -55,18 +55,20 @@ def _labels(spec: ServiceSpec) -> Iterator[str]:
 
 def _backups(spec: ServiceSpec) -> Iterator[str]:
     labels = spec.labels
+    if not (labels.get(settings.BACKUP) or labels.get(settings.BACKUP_COMMAND)):
+        return
+    saved = {
+        one.target for one in volumes(msgspec.to_builtins(spec)) if one.keeps_data and one.is_local
+    }
     if labels.get(settings.BACKUP_COMMAND) and not labels.get(settings.RESTORE_COMMAND):
         yield (
             f"swarmd can neither restore nor try the dumps of {settings.BACKUP_COMMAND} yet: add "
             f"{settings.RESTORE_COMMAND}, such as 'psql -U postgres'"
         )
+    if labels.get(settings.BACKUP_COMMAND) and len(saved) > 1:
+        yield f"only the dump is saved: make sure that it covers all of {', '.join(sorted(saved))}"
     if labels.get(settings.BACKUP) and not labels.get(settings.BACKUP_COMMAND):
         container = spec.task_template.container_spec
-        saved = {
-            one.target
-            for one in volumes(msgspec.to_builtins(spec))
-            if one.keeps_data and one.is_local
-        }
         for mount in container.mounts if container else ():
             is_data = mount.type in ("bind", "volume") and not mount.source.endswith(".sock")
             if is_data and not mount.read_only and mount.target not in saved:

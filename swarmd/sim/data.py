@@ -10,6 +10,7 @@ from random import Random
 
 from swarmd.api.message import Request
 from swarmd.model import settings
+from swarmd.model.labels import NODE_ID_LABEL
 from swarmd.model.operation import OPERATION_LABEL, Action, Operation, Phase
 from swarmd.ports import Container
 from swarmd.sim.client import API, Client, at
@@ -141,7 +142,7 @@ class DataChecks:
         writes = self._own(
             machine.engine.directories.get(volume_path(f"{self._volume}-{slot}"), ())
         )
-        if self._is_given_up(machine, slot):
+        if self._is_given_up(container, slot):
             return
         expected, writer = self._newest.get(slot, (None, ""))
         if what == "start":
@@ -151,30 +152,27 @@ class DataChecks:
                     f"the newest copy has {len(expected)}"
                 )
             for other in self._world.machines:
-                if (
-                    other is not machine
-                    and self._writes(other, slot)
-                    and not self._is_excused(other, slot)
-                ):
+                if other is not machine and self._should_have_stopped(other, slot):
                     self._world.violate(
                         f"{container.name} starts while {other.name} runs slot {slot}"
                     )
         if what == "start" or writer == container.id:
             self._newest[slot] = writes, container.id
 
-    def _writes(self, machine: Machine, slot: int) -> bool:
-        running = (one for one in machine.engine.containers.values() if one.status == "running")
-        return any(one.name.startswith(f"{self._service}.{slot}.") for one in running)
-
-    def _is_given_up(self, machine: Machine, slot: int) -> bool:
-        """Whether an operator has decided to go on without what the host runs."""
-        is_removed = self._view is None or self._view.node(machine.node_id) is None
-        return is_removed or (slot, machine.node_id) in self._given_up
-
-    def _is_excused(self, machine: Machine, slot: int) -> bool:
-        """Whether it was given up, or its swarmd or engine could not stop the task."""
+    def _should_have_stopped(self, machine: Machine, slot: int) -> bool:
+        """Whether it runs the slot, although its swarmd and its engine could have stopped that."""
         troubled_at = max(machine.started_at, machine.engine.failed_at)
-        return self._is_given_up(machine, slot) or self._world.loop.now - troubled_at < _RECENT_S
+        if machine.daemon is None or self._world.loop.now - troubled_at < _RECENT_S:
+            return False
+        running = (one for one in machine.engine.containers.values() if one.status == "running")
+        own = (one for one in running if one.name.startswith(f"{self._service}.{slot}."))
+        return any(not self._is_given_up(one, slot) for one in own)
+
+    def _is_given_up(self, container: Container, slot: int) -> bool:
+        """Whether an operator has decided to go on without the container's node."""
+        node_id = container.labels[NODE_ID_LABEL]
+        is_removed = self._view is None or self._view.node(node_id) is None
+        return is_removed or (slot, node_id) in self._given_up
 
     def unsettled(self, view: View) -> str:
         """An operation that has not ended, or a volume that one has left; empty if there is none."""

@@ -94,7 +94,9 @@ class LocalVolumes:
         kept = []
         for one, new in zip(operation.volumes, incoming, strict=True):
             before = f"{one.name}-before-{stamp}"
-            if await self._files.has_files(new.path) is not None:
+            has_files = await self._files.has_files(new.path)
+            # A dump has nothing of a volume that it left empty.
+            if has_files or (has_files is not None and not operation.reads_dump):
                 live = listed.get(one.name) or await self._engine.create_volume(
                     one.name, one.labels
                 )

@@ -92,7 +92,10 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
         return ()
     if report.error:
         why = f"on {name_of(node)}: {one_line(report.error)}"[:_PROBLEM_CHARS]
-        return failed(view, operation, why, now)
+        if not operation.must_finish:
+            return failed(view, operation, why, now)
+        why += f". Some volumes may be switched: to go on anyway, run `swarmd volume cancel {operation.subject}`"
+        return [PutOperation(record=msgspec.structs.replace(operation, problem=why))]
     changed = msgspec.structs.replace(
         operation,
         done_bytes=_bounded(report.done_bytes),

@@ -35,7 +35,7 @@ from swarmd.volumes import scratch
 from swarmd.volumes.requests import WaitError, planned, volumes_for
 from swarmd.volumes.slots import absence, find_slot, homes_of, name_of, refusal, tasks_in
 
-#: The longest that a backup keeps its slot stopped.
+#: The longest that one phase keeps a slot stopped.
 HOLD_LIMIT = HOUR
 #: The longest phase of a scheduled operation, and the longest start of a scratch service.
 _PHASE_LIMIT, _START_LIMIT = 24 * HOUR, HOUR // 4
@@ -113,8 +113,7 @@ def _begun(view: View, operation: Operation, leader: NodeID) -> Operation:
 
 
 def _phases(operation: Operation) -> tuple[Phase, ...]:
-    is_dump = operation.backup is not None and operation.backup.mode is Mode.DUMP
-    loads = (Phase.LOADING, Phase.UNLOADING) if is_dump and operation.volumes else ()
+    loads = (Phase.LOADING, Phase.UNLOADING) if operation.reads_dump and operation.volumes else ()
     copies = (Phase.STOPPING, Phase.OFFLINE)
     rest = {
         Action.MOVE: (*copies, Phase.SWITCHING),
@@ -139,10 +138,10 @@ def _check(view: View, operation: Operation, now: Timestamp) -> None:
     for one in filter(None, needed):
         if one.status.state is NodeState.DOWN:
             raise PreconditionError(f"{name_of(one)} went down")
-    is_held = operation.action is Action.BACKUP and operation.holds_slot
-    limit = HOLD_LIMIT if is_held else None if operation.is_requested else _PHASE_LIMIT
+    limit = HOLD_LIMIT if operation.holds_slot else None if operation.is_requested else _PHASE_LIMIT
     if limit and now - operation.since > limit:
-        advice = ": use --backup-command, or --backup-mode live" if is_held else ""
+        is_copy = operation.holds_slot and operation.action is Action.BACKUP
+        advice = ": use --backup-command, or --backup-mode live" if is_copy else ""
         raise PreconditionError(f"it took longer than {duration_text(limit)}{advice}")
     if operation.service:
         _check_slot(view, operation)

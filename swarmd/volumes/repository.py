@@ -118,10 +118,11 @@ def host_of(service: str, slot: int) -> str:
     return f"{service}.{slot}" if service else _STATE_HOST
 
 
-def tags_of(mode: Mode, stack: str) -> list[str]:
-    """The tags of a new snapshot."""
+def tags_of(mode: Mode, stack: str, disk_bytes: int) -> list[str]:
+    """The tags of a new snapshot.  restic's own size counts the holes of sparse files."""
     is_plain = re.fullmatch(r"[\w.-]+", stack, re.ASCII)
-    return [f"{_MODE}{mode}", *([f"stack={stack}"] if is_plain else [])]
+    disk = [f"disk={disk_bytes}"] if disk_bytes else []
+    return [f"{_MODE}{mode}", *disk, *([f"stack={stack}"] if is_plain else [])]
 
 
 def backups_among(snapshots: Sequence[Snapshot], service: str) -> Iterator[Backup]:
@@ -131,4 +132,6 @@ def backups_among(snapshots: Sequence[Snapshot], service: str) -> Iterator[Backu
         slot = int(number[1]) if number else 0
         mode = next((mode for mode in Mode if f"{_MODE}{mode}" in one.tags), None)
         if mode and one.host == host_of(service, slot) and SNAPSHOT_ID.fullmatch(one.id):
-            yield Backup(id=one.id, mode=mode, slot=slot, at=one.at, size_bytes=one.size_bytes)
+            disk = (int(tag[5:]) for tag in one.tags if re.fullmatch("disk=[0-9]{1,18}", tag))
+            size = next(disk, one.size_bytes)
+            yield Backup(id=one.id, mode=mode, slot=slot, at=one.at, size_bytes=size)

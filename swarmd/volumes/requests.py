@@ -169,7 +169,7 @@ def _node(view: View, operation: Operation, service: Service, home: Node | None)
 def volumes_for(view: View, operation: Operation, service: Service) -> tuple[SlotVolume, ...]:
     """The volumes that an operation with its nodes works on.  Raises PreconditionError."""
     action, slot, labels = operation.action, operation.slot, view.spec(service).labels
-    is_dump = operation.backup is not None and operation.backup.mode is Mode.DUMP
+    is_dump = operation.reads_dump
     if action is Action.TRIAL and operation.backup is None:
         raise PreconditionError(f"{operation.subject} has no backup yet")
     if action is Action.RESTORE and is_dump and not value(labels, RESTORE_COMMAND):

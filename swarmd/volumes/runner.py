@@ -126,15 +126,14 @@ class Runner:
         while True:
             try:
                 await step.run(await self._order(step))
-            except EngineError as error:
-                if not operation.must_finish:
-                    return str(error)
-                log.warning("could not switch volumes, trying again", extra={"reason": str(error)})
-                await asyncio.sleep(_TIDY_AGAIN_S)
             except (SwarmError, OSError) as error:
-                return str(error) or type(error).__name__
+                why = str(error) or type(error).__name__
             else:
                 return ""
+            if not operation.must_finish:
+                return why
+            step.update(error=why)  # the leader shows it, and keeps holding the slot
+            await asyncio.sleep(_TIDY_AGAIN_S)
 
     async def _order(self, step: Step) -> Order:
         """A refusal means that the phase is over, which the session is about to say."""

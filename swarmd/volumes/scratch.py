@@ -1,7 +1,7 @@
 """The scratch service: a copy of a service, on the new volumes, into which a dump is loaded.  Pure.
 
-It has the service's image, variables, secrets and health check.  It has no network, and can write to
-nothing of the service's.
+It has the service's image, variables, secrets and health check.  It has no network, no device, and of
+the other mounts only the read-only ones.
 """
 
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import msgspec
 
 from swarmd.dispatcher.control.versions import untried
-from swarmd.model.container_options import NETWORK_OF, VOLUMES_FROM
+from swarmd.model.container_options import DEVICES, NETWORK_OF, PRIVILEGED, VOLUMES_FROM
 from swarmd.model.ids import ServiceID, Version, id_from
 from swarmd.model.operation import OPERATION_LABEL, Operation
 from swarmd.model.service import Service
@@ -29,6 +29,7 @@ from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.view import View
 from swarmd.volumes.slots import expanded
 
+_DROPPED = (NETWORK_OF, VOLUMES_FROM, DEVICES, PRIVILEGED)
 _VERSION = Version(1)
 replace = msgspec.structs.replace
 
@@ -43,7 +44,7 @@ def created(view: View, operation: Operation, service: Service) -> list[Change]:
     current = view.current(service)
     template = current.spec.task_template
     container = template.container_spec or ContainerSpec()
-    labels = {k: v for k, v in container.labels.items() if k not in (NETWORK_OF, VOLUMES_FROM)}
+    labels = {k: v for k, v in container.labels.items() if k not in _DROPPED}
     template = replace(
         template,
         container_spec=replace(
@@ -82,5 +83,5 @@ def _mounts(view: View, operation: Operation, service: Service) -> Iterator[Moun
         source = expanded(mount.source, spec, service, operation.slot, node)
         if mount.type == "volume" and any(one.name == source for one in operation.volumes):
             yield replace(mount, source=operation.incoming(source))
-        elif mount.read_only or not source:
+        elif not source or (mount.read_only and not source.endswith(".sock")):
             yield replace(mount, source=source)

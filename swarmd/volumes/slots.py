@@ -1,7 +1,7 @@
 """The volumes of a sticky slot, and the nodes that could take the slot.  Pure."""
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 import msgspec
 
@@ -44,9 +44,9 @@ def homes_of(view: View, service: str, slot: int) -> list[Node]:
     return [node for node in view.nodes().values() if label in node.spec.labels]
 
 
-def bound_slots(view: View) -> Iterator[tuple[Service, int, Node]]:
-    """Each slot of a sticky service that has a home, with that node."""
-    for node in view.nodes().values():
+def bound_slots(view: View, nodes: Sequence[Node] = ()) -> Iterator[tuple[Service, int, Node]]:
+    """Each slot of a sticky service that has a home, with that node; of all nodes by default."""
+    for node in nodes or view.nodes().values():
         for label in filter(home_service, node.spec.labels):
             name, slot = split_slot(home_service(label) + label[label.rindex(".") :])
             service = view.service_named(name) if slot else None
@@ -108,7 +108,8 @@ def expanded(source: str, spec: ServiceSpec, service: Service, slot: int, node: 
 
 
 def _names(spec: ServiceSpec, service: Service, slot: int, node: Node) -> list[str]:
-    return [expanded(one.name, spec, service, slot, node) for one in volumes_of(spec)]
+    local = (one for one in volumes_of(spec) if one.name and one.is_local and not one.device)
+    return [expanded(one.name, spec, service, slot, node) for one in local]
 
 
 def slot_volumes(
@@ -154,14 +155,14 @@ def refusal(view: View, service: Service, slot: int, node: Node) -> str:
 
 
 def best_node(view: View, service: Service, slot: int, home: Node | None) -> Node | None:
-    """A new home for the slot: the same host, if it has joined again; else the one with least data."""
+    """A new home for the slot: the successor of a lost host; else the one with least data."""
     refuses = _refusals(view, service, slot, None)
     coming = [one.node_id for one in view.open_operations().values()]
+    lost_name = home.hostname if home and home.status.state is NodeState.DOWN else None
 
     def rank(node: Node) -> tuple[bool, int, int, str]:
         slots = sum(map(bool, map(home_service, node.spec.labels))) + coming.count(node.id)
-        is_same_host = home is not None and node.hostname == home.hostname
-        return not is_same_host, slots, view.usage(node.id).active, node.id
+        return node.hostname != lost_name, slots, view.usage(node.id).active, node.id
 
     others = (node for node in view.nodes().values() if node is not home and not absence(node))
     return next((node for node in sorted(others, key=rank) if not refuses(node)), None)
@@ -186,6 +187,23 @@ def _refusals(view: View, service: Service, slot: int, home: Node | None) -> Cal
     def refuses(node: Node) -> str:
         one = candidate(fork, fork.nodes()[node.id], needs, own=own.get(node.id, 0))
         first = first_no(filters, one)
-        return "" if first is None else filters[first].tell(one).text
+        return (
+            _sharer(view, service, slot, node) if first is None else filters[first].tell(one).text
+        )
 
     return refuses
+
+
+def _sharer(view: View, service: Service, slot: int, node: Node) -> str:
+    """Why the slot's volumes must not take their names on a node that is not its home yet."""
+    if home_label(service.name, slot) in node.spec.labels:
+        return ""
+    own = set(_names(view.spec(service), service, slot, node))
+    tasks = (task for task in view.tasks_on(node.id).values() if task.is_wanted)
+    others = [(view.service(task.service_id), task.slot) for task in tasks]
+    others += [(one, number) for one, number, _ in bound_slots(view, [node])]
+    for other, number in others:
+        if other and (other.id, number) != (service.id, slot):
+            for name in sorted(own.intersection(_names(view.spec(other), other, number, node))):
+                return f"has a volume {name} that {other.name}{f'.{number}' if number else ''} uses"
+    return ""

@@ -10,7 +10,7 @@ import msgspec
 from swarmd.explain.differences import volumes_of
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Node
-from swarmd.model.operation import Action, operation_id
+from swarmd.model.operation import Action, Mode, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.ports import Volume
@@ -83,14 +83,14 @@ def node_volumes(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> Iterat
 
 
 def _last_backups(view: View) -> dict[tuple[NodeID, str], str]:
-    """By node and volume.  A dump stands for all local volumes that its slot writes to."""
+    """By node and volume.  A dump stands for a volume only if its slot writes to no other."""
     found = {}
     for service, slot, node in bound_slots(view):
         last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
         spec = view.spec(service)
-        for volume in volumes_of(spec) if last else ():
-            if last and last.backup and volume.keeps_data and volume.is_local:
-                name = expanded(volume.name, spec, service, slot, node)
+        saved = [one for one in volumes_of(spec) if one.keeps_data and one.is_local]
+        if last and last.backup and (last.backup.mode is not Mode.DUMP or len(saved) == 1):
+            for name in (expanded(one.name, spec, service, slot, node) for one in saved):
                 found[node.id, name] = rfc3339(last.backup.at)
     return found
 

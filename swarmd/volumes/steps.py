@@ -96,9 +96,11 @@ class Step:
         if backup.phase is Phase.ONLINE:
             # The state's repository is made with the setting: a new one would hide a lost one.
             await self._archive.open(repository, creates=bool(backup.service))
+            self.update(total_bytes=await self._local.size(backup) if backup.volumes else 0)
             if backup.mode is Mode.STOPPED:
                 return
-        host, tags = host_of(backup.service, backup.slot), tags_of(backup.mode, order.stack)
+        host = host_of(backup.service, backup.slot)
+        tags = tags_of(backup.mode, order.stack, self.report.total_bytes or backup.total_bytes)
         made = await self._archive.save(repository, content, self._progress(), host=host, tags=tags)
         self.update(
             backup=Backup(id=made.id, mode=backup.mode, size_bytes=made.size_bytes, filled=filled)

@@ -15,7 +15,11 @@ from tests.real.swarm import RealSwarm
 
 pytestmark = pytest.mark.real
 
-DUMP, LOAD = "pg_dump -U shop shop", "psql -U shop -v ON_ERROR_STOP=1 shop"
+#: As in docs/backups.md.
+DUMP = "pg_dump -U shop --clean --if-exists shop"
+LOAD = (
+    "sh -c 'until pg_isready -qh 127.0.0.1; do sleep 1; done; psql -U shop -v ON_ERROR_STOP=1 shop'"
+)
 
 
 @pytest.fixture(scope="module")

@@ -154,3 +154,12 @@ def test_a_dump_that_does_not_load_leaves_the_slot_running_on_its_data(swarm: Re
     assert "restore of db.1 failed" in said(swarm, "history", "db")
     assert " ago" in said(swarm, "volume", "ls", "--format", "{{.LastBackup}}")
     said(swarm, "volume", "ps")
+
+
+def test_a_dump_is_whole_although_the_storage_stalls_at_its_end(swarm: RealSwarm) -> None:
+    """Each size ends in another of the engine's buffers."""
+    (task,) = swarm.running("db")
+    sizes = [str(size) for size in range(1_200_000, 2_300_000, 100_000)]
+    pipe = f"{sys.executable} -m swarmd pipe /run/docker.sock {task.container_id}"
+    script = f"for n; do {pipe} head -c $n /dev/zero | {{ head -c 1; sleep 4; cat; }} | wc -c & done; wait"
+    assert sorted(swarm.lab.run(swarm.host(2), ["sh", "-c", script, "sh", *sizes]).split()) == sizes

@@ -18,7 +18,7 @@ from swarmd.store.entry import Change, PutOperation
 from swarmd.store.view import View
 from swarmd.volumes.phases import failed
 from swarmd.volumes.requests import Request, backup_mode, left_behind, planned, requested
-from swarmd.volumes.slots import bound_slots, find_slot
+from swarmd.volumes.slots import absence, bound_slots, find_slot
 from swarmd.volumes.status import problems, shown
 
 
@@ -90,7 +90,8 @@ async def cancel(call: Call) -> Response:
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         operation = _find(view, call.request.params["id"])
-        if operation.must_finish:
+        node = view.node(operation.node_id)
+        if operation.must_finish and node and (absence(node) or not operation.problem):
             raise PreconditionError(
                 f"the {operation.title} may have switched some of the volumes: wait for its node, "
                 "or remove that node"

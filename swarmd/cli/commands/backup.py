@@ -110,8 +110,6 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
         "their passwords are those of the backup: check 'swarmd user ls'.\n\nTo add managers, run "
         "'swarmd node promote NODE' when 'swarmd node ls' shows them as ready."
     )
-    if location:
-        rebuild.point_to(session.client, location)
     if flags["new_ca"]:
         _rotate_root(session.client)
     if nodes:

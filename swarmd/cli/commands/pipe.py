@@ -4,10 +4,13 @@ It exits with 0 only if the command did, and a dump was not empty.  So restic ke
 """
 
 import json
+import os
+import select
 import socket
 import sys
 import threading
 import time
+from pathlib import Path
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.client.http import Client, path
@@ -18,6 +21,12 @@ from swarmd.lib.printable import one_line
 _CHUNK_BYTES = 1 << 20
 #: Of what the command printed last, for the error.
 _SAID_BYTES = 300
+#: Far more than the engine's buffers hold.
+_REST_BYTES = 32 << 20
+#: How the engine says, on standard output, why it could not start a command.
+_NOT_STARTED = b"OCI runtime exec failed"
+#: Longer than restic retries.  After an error, restic 0.18 waits for this command and reads nothing.
+_STALL_S = 20 * 60
 _POLL_S = 0.05
 
 
@@ -31,33 +40,56 @@ def pipe(session: Session, args: list[str], *, has_input: bool) -> None:
     body = {"Cmd": argv, "AttachStdin": has_input, "AttachStdout": True, "AttachStderr": True}
     created = client.call("POST", path("containers", container, "exec"), body=body)
     exec_id = json.loads(created.read())["Id"]
-    fed, printed, said, last = threading.Event(), 0, b"", b""
+    fed = threading.Event()
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(engine)
         _start(connection, exec_id)
         if has_input:
             threading.Thread(target=_feed, args=(connection, fed), daemon=True).start()
-        frames = Frames()
-        while data := _receive(connection):
-            for stream, payload in frames.feed(data):
-                if stream != STDOUT:
-                    said = (said + payload)[-_SAID_BYTES:]
-                elif not has_input:
-                    sys.stdout.buffer.write(payload)
-                if stream == STDOUT:
-                    printed, last = printed + len(payload), payload
-    sys.stdout.buffer.flush()
+        while (state := client.get(path("exec", exec_id, "json")))["Running"] and not state["Pid"]:
+            time.sleep(_POLL_S)
+        printed, said = _copy(connection, state["Pid"], is_dump=not has_input)
     while (state := client.get(path("exec", exec_id, "json")))["Running"]:
         time.sleep(_POLL_S)
-    if status := state["ExitCode"]:
-        # The engine prints to standard output why it could not start a command.
-        said = said or (last[-_SAID_BYTES:] if status in (126, 127) else b"")
+    if state["ExitCode"] != 0:
         words = one_line(" ".join(said.decode(errors="replace").split()))
-        raise ProgramError(f"{argv[0]} exited with {status}" + (f": {words}" if words else ""))
+        raise ProgramError(f"{argv[0]} exited with {state['ExitCode']}{words and ': '}{words}")
     if not (fed.is_set() if has_input else printed):
-        raise ProgramError(
-            f"{argv[0]} {'did not read the dump' if has_input else 'printed nothing'}"
+        what = "did not read the dump" if has_input else "printed nothing"
+        raise ProgramError(f"{argv[0]} {what}")
+
+
+def _copy(connection: socket.socket, pid: int, *, is_dump: bool) -> tuple[int, bytes]:
+    """Read the command's output to its end.  Returns the size of a dump, and the last errors.
+
+    The engine drops what is unread two seconds after a command's end.  So from then on, a slow
+    restic does not slow the reading.
+    """
+    frames, unwritten, printed, said = Frames(), bytearray(), 0, b""
+    output, is_open = sys.stdout.fileno(), True
+    os.set_blocking(output, not is_dump)
+    stalls = 0
+    while is_open or unwritten:
+        has_room = not unwritten or (
+            len(unwritten) < _REST_BYTES and not Path(f"/proc/{pid}").exists()
         )
+        reading = [connection] if is_open and has_room else []
+        readable, writable, _ = select.select(reading, [output] if unwritten else [], [], _POLL_S)
+        if (stalls := stalls + 1 if unwritten and not writable else 0) > _STALL_S / _POLL_S:
+            raise ProgramError(
+                "restic stopped reading the dump: check the storage, and room in /tmp"
+            )
+        if writable:
+            del unwritten[: os.write(output, unwritten)]
+        if readable:
+            is_open = bool(data := _receive(connection, is_dump=is_dump))
+            for stream, payload in frames.feed(data):
+                if stream != STDOUT or (not printed and payload.startswith(_NOT_STARTED)):
+                    said = (said + payload)[-_SAID_BYTES:]
+                elif is_dump:
+                    unwritten += payload
+                    printed += len(payload)
+    return printed, said
 
 
 def _start(connection: socket.socket, exec_id: str) -> None:
@@ -75,11 +107,13 @@ def _start(connection: socket.socket, exec_id: str) -> None:
         raise ProgramError("the engine did not start the command: the task may have ended")
 
 
-def _receive(connection: socket.socket) -> bytes:
+def _receive(connection: socket.socket, *, is_dump: bool) -> bytes:
     try:
         return connection.recv(_CHUNK_BYTES)
-    except ConnectionResetError:  # the command left some of its input unread
-        return b""
+    except ConnectionResetError:
+        if is_dump:
+            raise
+        return b""  # the command left some of its input unread
 
 
 def _feed(connection: socket.socket, fed: threading.Event) -> None:

@@ -15,8 +15,11 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.linux.restic import Restic
 from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
+from swarmd.store.apply import restore, snapshot
 from swarmd.volumes.repository import backups_among, read_credentials, state_repository
 from swarmd.volumes.status import shown_backup
+from swarmd.wire.backup import State
+from swarmd.wire.packed import pack, unpack
 
 _POLL_S = 0.5
 
@@ -28,20 +31,23 @@ def saved_state(location: str, secret_file: str, at: str) -> bytes:
             "name the file with the repository's password: --secret-file FILE"
         )
     credentials = read_credentials(Path(secret_file).read_bytes(), secret_file)
-    repository, restic = state_repository(LOCATION.parse("--from", location), credentials), Restic()
+    location = LOCATION.parse("--from", location)
+    repository, restic = state_repository(location, credentials), Restic()
     listed = backups_among(asyncio.run(restic.snapshots(repository)), "")
     backups = msgspec.to_builtins([shown_backup("", one) for one in listed])
     found = chosen_backup(backups, at, f"a swarm at {location}")
-    return asyncio.run(restic.read(repository, found["ID"]))
+    return _pointed_to(asyncio.run(restic.read(repository, found["ID"])), location)
 
 
-def point_to(client: Client, location: str) -> None:
-    """Make the restored swarm use the location that it came from, which may be a copy."""
-    swarm, location = client.get("/swarm"), LOCATION.parse("--from", location)
-    if swarm["Spec"]["Labels"].get(BACKUP_TO) != location:
-        spec = swarm["Spec"] | {"Labels": swarm["Spec"]["Labels"] | {BACKUP_TO: location}}
-        client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
-        click.echo(f"\nThe swarm keeps its backups at {location} from now on.")
+def _pointed_to(data: bytes, location: str) -> bytes:
+    """The state with this location for its backups.  One from a copy must not write to the original."""
+    replace = msgspec.structs.replace
+    state = unpack(data, State)
+    tables = restore(state.slices)
+    if cluster := tables.cluster:
+        labels = {**cluster.spec.labels, BACKUP_TO: location}
+        tables.cluster = replace(cluster, spec=replace(cluster.spec, labels=labels))
+    return pack(replace(state, slices=tuple(snapshot(tables))))
 
 
 def bring_back_volumes(client: Client, nodes: int, at: str) -> None:

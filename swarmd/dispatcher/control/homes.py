@@ -4,15 +4,17 @@ from collections.abc import Iterator
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest, stop_grace
-from swarmd.dispatcher.scheduler.stateful import homes, operations_on
+from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.model.cluster import BEGINNING
 from swarmd.model.homes import Lease, Leases
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
-from swarmd.model.operation import Action
+from swarmd.model.operation import Action, operation_id
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky, move_after
 from swarmd.model.spec import SECOND
+from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.homes import overruled, relabelled, whereabouts
@@ -93,10 +95,9 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     restored_at = view.cluster.begun_at if view.cluster else 0
     for task in view.tasks_of(service.id).values():
         for node in homes(view, task) if task.is_wanted and not task.node_id else ():
-            is_restored = any(
-                one.action is Action.RESTORE for one in operations_on(view, service, task.slot)
-            )
-            if node.status.state is not NodeState.DOWN or is_restored:
+            if node.status.state is not NodeState.DOWN or _awaits_restore(
+                view, service, task, node
+            ):
                 continue
             # A backup does not know whether the node has returned since.
             if (at := max(node.status.since, restored_at) + patience) > now:
@@ -107,6 +108,18 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     reason = Reason(Cause.HOME_LOST, service.name)
     changes = tuple(PutNode(record=node, reason=reason) for node in changed.values())
     return Step(changes=changes, wake_at=wake)
+
+
+def _awaits_restore(view: View, service: Service, task: Task, home: Node) -> bool:
+    """Whether an operator is restoring the slot, or the whole swarm: then it must not start empty."""
+    restore, backup = (
+        view.operations().get(operation_id(service.name, task.slot, one))
+        for one in (Action.RESTORE, Action.BACKUP)
+    )
+    if restore and (not restore.has_ended or restore.queued_at > home.status.since):
+        return True
+    begun_at = view.cluster.begun_at if view.cluster else 0
+    return bool(backup and backup.backup and begun_at and home.status.since < begun_at + BEGINNING)
 
 
 def _labelled(

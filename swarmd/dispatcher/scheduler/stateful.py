@@ -11,7 +11,7 @@ from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.refusals import not_ready
 from swarmd.model.ids import TaskID
 from swarmd.model.node import Node, NodeState
-from swarmd.model.operation import Action, Operation, operation_id
+from swarmd.model.operation import Action, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_ordered, is_sticky
 from swarmd.model.task import Task
@@ -55,7 +55,10 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
 
 
 def _operation_wait(view: View, service: Service, task: Task) -> str:
-    for one in operations_on(view, service, task.slot):
+    found = (
+        view.open_operations().get(operation_id(service.name, task.slot, one)) for one in Action
+    )
+    for one in filter(None, found):
         # A slot without a home would start empty, and make the restore fail.
         if one.holds_slot or (one.action is Action.RESTORE and not homes(view, task)):
             return f"waiting for the {one.title}"
@@ -90,12 +93,6 @@ def doubt(view: View, service: Service, slot: int) -> str:
     return (
         f"{other} says that it has newer data of slot {slot} than {name}. To go there, {go}. {stay}"
     )
-
-
-def operations_on(view: View, service: Service, slot: int) -> list[Operation]:
-    """The open operations on the slot's data."""
-    found = (view.open_operations().get(operation_id(service.name, slot, one)) for one in Action)
-    return list(filter(None, found))
 
 
 def _home_wait(view: View, service: Service, task: Task) -> str:

@@ -83,3 +83,18 @@ def test_a_missing_or_old_restic_is_named(
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(ProgramError, match=f"restic.* {error}"):
         asyncio.run(Restic().snapshots(Repository(location=str(tmp_path), environment={})))
+
+
+def test_a_live_backup_goes_on_while_files_come_and_go(tmp_path: Path) -> None:
+    repository, volume = created(tmp_path), tmp_path / "cache" / "_data"
+    volume.mkdir(parents=True)
+    churn = "while :; do mkdir -p d/a d/b; touch $(seq -f d/a/%g 200); rm -r d; done"
+    with subprocess.Popen(["timeout", "60", "sh", "-c", churn], cwd=volume) as writer:
+        try:
+            for _ in range(3):
+                asyncio.run(
+                    RESTIC.save(repository, (str(volume),), lambda _: None, host="a.1", tags=[])
+                )
+        finally:
+            writer.terminate()
+    assert len(asyncio.run(RESTIC.snapshots(repository))) == 3

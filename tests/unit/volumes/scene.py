@@ -32,7 +32,7 @@ class Scene:
         self.checks = DataChecks(self.world, "db", "data")
         self.view = View()
         self.world.on_newer.append(self._newer)
-        Checkers(self.world, self.client)  # it follows the managers' states
+        self._checkers = Checkers(self.world, self.client)
         self.world.on_act = self._acted
 
     def _newer(self, before: View | None, view: View, _touched: object) -> None:
@@ -54,8 +54,8 @@ class Scene:
             self.swarm.loop.run_until_complete(whole())
         finally:
             self.swarm.end()
-        assert self.world.violations == []
-        assert self.swarm.loop.unhandled == []
+        assert not self.world.violations, self.world.violations
+        assert not self.swarm.loop.unhandled, self.swarm.loop.unhandled
 
     async def _begin(self, labels: dict[str, str]) -> None:
         await self.swarm.found()
@@ -64,6 +64,7 @@ class Scene:
                 machine, Role.MANAGER if machine in self.managers else Role.WORKER
             )
         await asyncio.sleep(5)
+        self._checkers.look()  # it follows the managers' states from now on
         await set_up_backups(self.client, self.swarm.first)
         await self.set_node(self.home, Labels={settings.home_label("db", 1): "yes"})
         await self.client.write("service_create", "POST", "", self.spec(labels))
@@ -104,9 +105,10 @@ class Scene:
     async def until(self, holds: Callable[[], object], within_s: float = WITHIN_S) -> None:
         """Looks often enough to see each phase."""
         end = self.world.loop.now + within_s
+        self._checkers.look()
         while not holds():
             assert self.world.loop.now < end, (self.view.operations(), self.world.violations)
-            await asyncio.sleep(0.002 if self.view.open_operations() else 0.1)
+            await asyncio.sleep(0.005 if self.view.open_operations() else 0.1)
 
     async def reaches(self, action: str, *phases: Phase) -> Operation:
         await self.until(lambda: (one := self.last(action)) and one.phase in phases)
@@ -139,6 +141,10 @@ class Scene:
             return any(task.is_running and task.is_wanted and task.slot == 1 for task in tasks)
 
         await self.until(lambda: self.hosts() == [machine] and is_known())
+
+    def cut_off(self, machine: Machine) -> None:
+        self.swarm.cut_off(machine)
+        machine.undisturbed_since = float("inf")
 
     async def settled(self) -> None:
         await self.until(lambda: not self.checks.unsettled(self.view))

@@ -17,7 +17,7 @@ RESTORE = (Phase.ONLINE, Phase.LOADING, Phase.UNLOADING, Phase.STOPPING, Phase.S
 async def interrupt(scene: Scene, machine: Machine, fault: str) -> None:
     """The fault lasts long enough for the node to go down, unless it is a restart."""
     if fault == "cut":
-        scene.swarm.cut_off(machine)
+        scene.cut_off(machine)
     elif fault == "engine":
         machine.engine.stop(containers_die=True)
     else:
@@ -128,12 +128,13 @@ def test_a_node_that_is_cut_off_stops_a_slot_before_it_moves(restarts: bool) -> 
         await scene.update({settings.MOVE_AFTER: "5s"})  # no new task tells the node
         await asyncio.sleep(30)
         (task,) = scene.view.tasks()
-        scene.swarm.cut_off(scene.home)
+        scene.cut_off(scene.home)
         scene.checks.forget(1)
         await asyncio.sleep(10)
         if restarts:
             scene.world.kill(scene.home)
             scene.world.revive(scene.home)
+            scene.cut_off(scene.home)
         assert scene.hosts() == [scene.home]
         await scene.until(lambda: scene.hosts() != [scene.home], 13)
         scene.checks.forget(1)
@@ -154,7 +155,7 @@ def test_a_lease_outlasts_an_election_and_a_slot_without_one_any_outage() -> Non
         await asyncio.sleep(60)
         await scene.update({})
         await asyncio.sleep(1)
-        scene.swarm.cut_off(scene.home)
+        scene.cut_off(scene.home)
         await asyncio.sleep(120)
         assert (scene.hosts(), len(scene.writes(scene.home))) == ([scene.home], 1)
 

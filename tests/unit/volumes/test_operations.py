@@ -200,9 +200,14 @@ def test_a_lost_slot_waits_for_a_node_and_its_restore_despite_move_after() -> No
         await scene.ask("restore", IfLost=True, **backup)
         await asyncio.sleep(60)
         assert "no other node can run db.1" in scene.last("restore").problem
+        scene.other.engine.is_full = True
         await scene.set_node(scene.other)
+        await scene.reaches("restore", Phase.FAILED)
+        await asyncio.sleep(10)
+        assert scene.hosts() == []
+        scene.other.engine.is_full = False
+        assert (await scene.outcome("restore", **backup)).phase is Phase.DONE
         await scene.runs_on(scene.other)
-        assert scene.last("restore").phase is Phase.DONE
 
     scene.play(story, {settings.MOVE_AFTER: "40s"})
 
@@ -216,11 +221,46 @@ def test_the_repository_has_a_state_from_which_the_swarm_returns() -> None:
         ports = scene.swarm.first.daemon._ports
         repository = repository_of(scene.view, ports.crypto, "")
         saved = await ports.archive.read(repository, scene.last("backup", "", 0).backup.id)
+        scene.world.kill(scene.home, power=True)
         await empty(scene.swarm, scene.swarm.first)
         await bring_back(scene.swarm.first, unpack(saved, State))
-        await asyncio.sleep(60)
+        await asyncio.sleep(120)
         listed = json.loads((await ask(scene.swarm.first.daemon, "operation_list")).body)
         assert (listed["Problems"], listed["Silent"]) == ([], [])
         assert [one["Slot"] for one in listed["Homes"]] == ["db.1"]
+        assert scene.hosts() == []  # it waits for its restore
+
+    scene.play(story, {settings.MOVE_AFTER: "5s"})
+
+
+def test_a_slot_takes_no_volume_that_another_slot_has_on_that_node() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.set_node(scene.other, Labels={settings.home_label("db", 2): "yes"})
+        mounts = [{"Type": "volume", "Source": "data", "Target": "/d"}]
+        await scene.update(
+            {settings.STICKY: "yes"}, 0, ContainerSpec={"Image": "busybox", "Mounts": mounts}
+        )
+        with pytest.raises(SwarmError, match=r"h3, which has a volume data that db\.2 uses"):
+            await scene.ask("move", Node="h3")
+        with pytest.raises(SwarmError, match="no other node can run"):
+            await scene.ask("move")
+
+    scene.play(story)
+
+
+def test_a_switch_that_cannot_end_holds_the_slot_until_somebody_decides() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.ask("restore", **await scene.backed_up())
+        restore = await scene.reaches("restore", Phase.STOPPING)
+        del scene.home.engine.volumes[restore.incoming("data-1")]
+        await scene.until(lambda: "swarmd volume cancel db.1" in scene.last("restore").problem)
+        await asyncio.sleep(10)
+        assert scene.hosts() == []
+        await scene.client.write("operation_cancel", "DELETE", restore.run)
+        await scene.runs_on(scene.home)
 
     scene.play(story)
