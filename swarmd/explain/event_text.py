@@ -71,6 +71,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.SLOT_WAITS: "its home node, its previous task or a lower slot was not ready",
     Cause.HOME_BOUND: "a slot of {0} keeps its data there",
     Cause.HOME_FOUND: "the nodes remember where a slot of {0} ran last, and the records did not",
+    Cause.HOME_DOUBTED: "the swarm was restored, and its slot may have moved since the backup",
     Cause.HOME_KEPT: "a slot that it remembers has a newer home",
     Cause.HOME_LOST: "it was down for longer than the swarmd.move-after of {0}",
     Cause.NO_NODE: "every node refused it",

@@ -11,6 +11,7 @@ import msgspec
 
 from swarmd.ca.former import with_demoted
 from swarmd.ca.issue import BACK_DATE, facts_of_node
+from swarmd.dispatcher.control.homes import placed_again
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.base import Record
 from swarmd.model.cluster import Lock
@@ -121,7 +122,7 @@ def first_changes(view: View, identity: Identity, now: Timestamp) -> Sequence[Ch
             former = _as_worker(node, ends)
             cluster = with_demoted(cluster, former, now)
             changes.append(PutNode(record=former))
-    return (*changes, PutCluster(record=cluster))
+    return (*changes, *placed_again(view, now), PutCluster(record=cluster))
 
 
 def _new(identity: Identity, now: Timestamp) -> Node:

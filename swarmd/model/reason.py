@@ -60,6 +60,7 @@ class Cause(StrEnum):
     HOME_BOUND = "home-bound"
     HOME_LOST = "home-lost"
     HOME_FOUND = "home-found"
+    HOME_DOUBTED = "home-doubted"
     HOME_KEPT = "home-kept"
     NO_NODE = "no-node"
     OPERATION = "operation"

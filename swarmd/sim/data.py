@@ -38,7 +38,7 @@ async def set_up_backups(client: Client, manager: Machine) -> None:
         await client.write(
             "secret_create", "POST", "", json.dumps({"Name": SECRET, "Data": data}).encode()
         )
-    body = json.dumps({"Location": LOCATION, "Secret": SECRET}).encode()
+    body = json.dumps({"Location": LOCATION, "SecretName": SECRET}).encode()
     headers = {"content-type": "application/json"}
     request = Request(method="POST", target="/", version=API, headers=headers, body=body)
     await at(manager, lambda daemon: daemon.volumes.create_repository(request))

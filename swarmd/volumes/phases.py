@@ -15,8 +15,9 @@ from collections.abc import Iterator
 import msgspec
 
 from swarmd.dispatcher.control.draft import Draft
+from swarmd.dispatcher.control.homes import successor
 from swarmd.dispatcher.control.restart import may_run
-from swarmd.dispatcher.control.slots import in_version, new_task
+from swarmd.dispatcher.control.slots import new_task
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.golang import duration_text
 from swarmd.model.cluster import HOUR
@@ -237,13 +238,12 @@ def _stop(view: View, operation: Operation, service: Service, now: Timestamp) ->
     reason = Reason(Cause.OPERATION, operation.title)
     for task in placed:
         yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
-    new = new_task(view, service, now, slot=operation.slot)
     if placed and len(placed) == len(wanted):
         old = max(placed, key=lambda task: task.created_at)
-        new = replace(new, not_before=now, restarts=old.restarts)
-        yield PutTask(record=in_version(view, new, old.spec_version), reason=reason)
+        yield PutTask(record=successor(view, service, old, now), reason=reason)
     elif not wanted and operation.action is Action.RESTORE and operation.slot <= spec.replicas:
-        yield PutTask(record=new, reason=reason)  # its restart policy had given it up
+        # Its restart policy had given it up.
+        yield PutTask(record=new_task(view, service, now, slot=operation.slot), reason=reason)
 
 
 def _shortage(view: View, operation: Operation, service: Service) -> str:

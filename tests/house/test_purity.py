@@ -79,9 +79,9 @@ IO = {
     "ports": "bundle",
     "raft": "links member snapshotter waiting",
     "sim": (
-        "application chance client council disk engine engine_state faults fleet host jobs kernel "
-        "loop many members memory_files net operators payloads probes releases rivals run sitting "
-        "volumes workload world writers"
+        "application chance client council data disk engine engine_state faults fleet host jobs "
+        "kernel loop many members memory_files net operators payloads probes releases rivals run "
+        "sitting volumes workload world writers"
     ),
     "store": "store",
     "usage": "collector",

@@ -20,7 +20,7 @@ from swarmd.volumes.status import shown_backup
 
 class _Repository(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
     location: str = ""
-    secret: str = ""
+    secret_name: str = ""
 
 
 class VolumeHandlers:
@@ -68,7 +68,7 @@ class VolumeHandlers:
         view = self._view()
         check_level(view, OPERATIONS_LEVEL, "backups of volumes")
         asked = read_json(request, msgspec.json.Decoder(_Repository).decode, _Repository())
-        await self._catalog.create(view, asked.location, asked.secret)
+        await self._catalog.create(view, asked.location, asked.secret_name)
         return respond.empty()
 
 

@@ -2,7 +2,10 @@
 
 from collections.abc import Iterator
 
+import msgspec
+
 from swarmd.dispatcher.control.restart import may_run
+from swarmd.dispatcher.control.slots import in_version, new_task
 from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest, stop_grace
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.model.cluster import BEGINNING
@@ -14,9 +17,9 @@ from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky, move_after
 from swarmd.model.spec import SECOND
-from swarmd.model.task import Task
+from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PutNode
+from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
 from swarmd.store.homes import overruled, relabelled, whereabouts
 from swarmd.store.view import View
 
@@ -55,6 +58,27 @@ def _follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Chang
         if found.heir or found.outdated != found.homes:
             for node in found.outdated:
                 yield PutNode(record=_labelled(view, node, now, remove=label), reason=reason)
+
+
+def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
+    """After a restore: replace the sticky tasks that were about to start when the backup was taken.
+
+    Their nodes would start them at once, though the slot may have moved since.
+    """
+    reason = Reason(Cause.HOME_DOUBTED)
+    for service in view.services().values():
+        for task in (
+            view.tasks_of(service.id).values() if is_sticky(view.spec(service).labels) else ()
+        ):
+            if task.is_active and task.node_id and not task.is_running:
+                yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
+                yield PutTask(record=successor(view, service, task, now), reason=reason)
+
+
+def successor(view: View, service: Service, old: Task, now: Timestamp) -> Task:
+    """The task that follows one which was stopped for its data's sake, whatever the restart policy."""
+    new = in_version(view, new_task(view, service, now, slot=old.slot), old.spec_version)
+    return msgspec.structs.replace(new, not_before=now, restarts=old.restarts)
 
 
 def dismiss_claims(view: View, now: Timestamp) -> list[Change]:

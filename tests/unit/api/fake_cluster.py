@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from types import SimpleNamespace
 from typing import TypedDict, Unpack
 from urllib.parse import urlencode
 
@@ -13,6 +14,7 @@ from swarmd.api.cluster import SelectTasks
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.extensions.vacate import vacating
+from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.handlers import ClusterHandlers
 from swarmd.api.message import Request, Response
 from swarmd.ca.crypto import X509Crypto
@@ -63,6 +65,7 @@ from swarmd.store.entry import (
 from swarmd.store.sequencer import Write, sequence
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
+from swarmd.volumes.catalog import Catalog
 from swarmd.wire.backup import State
 from swarmd.wire.errors import NOT_IN_SWARM
 from swarmd.wire.node import ManagerStatus
@@ -371,14 +374,16 @@ class Api:
             "doctor",
             "usage",
             "service_usage",
-            "swarm_volumes",
-            "backup_list",
-            "backup_repository",
         )
         others = {*routes.names(routes.Kind.MERGED), *local}
         backups = Backups(cluster).handlers()
         without_tasks = vacating(lambda _: asyncio.sleep(0, (0, 0)))
-        self.front = RequestRouter(handlers, backups, without_tasks, dict.fromkeys(others, merged))
+        volumes = VolumeHandlers(
+            cluster.view, None, Catalog(SimpleNamespace(archive=None, crypto=None))
+        )
+        self.front = RequestRouter(
+            handlers, backups, without_tasks, volumes.handlers(), dict.fromkeys(others, merged)
+        )
 
     async def ask(self, name: str, **parts: Unpack[Parts]) -> Response:
         """The answer of the handler called `name`, refusals in Docker's form."""

@@ -104,7 +104,7 @@ def test_a_timeout_ends_the_wait_and_not_the_deployment(running: Shop) -> None:
     assert "Revision 2 goes on, but --timeout 10s has passed." in ran.err
 
 
-@pytest.mark.parametrize("flags", ["--atomic", "--atomic --timeout 20s"])
+@pytest.mark.parametrize("flags", ["--atomic", "--atomic --timeout 40s"])
 def test_an_atomic_deployment_that_fails_takes_the_whole_stack_back(
     running: Shop, flags: str
 ) -> None:

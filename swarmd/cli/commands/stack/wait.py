@@ -165,7 +165,9 @@ class _Wait:
         self._board.finish(self._lines(), "")
         is_back = self._is_settled() and to
         state = (
-            "was removed" if not to else f"{'is' if is_back else 'is going'} back at revision {to}"
+            "was removed"
+            if not to
+            else f"is {'back at' if is_back else 'going back to'} revision {to}"
         )
         raise PreconditionError(one_line(f"Stack {self._sent.stack} {state}.  {more}"))
 

@@ -193,7 +193,7 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     spec = merged_spec(swarm["Spec"], flags)
     labels = spec.get("Labels") or {}
     if (flags["backup_to"] or flags["backup_secret"]) and labels.get(BACKUP_TO):
-        repository = {"Location": labels[BACKUP_TO], "Secret": labels.get(BACKUP_SECRET, "")}
+        repository = {"Location": labels[BACKUP_TO], "SecretName": labels.get(BACKUP_SECRET, "")}
         client.post("/swarmd/backups/repository", repository)
     client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
     click.echo("Swarm updated.")

@@ -25,8 +25,8 @@ def test_volumes_are_sorted_and_anonymous_ones_are_shown_on_request(cli: Cli) ->
     missing = [{"NodeID": "n2", "Hostname": "host2", "Error": "it is down"}]
     cli.answers({"GET /swarmd/volumes": {"Volumes": volumes, "Missing": missing}})
     ran = cli("volume", "ls")
-    assert ran.out.splitlines() == [
-        "NAME      NODE      DRIVER    SIZE      STATE      USED BY",
+    assert [line.rstrip() for line in ran.out.splitlines()] == [
+        "NAME      NODE      DRIVER    SIZE      STATE      USED BY             LAST BACKUP",
         "db-2      host1     local     2KiB      in use     db.2, evil\\x1b[2J",
         "db-10     host1     local     N/A       old copy   db.10",
     ]

@@ -151,6 +151,23 @@ def test_a_slot_that_moved_to_a_host_which_the_backup_lacks_waits_until_that_joi
     swarm.loop.run_until_complete(story())
 
 
+def test_a_task_that_was_about_to_start_in_the_backup_starts_on_no_old_data(
+    swarm: Swarm, db: Database
+) -> None:
+    async def story() -> None:
+        await db.scale(0)
+        await asyncio.sleep(10)
+        await db.scale(1)
+        view = swarm.first.daemon.view
+        while not any(task.node_id for task in view().tasks()):  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+        await db.restore_after_a_move()
+        await db.waits("is old")
+        assert db.path == [swarm.second, swarm.third]
+
+    swarm.loop.run_until_complete(story())
+
+
 def test_the_operator_may_choose_the_old_data(swarm: Swarm, db: Database) -> None:
     async def story() -> None:
         await db.restore_after_a_move()
