@@ -57,6 +57,19 @@ groups:
         annotations:
           summary: "The engine's disk on {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
           description: "`docker system df` there shows what takes the space."
+      - alert: SwarmdBackupOverdue
+        expr: max by (slot) (max_over_time(swarmd_backup_overdue_seconds[5m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The backup of {{ or $labels.slot \"the swarm's state\" }} was due {{ $value | humanizeDuration }} ago"
+          description: "`swarmd volume ps` says what it waits for, or why it failed."
+      # The metric is 0 while swarmd tries again. The range keeps a short attempt from ending the alert.
+      - alert: SwarmdBackupFailed
+        expr: max by (slot, action) (max_over_time(swarmd_backup_failed[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A {{ $labels.action }}{{ if eq $labels.action \"trial\" }} restore{{ end }} of {{ or $labels.slot \"the swarm's state\" }} failed"
+          description: "`swarmd volume ps` says why, and `swarmd history` has earlier attempts."
       - alert: SwarmdNetworkWarning
         expr: swarmd_network_warnings > 0
         for: 10m

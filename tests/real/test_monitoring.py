@@ -102,6 +102,11 @@ def test_the_metrics_are_documented_well_named_and_all_that_the_alerts_need(watc
     assert served <= set(re.findall(r"`(\w+)`", (ROOT / "docs/monitoring.md").read_text()))
 
 
+def test_overdue_and_failed_backups_raise_alerts():
+    cases = Path(__file__).with_name("backup_alerts.yml")
+    subprocess.run(["promtool", "test", "rules", cases], check=True)
+
+
 def test_a_node_that_does_not_answer_is_named(watched):
     worker = watched.docker(3, "info", "--format", "{{.Swarm.NodeID}}").strip()
     watched.daemons[3].end()
