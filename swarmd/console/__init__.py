@@ -10,6 +10,7 @@ The browser never reaches that API.  It gets the few calls of `server`, each wit
     feed       keeps one copy of the swarm's state for all pages, in the form that `summary` gives it
     mirror shortages    its copy of nodes and tasks, and its phrases for what waiting tasks lack
     details    what a page loads on demand
+    volumes    the volumes of all nodes and their operations, loaded once for all pages
     actions    scale, update, restart, roll back and drain, each with its plan
     stacks     deploys uploaded Compose files, and rolls stacks back
     planner    plans an upload with `swarmd.deploy`, in a process with limits

@@ -16,6 +16,7 @@ from swarmd.console.access import Authenticator
 from swarmd.console.client import Client
 from swarmd.console.feed import Feed
 from swarmd.console.server import Console
+from swarmd.console.volumes import Volumes
 from swarmd.errors import InvalidArgumentError, StateError
 from swarmd.lib.clients import network_of
 from swarmd.lib.http_log import server_logger
@@ -91,8 +92,8 @@ async def serving(
 ) -> AsyncIterator[Authenticator]:
     """Serve the daemon at `host` to its `owner`, or else to the cluster's users."""
     async with contextlib.aclosing(Client(host)) as client, asyncio.TaskGroup() as group:
-        access, feed = Authenticator(client, owner, clock), Feed(client)
-        application = Console(client, access, feed).application()
+        access, feed, volumes = Authenticator(client, owner, clock), Feed(client), Volumes(client)
+        application = Console(client, access, feed, volumes).application()
         runner = web.AppRunner(
             application,
             access_log=None,
@@ -102,10 +103,11 @@ async def serving(
             shutdown_timeout=0.5,
         )
         await runner.setup()
-        polling = group.create_task(feed.run())
+        polling, loading = group.create_task(feed.run()), group.create_task(volumes.run())
         try:
             await web.SockSite(runner, listener, ssl_context=tls).start()
             yield access
         finally:
             await runner.cleanup()
             polling.cancel()
+            loading.cancel()

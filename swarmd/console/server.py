@@ -15,6 +15,7 @@ from swarmd.console import actions, assets, details, logs, stacks, terminal
 from swarmd.console.access import Authenticator
 from swarmd.console.client import ID, Client, HttpError
 from swarmd.console.feed import Feed
+from swarmd.console.volumes import Volumes
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.model.user import User, UserRole
 
@@ -54,20 +55,24 @@ class _Login(msgspec.Struct, frozen=True):
 class Console:
     """Builds the web application."""
 
-    def __init__(self, client: Client, access: Authenticator, feed: Feed) -> None:
-        self._client, self._access, self._feed = client, access, feed
+    def __init__(self, client: Client, access: Authenticator, feed: Feed, volumes: Volumes) -> None:
+        self._client, self._access, self._feed, self._volumes = client, access, feed, volumes
         self._headers = assets.security_headers()
         self._log_streams: Counter[str] = Counter()
 
     def application(self) -> web.Application:
         """All routes behind the guards."""
         read, operate, administer = UserRole
+        volumes = self._volumes
         calls: list[tuple[str, str, UserRole, _Call]] = [
             ("GET", "/session", read, self._session),
             ("POST", "/logout", read, self._log_out),
             ("GET", "/history", read, self._history),
             ("GET", f"/stacks/{_ID}/revisions", read, self._revisions),
             *(("GET", path, read, self._forward) for path in _FORWARDED),
+            ("GET", "/volumes", read, lambda *_: volumes.listed.get()),
+            ("GET", "/volumes/sizes", read, lambda *_: volumes.measured.get()),
+            ("GET", "/operations", read, lambda *_: volumes.operations.get()),
             ("GET", f"/services/{_ID}/tasks", read, self._detail(details.tasks)),
             ("GET", f"/services/{_ID}/specs", operate, self._detail(details.specs)),
             ("POST", "/actions/plan", operate, self._change(actions.plan, actions.Action)),

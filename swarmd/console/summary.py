@@ -246,7 +246,8 @@ def _problem(service: Json, tasks: Sequence[ListedTask], shortage: str) -> str:
     if waiting:
         first = min(waiting, key=lambda task: task.slot)
         verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
-        return f"{name(first)} {verb}: {shortage or first.status.err}"
+        text = f"{name(first)} {verb}: {shortage or first.status.err}"
+        return text.replace(f"{verb}: waiting for ", f"{verb} for ", 1)
     update = service["update"] or {}
     if update.get("State", "").endswith("paused"):
         return f"{service['name']}: {update.get('Message', 'update paused')}"

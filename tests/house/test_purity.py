@@ -43,7 +43,7 @@ IO = {
     "cli.commands.swarm": "ca flags",
     "cli.plan": "backup_client run",
     "client": "files http operations planned",
-    "console": "access assets client feed main planner server stacks terminal",
+    "console": "access assets client feed main planner server stacks terminal volumes",
     "daemon": "daemon main metrics_server node_runner preflight systemd",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",
     "dataplane": "loop nameservers standalone stream withdrawal_delivery withdrawals",

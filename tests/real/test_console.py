@@ -151,7 +151,17 @@ def test_all_pages_fit_each_screen_and_work_by_keyboard(swarm: RealSwarm, page: 
     name = "long" * 15
     flags = ("--detach", "--no-resolve-image", f"--name={name}", "--publish=80", "--replicas=0")
     swarm.docker(1, "service", "create", *flags, "registry.example.com/team/application:1.2.3")
-    lists = ("Services", "Nodes", "Stacks", "Networks", "Secrets", "Configs", "History", "Overview")
+    lists = (
+        "Services",
+        "Nodes",
+        "Stacks",
+        "Volumes",
+        "Networks",
+        "Secrets",
+        "Configs",
+        "History",
+        "Overview",
+    )
     with console(swarm.daemons[1].url) as served:
         page.goto(served.url)
         expect(page.get_by_role("main")).to_be_focused()

@@ -16,12 +16,17 @@ from playwright.sync_api import Browser, Locator, Page, expect
 from swarmd.api import respond
 from swarmd.api.message import Request, Response
 from swarmd.model.assignment import LogBatch, LogMessage
+from swarmd.model.cluster import HOUR
+from swarmd.model.operation import Action, Phase
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.model.usage import POINTS, STEP_S, Current
+from swarmd.ports import Volume
 from swarmd.store.entry import PatchTask, PutNode
+from swarmd.volumes.phases import advance
 from swarmd.wire.swarm import Standing
 from tests.browser import SET_HIDDEN, checked_page, chromium, confirm, console, follow, press, sees
 from tests.real.swarm import LONGEST_S
+from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import request, service, worker
 from tests.unit.console.parts import Daemon
 
@@ -233,6 +238,87 @@ def test_each_list_says_which_services_use_an_object(swarm: Simulated, page: Pag
         expect(page.get_by_role("heading", level=1)).to_have_text(title)
         expect(row(page, "wanted").get_by_role("link")).to_have_text(["web"])
         expect(row(page, "spare")).to_contain_text("no service")
+
+
+def test_volumes_are_shown_with_their_problems_and_operations(swarm: Simulated, page: Page) -> None:
+    swarm.run(backed_up(swarm.api))
+    now = swarm.cluster.now
+    copying = {"done_bytes": GIB, "total_bytes": 2 * GIB, "source": "n1", "node_id": "n2"}
+    swarm.run(
+        swarm.cluster.commit(
+            PutNode(record=worker("n2")),
+            operation(Action.BACKUP, Phase.DONE, now - HOUR, backup=good(now - HOUR)),
+            operation(Action.BACKUP, Phase.FAILED, now, slot=2, problem="<b>no room</b>"),
+            operation(Action.MOVE, Phase.ONLINE, now, **copying),
+        )
+    )
+    swarm.volumes["n1"] = [
+        Volume(name="data-1", driver="local", size_bytes=2 * GIB, running=("<i>by-hand</i>",)),
+        Volume(name="data-2", driver="local"),
+        Volume(name="forgotten", driver="local"),
+        Volume(name="a" * 64, driver="local"),
+    ]
+    follow(page, "Volumes")
+    problems = page.get_by_role("region", name="Problems")
+    expect(problems).to_have_text("the last backup of db.2 failed: <b>no room</b>")
+    sees(page, "The volumes of host-n2 are not listed: it did not answer in time")
+    expect(row(page, "data-1")).to_contain_text(re.compile(r"host-n1in use<i>by-hand</i>.*\d:\d"))
+    expect(row(page, "data-2")).to_have_text("data-2host-n1idledb.2none")
+    expect(row(page, "forgotten")).to_contain_text("orphan")
+    expect(row(page, "move of db.1")).to_contain_text(re.compile("host-n1 → host-n2.*1GiB of 2GiB"))
+    latest = page.get_by_role("region", name="Latest operations").locator("tbody tr")
+    expect(latest).to_have_text([re.compile("db.2.*failed <b>no room"), re.compile("db.1.*done")])
+    assert problems.bounding_box()["y"] < row(page, "move of db.1").bounding_box()["y"]
+
+    expect(row(page, "a" * 12)).to_have_count(0)
+    page.get_by_label("Include anonymous").check()
+    expect(row(page, "a" * 12)).to_have_count(1)
+    assert not any("sizes" in one.query for one in swarm.requests)
+    press(page, "Measure sizes")
+    expect(row(page, "data-1")).to_contain_text("2 GiB")
+    expect(row(page, "data-2")).to_contain_text("not measured")
+    for width in (1160, 1060, 640, 390):
+        page.set_viewport_size({"width": width, "height": 900})
+        assert page.evaluate("document.documentElement.scrollWidth") <= width
+        assert page.get_by_role("navigation").evaluate("one => one.scrollWidth <= one.clientWidth")
+
+    swarm.run(swarm.cluster.commit(operation(Action.MOVE, Phase.DONE, now + 1, **copying)))
+    expect(row(page, "move of db.1")).to_contain_text("done")
+    follow(page, "History")
+    expect(row(page, "move of db.1")).to_contain_text("service dbmove of db.1 done on host-n2")
+    expect(row(page, "backup of db.2")).to_contain_text("failed: <b>no room</b>")
+
+
+def test_the_timeline_says_that_a_move_stopped_a_task(swarm: Simulated, page: Page) -> None:
+    swarm.run(backed_up(swarm.api))
+    cluster = swarm.cluster
+    copied = {"source": "n1", "node_id": "n2", "is_reported": True, "ahead": (Phase.STOPPING,)}
+    move = operation(Action.MOVE, Phase.ONLINE, cluster.now, **copied)
+    swarm.run(cluster.commit(PutNode(record=worker("n2")), move))
+    swarm.run(cluster.commit(*advance(cluster.view(), cluster.now, "n1")))
+    swarm.run(cluster.settle())
+    sees(page, "db.1 waits for the move of db.1")
+    follow(page, "db")
+    expect(page.locator(".timeline")).to_contain_text("waiting for the move of db.1")
+    page.get_by_role("button", name="db.1 on no node: pending").press("Enter")
+    expect(page.get_by_role("dialog")).to_contain_text("because the move of db.1 needed it")
+
+
+def test_an_older_daemon_has_no_page_of_volumes(swarm: Simulated, page: Page) -> None:
+    swarm.unknown = {"swarm_volumes", "operation_list"}
+    follow(page, "Volumes")
+    expect(page.get_by_role("alert")).to_have_text(
+        [re.compile("^This manager's swarmd is too old")]
+    )
+
+
+def test_a_plan_says_how_a_task_keeps_its_volume(swarm: Simulated, page: Page) -> None:
+    mounts = [{"Type": "volume", "Source": "data", "Target": "/d"}]
+    swarm.create("db", 1, ContainerSpec={"Image": "busybox", "Mounts": mounts})
+    swarm.run(swarm.cluster.commit(PutNode(record=worker("n2"))))
+    follow(page, "host-n1")
+    press(page, "Drain")
+    confirm(page, "old node: data To keep a task with its data, make the service sticky", "Drain")
 
 
 def test_many_nodes_become_tiles_that_can_be_filtered(swarm: Simulated, page: Page) -> None:

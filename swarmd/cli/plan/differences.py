@@ -21,7 +21,7 @@ _DIGEST = re.compile(r"(@sha256:[0-9a-f]{12})[0-9a-f]{52}")
 _GAP = "  ! For a moment none of its tasks runs."
 GAP = f"{_GAP} With the update order start-first, new tasks run before old ones stop."
 _STAY = "    To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes"
-_COPY = "    To move the data first, see docs/stateful.md."
+_COPY = "    To move a task with its data, first run: swarmd volume move SLOT NODE"
 #: So many tasks of a service are told one by one.
 _TASKS = 12
 #: The remaining capacity of so many nodes is shown for a service.

@@ -9,12 +9,14 @@ import { Overview } from "./overview.js";
 import { Service } from "./service.js";
 import { useSwarm } from "./swarm.js";
 import { Alert, href, html, Loading, Missing, useEffect, useRef, useState } from "./ui.js";
+import { Volumes } from "./volumes.js";
 
 const PAGES = [
   { path: "", title: "Overview", List: Overview },
   { path: "services", title: "Services", List: Services, Detail: Service },
   { path: "nodes", title: "Nodes", List: Nodes, Detail: Node },
   { path: "stacks", title: "Stacks", List: Stacks, Detail: Stack },
+  { path: "volumes", title: "Volumes", List: Volumes },
   { path: "networks", title: "Networks", List: Networks },
   { path: "secrets", title: "Secrets", List: Secrets },
   { path: "configs", title: "Configs", List: Configs },

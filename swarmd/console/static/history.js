@@ -4,7 +4,7 @@ import { Change, Fields } from "./plan.js";
 import { count, Heading, html, Loading, Table, time, useState } from "./ui.js";
 
 const OBJECTS = "service,node,network,secret,config,swarm";
-const OWN_PRINCIPALS = new Map([["control", "leader"], ["membership", "leader"], ["dispatcher", ""]]);
+const OWN_PRINCIPALS = new Map([["control", "leader"], ["membership", "leader"], ["volume operations", "leader"], ["dispatcher", ""]]);
 
 /** A user's name is only what a client claims, so the client stays beside it. */
 function who(principal) {

@@ -2,6 +2,9 @@
 import { call } from "./api.js";
 import { Alert, Badge, count, Dialog, Empty, html, useEffect, useFirst, useState } from "./ui.js";
 
+const STAY = "To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes";
+const COPY = "To move a task with its data, first run: swarmd volume move SLOT NODE";
+
 export function Fields({ fields }) {
   const [shown, more] = useFirst(fields, 30);
   return html`<dl class="fields">${shown.map(({ Field, Before, After }) => html`
@@ -23,7 +26,7 @@ function Difference({ one }) {
     one.Waiting && `${count(one.Waiting, "task")} would find no node: ${one.Reason}`,
     one.Outdated && `${count(one.Outdated, "task")} would stay as before, because the update stops.`,
     one.HasGap && "For a moment, none of its tasks would run.",
-    one.LeftVolumes.length && `These volumes stay on the old node: ${one.LeftVolumes.join(", ")}`,
+    one.LeftVolumes.length && `These volumes stay on the old node: ${one.LeftVolumes.join(", ")}\n${one.IsSticky ? COPY : STAY}`,
   ];
   return html`<section class="card">
     <h3 class="row">

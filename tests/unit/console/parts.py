@@ -6,11 +6,15 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
+import msgspec
 from aiohttp import web
 
 from swarmd.api import respond, routes
+from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Request, Response
 from swarmd.engine.version import NEWEST_API
+from swarmd.ports import Volume
+from swarmd.store.view import View
 from tests.unit.api.fake_cluster import Api, FakeCluster
 
 #: What needs an engine or real nodes.
@@ -32,6 +36,18 @@ class Daemon:
         self.requests: list[Request] = []
         #: paths that the engine would answer
         self.engine_paths: set[str] = set()
+        #: by node; the other nodes do not answer
+        self.volumes: dict[str, list[Volume]] = {"n1": []}
+        #: routes that it is too old for
+        self.unknown: set[str] = set()
+
+    async def collect(self, _view: View, *, with_sizes: bool) -> tuple[object, object]:
+        """As `VolumeReports` does."""
+        unmeasured = {
+            node: [msgspec.structs.replace(one, size_bytes=None) for one in volumes]
+            for node, volumes in self.volumes.items()
+        }
+        return self.volumes if with_sizes else unmeasured, {}
 
     @contextlib.asynccontextmanager
     async def serving(self) -> AsyncIterator["Daemon"]:
@@ -70,8 +86,10 @@ class Daemon:
     async def _answer(self, name: str, request: Request) -> Response:
         if request.path in self.engine_paths:
             return respond.json({})
-        if not name:
+        if not name or name in self.unknown:
             return respond.error(404, "page not found")
+        if name == "swarm_volumes":
+            return await VolumeHandlers(self.cluster.view, lambda: self, None).of_nodes(request)
         if name in _CANNED:
             return respond.json(_CANNED[name])
         if name.startswith("network_"):

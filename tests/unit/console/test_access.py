@@ -12,6 +12,7 @@ from swarmd.console import passwords, server
 from swarmd.console.feed import Feed
 from swarmd.console.server import Console
 from swarmd.console.sessions import ATTEMPTS_S, LINK_S, MAX_ATTEMPTS, SESSION_S, Attempts
+from swarmd.console.volumes import Volumes
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.store.entry import PutCluster
 from swarmd.wire.swarm import Standing
@@ -36,7 +37,8 @@ async def test_no_route_reaches_the_daemon_without_a_session(
     daemon: Daemon, local: SimpleNamespace
 ) -> None:
     client, statuses = local.access._client, []
-    for route in Console(client, local.access, Feed(client)).application().router.routes():
+    console = Console(client, local.access, Feed(client), Volumes(client))
+    for route in console.application().router.routes():
         path = route.resource.canonical.replace("{id}", "x")
         if path.startswith("/stream/"):
             async with local.page.stream(path.removeprefix("/stream")) as stream:

@@ -1,0 +1,77 @@
+"""The volumes of all nodes, and the operations on them.  All pages share each answer."""
+
+import asyncio
+
+import msgspec
+
+from swarmd.console.client import Client, HttpError, Json
+from swarmd.linux.clock import SystemClock
+
+#: An answer is reused this long.  For the volumes, the manager asks every node.
+_VOLUMES_S, _OPERATIONS_S = 30.0, 1.0
+_FAILURE_S = 2.0
+#: A slow answer is reused for so many times as long as it took.
+_PAUSE_FACTOR = 4
+#: Longer than the manager waits for one node, and shorter than a page waits for the console.
+_WAIT_S = 27.0
+_TOO_OLD = "This manager's swarmd is too old for this page. Upgrade it on all managers."
+
+
+class _Shared:
+    """One request at a time, and only while somebody asks.  It goes on if its page leaves."""
+
+    def __init__(self, client: Client, path: str, fresh_s: float, *keys: str) -> None:
+        self._client, self._path, self._fresh_s, self._keys = client, path, fresh_s, keys
+        self._wanted, self._fresh = asyncio.Event(), asyncio.Event()
+        self._answer = msgspec.Raw()
+        self._error: HttpError | None = None
+
+    async def get(self) -> msgspec.Raw:
+        """The answer's `keys`, and its `Time` in milliseconds.  Raises HttpError."""
+        self._wanted.set()
+        try:
+            async with asyncio.timeout(_WAIT_S):
+                await self._fresh.wait()
+        except TimeoutError:
+            raise HttpError(504, "The manager has not answered yet.") from None
+        if error := self._error:
+            raise HttpError(error.status, _TOO_OLD if error.status == 404 else str(error))
+        return self._answer
+
+    async def run(self) -> None:
+        """Load the answer whenever it is wanted and not fresh."""
+        clock = SystemClock()
+        while True:
+            await self._wanted.wait()
+            began = clock.monotonic()
+            try:
+                found = await self._client.get(self._path, kind=dict[str, msgspec.Raw])
+            except HttpError as error:
+                self._error = error
+            else:
+                shown: Json = {key: part for key, part in found.items() if key in self._keys}
+                shown["Time"] = clock.wall() // 10**6
+                self._answer, self._error = msgspec.Raw(msgspec.json.encode(shown)), None
+            self._fresh.set()
+            least_s = _FAILURE_S if self._error else self._fresh_s
+            await asyncio.sleep(max(least_s, _PAUSE_FACTOR * (clock.monotonic() - began)))
+            self._fresh.clear()
+            self._wanted.clear()
+
+
+class Volumes:
+    """What the page of volumes loads."""
+
+    def __init__(self, client: Client) -> None:
+        lists = ("Volumes", "Missing")
+        self.listed = _Shared(client, "/swarmd/volumes", _VOLUMES_S, *lists)
+        self.measured = _Shared(client, "/swarmd/volumes?sizes=1", _VOLUMES_S, *lists)
+        self.operations = _Shared(
+            client, "/swarmd/operations", _OPERATIONS_S, "Operations", "Problems"
+        )
+
+    async def run(self) -> None:
+        """Run until cancelled.  Without a page it makes no request."""
+        async with asyncio.TaskGroup() as group:
+            for shared in (self.listed, self.measured, self.operations):
+                group.create_task(shared.run())
