@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import date, datetime, timedelta
 
 from swarmd.client.http import Client, Json
-from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
+from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError, SwarmError
 from swarmd.lib.golang import moment_ns
 
 OPERATIONS = "/swarmd/operations"
@@ -28,7 +28,7 @@ def chosen_backup(backups: Sequence[Json], at: str, what: str) -> Json:
     `backups` are oldest first.  A day means its end.
     """
     if not backups:
-        raise NotFoundError("backup of", what, hint="check the name, and the swarm's --backup-to")
+        raise PreconditionError(f"{what} has no backup: check the name, and where the backups are")
     if not at:
         return backups[-1]
     if re.fullmatch("[0-9a-f]{8,64}", at):

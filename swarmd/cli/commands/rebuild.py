@@ -35,7 +35,7 @@ def saved_state(location: str, secret_file: str, at: str) -> bytes:
     repository, restic = state_repository(location, credentials), Restic()
     listed = backups_among(asyncio.run(restic.snapshots(repository)), "")
     backups = msgspec.to_builtins([shown_backup("", one) for one in listed])
-    found = chosen_backup(backups, at, f"a swarm at {location}")
+    found = chosen_backup(backups, at, f"the swarm at {location}")
     return _pointed_to(asyncio.run(restic.read(repository, found["ID"])), location)
 
 

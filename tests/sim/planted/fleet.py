@@ -7,6 +7,7 @@ from swarmd.dispatcher.scheduler import stateful, topology
 from swarmd.model.autoscale import Policy
 from swarmd.model.service import JobStatus
 from swarmd.sim.outcome import Mix
+from swarmd.volumes import phases
 from tests.sim.planted.bug import Seed, breaks
 
 SMALL = Mix(fleet=True, managers=1, workers=2, faults=("container-dies",))
@@ -51,3 +52,9 @@ def other_tasks_not_counted(patch: pytest.MonkeyPatch) -> None:
 def priorities_reversed(patch: pytest.MonkeyPatch) -> None:
     priority_of = preempt.priority_of
     patch.setattr(preempt, "priority_of", lambda *given: 1000 - priority_of(*given))
+
+
+@breaks("a slot starts on the newest copy", Seed(0, SMALL), "the newest copy has")
+def the_last_changes_not_copied(patch: pytest.MonkeyPatch) -> None:
+    planned = phases._phases
+    patch.setattr(phases, "_phases", lambda one: tuple(p for p in planned(one) if p != "offline"))

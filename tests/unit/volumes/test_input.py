@@ -7,7 +7,9 @@ import pytest
 from swarmd.client.operations import chosen_backup
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.model import settings
+from swarmd.model.pitfalls import pitfalls
 from swarmd.model.schedule import check_schedule
+from swarmd.model.spec import ContainerSpec, Mount, ServiceMode, ServiceSpec, TaskSpec
 from swarmd.volumes.repository import read_credentials
 
 PASSWORD = "twenty $characters # or more="
@@ -119,3 +121,26 @@ def test_a_date_means_its_end_and_a_listed_time_its_own_backup() -> None:
 def test_a_time_without_a_backup_is_refused(at: str, error: str) -> None:
     with pytest.raises(SwarmError, match=error):
         chosen_backup(backups(), at, "db.1")
+
+
+@pytest.mark.parametrize(
+    ("labels", "warned"),
+    [
+        ({settings.BACKUP: "@daily"}, ["backups leave out /host"]),
+        (
+            {settings.BACKUP_COMMAND: "dump"},
+            ["can neither restore nor try", "covers all of /a, /b"],
+        ),
+        ({}, []),
+    ],
+)
+def test_what_a_backup_would_lack_is_warned_of(labels: dict, warned: list[str]) -> None:
+    mounts = (
+        *(Mount(source=name, target=f"/{name}") for name in "ab"),
+        Mount(type="bind", source="/srv", target="/host"),
+    )
+    template = TaskSpec(container_spec=ContainerSpec(image="db", mounts=mounts), force_update=0)
+    found = pitfalls(
+        ServiceSpec(name="db", labels=labels, task_template=template, mode=ServiceMode())
+    )
+    assert all(words in text for words, text in zip(warned, found, strict=True))
