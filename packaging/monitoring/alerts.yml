@@ -63,7 +63,7 @@ groups:
         annotations:
           summary: "The backup of {{ or $labels.slot \"the swarm's state\" }} was due {{ $value | humanizeDuration }} ago"
           description: "`swarmd volume ps` says what it waits for, or why it failed."
-      # The metric is 0 while swarmd tries again. The range keeps a short attempt from ending the alert.
+      # The range bridges a change of leader.
       - alert: SwarmdBackupFailed
         expr: max by (slot, action) (max_over_time(swarmd_backup_failed[15m])) > 0
         labels: {severity: warning}

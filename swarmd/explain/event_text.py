@@ -68,7 +68,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.BEST_NODE: "that was the best eligible node",
     Cause.PARTNER_NODE: "it shares the network or volumes of {0} there",
     Cause.DEPENDENCY_UNMET: "a service that it needs was not ready",
-    Cause.SLOT_WAITS: "its home node, its previous task or a lower slot was not ready",
+    Cause.SLOT_WAITS: "its data, its home node, its previous task or a lower slot was not ready",
     Cause.HOME_BOUND: "a slot of {0} keeps its data there",
     Cause.HOME_FOUND: "the nodes remember where a slot of {0} ran last, and the records did not",
     Cause.HOME_DOUBTED: "the swarm was restored, and its slot may have moved since the backup",

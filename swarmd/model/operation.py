@@ -125,6 +125,8 @@ class Operation(Record, frozen=True, kw_only=True):
     kept: tuple[str, ...] = ()
     #: a backup: when the first was queued since the last good one; 0 if this one is good
     owed_since: Timestamp = 0
+    #: why the one before failed
+    earlier_problem: str = ""
 
     @property
     def id(self) -> str:
@@ -146,6 +148,13 @@ class Operation(Record, frozen=True, kw_only=True):
     def has_ended(self) -> bool:
         """Whether it is done or has failed."""
         return self.phase in (Phase.DONE, Phase.FAILED)
+
+    @property
+    def failure(self) -> str:
+        """Why it failed; while it is open, why the one before did.  Empty after a success."""
+        if self.has_ended:
+            return self.problem if self.phase is Phase.FAILED else ""
+        return self.earlier_problem
 
     @property
     def is_under_way(self) -> bool:

@@ -48,6 +48,8 @@ def queued(
     operation = Operation(
         action=action, service=service, slot=slot, run=run, queued_at=now, since=now
     )
+    if earlier := view.operations().get(operation.id):
+        operation = msgspec.structs.replace(operation, earlier_problem=earlier.failure)
     last = view.operations().get(operation_id(service, slot, Action.BACKUP))
     if action is Action.BACKUP:
         owed_since = (last and last.owed_since) or now

@@ -137,10 +137,10 @@ def overdue(operation: Operation, now: Timestamp) -> int:
 def problems(view: View, now: Timestamp) -> Iterator[tuple[Operation, str]]:
     """A sentence for each scheduled operation that has failed, and each backup that is overdue."""
     for one in scheduled(view):
-        if one.phase is Phase.FAILED:
-            yield one, f"the last {one.title} failed: {one.problem}"
-        elif late := overdue(one, now) // _MINUTE * _MINUTE:
+        if not one.has_ended and (late := overdue(one, now) // _MINUTE * _MINUTE):
             yield one, f"the {one.title} was due {duration_text(late)} ago; {status_text(one)}"
+        elif one.failure:
+            yield one, f"the last {one.title} failed: {one.failure}"
 
 
 def data_lines(view: View, service: str, now: Timestamp) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ import swarmd
 from swarmd.api.docker.services import counted
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import NodeState
-from swarmd.model.operation import Action, Phase
+from swarmd.model.operation import Action
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
 from swarmd.raft.interface import Status
@@ -115,7 +115,10 @@ def of_backups(view: View, now: Timestamp) -> Iterator[Metric]:
     yield _metric(
         "backup_overdue_seconds", "How long a backup is due, once past two hours.", "slot", late
     )
-    failed = [([slot, one.action.value], one.phase is Phase.FAILED) for slot, one in found]
+    failed = [
+        ([slot, one.action.value], one.phase is Phase.FAILED or bool(one.failure))
+        for slot, one in found
+    ]
     yield _metric(
         "backup_failed", "1 if the last backup, trial or prune failed.", "slot action", failed
     )

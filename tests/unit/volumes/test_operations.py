@@ -160,6 +160,7 @@ def test_a_backup_that_fails_or_is_late_is_told() -> None:
         assert finding.text.startswith("The last backup of db.1 failed: on h2: s3:")
         scene.world.kill(scene.home, power=True)
         await scene.until(lambda: scene.last("backup").problem.endswith("is down"))
+        assert "cannot be reached" in scene.last("backup").failure
         (line,) = data_lines(scene.view, "db", scene.last("backup").owed_since + 3 * 3600 * 10**9)
         assert line == (
             "the backup of db.1 was due 3h0m0s ago; waiting: h2, which has the data of db.1, is down"

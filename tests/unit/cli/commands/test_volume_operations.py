@@ -5,8 +5,16 @@ from tests.unit.cli.conftest import Cli
 
 QUEUE, LIST = "POST /swarmd/operations", "GET /swarmd/operations"
 MOVE = {
-    **{"ID": "run", "Action": "move", "Title": "move of db.1", "Slot": "db.1", "Phase": "queued"},
-    **{"Text": "queued", "Source": "host1", "Node": "host2", "Volumes": ["data-1"], "Kept": []},
+    "ID": "run",
+    "Action": "move",
+    "Title": "move of db.1",
+    "Slot": "db.1",
+    "Phase": "queued",
+    "Text": "queued",
+    "Source": "host1",
+    "Node": "host2",
+    "Volumes": ["data-1"],
+    "Kept": [],
     "StopsTask": True,
 }
 PLAN = Answer({"Operation": MOVE, "Warnings": []})
@@ -18,7 +26,7 @@ NODE = {
     "POST /nodes/n1/update": {},
     "GET /swarmd/whatif": {"Warnings": ["cache would move without its data in /c."]},
     "GET /tasks": [{"ID": "t", "Slot": 1, "Status": {"State": "running"}}],
-    QUEUE: [PLAN, Answer({"ID": "run"})],
+    QUEUE: PLAN,
 }
 
 
