@@ -10,7 +10,7 @@ import swarmd
 from swarmd.api.docker.services import counted
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import NodeState
-from swarmd.model.operation import Action
+from swarmd.model.operation import Action, Phase
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
 from swarmd.raft.interface import Status
