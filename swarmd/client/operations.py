@@ -6,7 +6,13 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import date, datetime, timedelta
 
 from swarmd.client.http import Client, Json
-from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError, SwarmError
+from swarmd.errors import (
+    InvalidArgumentError,
+    NotFoundError,
+    PreconditionError,
+    SwarmError,
+    UnavailableError,
+)
 from swarmd.lib.golang import moment_ns
 
 OPERATIONS = "/swarmd/operations"
@@ -79,9 +85,10 @@ def followed(
         time.sleep(_POLL_S)
         try:
             listed = {one["ID"]: one for one in client.get(OPERATIONS)["Operations"]}
-        except SwarmError:
+        except SwarmError as error:
             if (misses := misses + 1) > _MOST_MISSES:
-                raise
+                advice = "The operation goes on without this command: see `swarmd volume ps`"
+                raise UnavailableError(f"{error}\n{advice}") from error
             time.sleep(1)
             continue
         misses = 0

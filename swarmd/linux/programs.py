@@ -20,7 +20,7 @@ from swarmd.lib.printable import one_line
 
 #: restic removes its lock after an interrupt.
 _INTERRUPT_S = 5.0
-_POLL_S = 0.01
+_POLL_S, _LOOK_S = 0.01, 0.5
 _KEPT_LINES, _LINE_CHARS = 20, 500
 _READ_BYTES = 1 << 16
 #: Of swarmd's own variables, those that a program gets.
@@ -33,6 +33,15 @@ class Ended(msgspec.Struct, frozen=True):
     status: int
     #: the last lines of its standard error
     errors: Sequence[str]
+
+    @property
+    def how(self) -> str:
+        """For a program that has said nothing."""
+        return (
+            f"was killed by signal {-self.status}"
+            if self.status < 0
+            else f"ended with {self.status}"
+        )
 
 
 def find(name: str) -> str:
@@ -85,9 +94,17 @@ async def run(
     try:
         _lose_protection(process.pid)
         async with asyncio.TaskGroup() as group:
-            for pipe, take in ((process.stderr, on_error), (process.stdout, stdout)):
-                if pipe and callable(take):
-                    group.create_task(_read_lines(pipe, take))
+            pipes = ((process.stderr, on_error), (process.stdout, stdout))
+            readers = [
+                group.create_task(_read_lines(pipe, take))
+                for pipe, take in pipes
+                if pipe and callable(take)
+            ]
+            # A child that it leaves behind may keep the pipes open.
+            while (await asyncio.wait(readers, timeout=_LOOK_S))[1] and process.poll() is None:
+                pass
+            for reader in (await asyncio.wait(readers, timeout=_LOOK_S))[1]:
+                reader.cancel()
         await _exit_of(process)
     finally:
         await _end(process)
@@ -139,7 +156,7 @@ async def _exit_of(process: "subprocess.Popen[bytes]") -> None:
 
 
 async def _end(process: "subprocess.Popen[bytes]") -> None:
-    """End it with its children, unless it has ended."""
+    """End it, unless it has ended, and its children."""
     try:
         for number in (signal.SIGINT, signal.SIGKILL):
             if process.poll() is None:
@@ -148,6 +165,7 @@ async def _end(process: "subprocess.Popen[bytes]") -> None:
                     async with asyncio.timeout(_INTERRUPT_S):
                         await _exit_of(process)
     finally:
-        process.kill()
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
         for pipe in filter(None, (process.stdout, process.stderr)):
             pipe.close()

@@ -251,8 +251,7 @@ class Restic:
         landmark = Path(repository.landmark or "/")
         if not await asyncio.to_thread(landmark.exists):
             raise ProgramError(
-                f"this host does not have the swarm's backups in {landmark.parents[1]}: mount the "
-                "same directory there on all nodes"
+                f"this host has no {landmark}: mount the same directory for backups on all nodes"
             )
         environment = {
             **repository.environment,
@@ -289,7 +288,10 @@ def _check(repository: Repository, ended: programs.Ended) -> None:
         lines = [(one.error or one).message for one in said]
         # What `swarmd pipe` says has the cause.
         own = [line.partition(": ")[2] for line in lines if line.startswith("subprocess ")]
-        raise ProgramError(" ".join(own or lines[-3:]) or f"restic ended with {ended.status}")
+        text = " ".join(own or lines[-3:]) or f"restic {ended.how}"
+        if "SFTP" in text or "sftp" in text:
+            text += ": root must be able to log in there with ssh, without any question"
+        raise ProgramError(text)
 
 
 def _message(line: bytes) -> _Message:

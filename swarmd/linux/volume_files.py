@@ -33,6 +33,8 @@ munge symlinks = no
 OPTIONS = (
     *("--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--numeric-ids"),
     *("--delete", "--modify-window=-1", "--timeout=600"),
+    # A host labels its files itself.  The first rule for attributes replaces rsync's own, the second.
+    *("--filter=-x security.selinux", "--filter=-x system.*"),
 )
 #: rsync reaches its peer only through a program.  So the socket becomes descriptor 3, for two `cat`.
 _ON_THREE = ("sh", "-c", 'exec "$@" 3<&0 </dev/null', "sh")
@@ -41,6 +43,7 @@ _RELAY = "exec 4<&0 2>/dev/null; cat <&4 >&3 & cat <&3; kill $!"
 _CHANGED_MEANWHILE = (23, 24)
 #: Some file systems round the times of files.
 _ROUNDING_S = 3
+_MARK = "swarmd-known"
 _CHUNK_BYTES = 1 << 20
 
 
@@ -54,6 +57,14 @@ class HostVolumeFiles:
     async def has_files(self, path: str) -> bool | None:
         """See `VolumeFiles`."""
         return await asyncio.to_thread(_has_files, Path(path))
+
+    async def is_marked(self, path: str) -> bool:
+        """See `VolumeFiles`."""
+        return await asyncio.to_thread(Path(path).with_name(_MARK).exists)
+
+    async def mark(self, path: str) -> None:
+        """See `VolumeFiles`.  The engine removes the file with the volume."""
+        await asyncio.to_thread(Path(path).with_name(_MARK).touch)
 
     async def size(self, path: str) -> int:
         """See `VolumeFiles`.  `du` prints the sum even if files vanish meanwhile."""
@@ -154,7 +165,7 @@ async def _run(path: str, *argv: str) -> None:
 
 def _failure(name: str, ended: programs.Ended) -> ProgramError:
     """The first line has the cause; rsync's later ones are its consequences."""
-    return ProgramError(f"{name} failed: {next(iter(ended.errors), f'status {ended.status}')}")
+    return ProgramError(f"{name} failed: {next(iter(ended.errors), f'it {ended.how}')}")
 
 
 def _has_files(path: Path) -> bool | None:

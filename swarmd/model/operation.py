@@ -79,6 +79,8 @@ class Backup(Record, frozen=True, kw_only=True):
     size_bytes: int = 0
     #: the volumes that had files
     filled: tuple[str, ...] = ()
+    #: the swarm's `--backup-to` then
+    location: str = ""
 
 
 class Operation(Record, frozen=True, kw_only=True):
@@ -107,7 +109,7 @@ class Operation(Record, frozen=True, kw_only=True):
     mode: Mode | None = None
     #: what is restored; for a backup, the slot's last good one
     backup: Backup | None = None
-    #: a backup: volumes that had files may be empty
+    #: a backup: volumes that had files may be empty, or new
     allows_empty: bool = False
     #: a restore: it is given up if the home returns
     is_for_lost_home: bool = False

@@ -63,7 +63,7 @@ def _backups(spec: ServiceSpec) -> Iterator[str]:
     if labels.get(settings.BACKUP_COMMAND) and not labels.get(settings.RESTORE_COMMAND):
         yield (
             f"swarmd can neither restore nor try the dumps of {settings.BACKUP_COMMAND} yet: add "
-            f"{settings.RESTORE_COMMAND}, such as 'psql -U postgres'"
+            f"{settings.RESTORE_COMMAND}, as docs/backups.md shows"
         )
     if labels.get(settings.BACKUP_COMMAND) and len(saved) > 1:
         yield f"only the dump is saved: make sure that it covers all of {', '.join(sorted(saved))}"

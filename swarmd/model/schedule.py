@@ -244,9 +244,7 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
                 "a schedule is for jobs: add --mode replicated-job or global-job"
             )
         check_comes_due(read_schedule(labels[SCHEDULE], labels.get(TIME_ZONE, "")))
-    for name in (BACKUP, BACKUP_TRIAL):
-        if labels.get(name) and (name, labels[name]) != (BACKUP_TRIAL, "never"):
-            check_comes_due(read_schedule(labels[name], labels.get(TIME_ZONE, "")))
+    _check_backups(labels)
     if labels.get(SCHEDULE) or labels.get(TIMETABLE) or labels.get(BACKUP):
         check_zone(labels.get(TIME_ZONE, ""))
     for name in (TIME_ZONE, CONCURRENCY, CATCH_UP):
@@ -256,3 +254,12 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
             raise InvalidArgumentError(
                 f"label {name} needs a schedule: remove it, or add label {SCHEDULE}"
             )
+
+
+def _check_backups(labels: Mapping[str, str]) -> None:
+    for name in (BACKUP, BACKUP_TRIAL):
+        if labels.get(name) in ("no", "off", "false", "none"):
+            advice = "write never" if name == BACKUP_TRIAL else "remove the label"
+            raise InvalidArgumentError(f"label {name}: to turn it off, {advice}")
+        if labels.get(name) and (name, labels[name]) != (BACKUP_TRIAL, "never"):
+            check_comes_due(read_schedule(labels[name], labels.get(TIME_ZONE, "")))

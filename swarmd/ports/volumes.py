@@ -27,6 +27,14 @@ class VolumeFiles(Protocol):
         """None if the directory is missing."""
         ...
 
+    async def is_marked(self, path: str) -> bool:
+        """Whether `mark` was called since the engine made the volume."""
+        ...
+
+    async def mark(self, path: str) -> None:
+        """Note beside its files that it has the data which the slot's backups are of."""
+        ...
+
     async def size(self, path: str) -> int:
         """The bytes that it takes on the disk."""
         ...
@@ -60,7 +68,7 @@ class Repository(msgspec.Struct, frozen=True, kw_only=True):
     location: str
     #: the password, and the credentials of the storage
     environment: Mapping[str, str]
-    #: of one in a directory: a file that only the right directory has
+    #: of one in a directory: a path that must exist, or the directory is not mounted
     landmark: str = ""
 
     def __repr__(self) -> str:

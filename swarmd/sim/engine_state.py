@@ -86,6 +86,7 @@ class EngineState:
         self.volumes: dict[str, Volume] = {}
         #: mountpoint → the writes that it has seen
         self.directories: dict[str, tuple[str, ...]] = {}
+        self.marked: set[str] = set()
         #: the longest that a part of a copy takes, and whether it fails for lack of room
         self.copy_s, self.is_full = 1.0, False
         #: pulled so far, by name and by digest
@@ -118,6 +119,7 @@ class EngineState:
                 name=name, driver="local", labels=labels, path=volume_path(name)
             )
             self.directories[volume_path(name)] = ()
+            self.marked.discard(volume_path(name))
         return self.volumes[name]
 
     def volumes_of(self, container_id: str) -> list[str]:

@@ -43,6 +43,7 @@ def may_be_on(spec: ServiceSpec, node: Node) -> bool:
 def value_on(key: str, node: Node) -> str:
     """The node's value for the key of a constraint."""
     has: Mapping[str, str] = {
+        "node.id": node.id,
         "node.role": node.role.value,
         "node.hostname": node.hostname,
         "node.labels.zone": node.spec.labels.get("zone", ""),

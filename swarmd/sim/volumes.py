@@ -63,6 +63,14 @@ class SimVolumeFiles(_Programs):
         writes = (await self._work()).get(path)
         return None if writes is None else bool(writes)
 
+    async def is_marked(self, path: str) -> bool:
+        """See `VolumeFiles`."""
+        return path in self._state.marked
+
+    async def mark(self, path: str) -> None:
+        """See `VolumeFiles`."""
+        self._state.marked.add(path)
+
     async def size(self, path: str) -> int:
         """See `VolumeFiles`."""
         return len((await self._work()).get(path, ()))

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import msgspec
+
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.model.names import dns_name_problem
 from swarmd.model.operation import Backup
@@ -29,7 +31,11 @@ class Catalog:
     async def create(self, view: View, location: str, secret: str) -> None:
         """Create the repository of the swarm's state, or verify the password of the one there."""
         credentials = credentials_in(view, self._crypto, secret)
-        repository = state_repository(LOCATION.parse(BACKUP_TO, location), credentials)
+        location = LOCATION.parse(BACKUP_TO, location)
+        landmark = location if location.startswith("/") else ""
+        repository = msgspec.structs.replace(
+            state_repository(location, credentials), landmark=landmark
+        )
         async with self._running:
             await self._archive.open(repository, creates=True)
 

@@ -68,7 +68,7 @@ class LocalVolumes:
             free, needed = space.total_bytes - space.used_bytes, size_bytes + _SPARE_BYTES
             if free < needed:
                 raise PreconditionError(
-                    f"the data needs {size_text(needed)} of the engine's disk, and "
+                    f"the data needs {size_text(size_bytes)} and a reserve of {size_text(_SPARE_BYTES)}, and on the engine's disk "
                     f"{size_text(free)} are free: make room. `swarmd volume ls --orphans` may help"
                 )
         return paths
@@ -106,6 +106,7 @@ class LocalVolumes:
                     renames.append((live.path, keeper.path))
                     kept.append(before)
                 renames.append((new.path, live.path))
+                await self._files.mark(live.path)
             kept += [before] if before in listed and before not in kept else []
         await self._files.rename(renames)
         return tuple(kept)

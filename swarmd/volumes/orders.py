@@ -22,7 +22,7 @@ from swarmd.ports.volumes import Repository
 from swarmd.store.entry import Change, PutOperation
 from swarmd.store.view import View
 from swarmd.volumes.phases import failed
-from swarmd.volumes.repository import SNAPSHOT_ID, repository_of
+from swarmd.volumes.repository import SNAPSHOT_ID, location_of, repository_of
 from swarmd.volumes.slots import name_of
 
 _PROBLEM_CHARS, _NAME_CHARS = 600, 255
@@ -110,6 +110,7 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
             mode=operation.mode,
             slot=operation.slot,
             at=operation.since,
+            location=location_of(view),
             size_bytes=_bounded(made.size_bytes),
             filled=tuple(one.name for one in operation.volumes if one.name in made.filled),
         )

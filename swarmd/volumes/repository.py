@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.model.operation import Backup, Mode
+from swarmd.model.operation import Backup, Mode, Operation
 from swarmd.model.payload import Secret, unseal
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, value
 from swarmd.ports import Crypto
@@ -93,6 +93,12 @@ def credentials_in(view: View, crypto: Crypto, secret_name: str) -> dict[str, st
 def location_of(view: View) -> str:
     """Where the swarm keeps its backups; empty if it keeps none."""
     return (view.cluster and value(view.cluster.spec.labels, BACKUP_TO)) or ""
+
+
+def last_good(view: View, operation: Operation) -> Backup | None:
+    """The last good backup that a backup's record names, unless the swarm has another location now."""
+    backup = operation.backup
+    return backup if backup and backup.location == location_of(view) else None
 
 
 def repository_of(view: View, crypto: Crypto, service: str) -> Repository:

@@ -1,5 +1,6 @@
 """Checks what a client asks for, and makes the record of the operation.  Pure."""
 
+import contextlib
 from collections.abc import Iterator
 
 import msgspec
@@ -14,7 +15,7 @@ from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, 
 from swarmd.ports import Timestamp
 from swarmd.store.find import find_node
 from swarmd.store.view import View
-from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, location_of
+from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
 from swarmd.volumes.slots import (
     absence,
     best_node,
@@ -55,7 +56,8 @@ def queued(
         owed_since = (last and last.owed_since) or now
         operation = msgspec.structs.replace(operation, owed_since=owed_since)
     if last and action in (Action.BACKUP, Action.TRIAL):
-        operation = msgspec.structs.replace(operation, backup=last.backup)
+        backup = last.backup if action is Action.BACKUP else last_good(view, last)
+        operation = msgspec.structs.replace(operation, backup=backup)
     return operation
 
 
@@ -118,7 +120,7 @@ def planned(view: View, operation: Operation) -> Operation:
         if not (running and running[0].status.container):
             raise WaitError(f"{operation.subject} does not run, and a dump needs its task")
         container_id = running[0].status.container.container_id
-        return msgspec.structs.replace(operation, container_id=container_id)
+        operation = msgspec.structs.replace(operation, container_id=container_id)
     return msgspec.structs.replace(operation, volumes=volumes_for(view, operation, service))
 
 
@@ -181,6 +183,12 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
         )
     is_only_read = action is Action.TRIAL and is_dump and not value(labels, RESTORE_COMMAND)
     if action is Action.PRUNE or is_only_read:
+        return ()
+    if operation.mode is Mode.DUMP:  # it only checks them
+        with contextlib.suppress(PreconditionError):
+            return slot_volumes(
+                view, service, slot, view.nodes()[operation.node_id], writable_only=True
+            )
         return ()
     nodes = filter(None, (view.node(operation.node_id), view.node(operation.source)))
     here, *there = (

@@ -15,7 +15,7 @@ from swarmd.model.settings import BACKUP, BACKUP_TRIAL
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutOperation, level_of
 from swarmd.store.view import View
-from swarmd.volumes.repository import location_of
+from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import bound_slots
 
@@ -64,7 +64,7 @@ def _of_slot(view: View, service: Service, slot: int, now: Timestamp) -> Iterato
     since = backup.queued_at if backup else service.meta.updated_at
     if schedule.last_due(now) > since or _is_retried(view, backup, now):
         yield Action.BACKUP
-    elif backup and backup.phase is Phase.DONE:
+    elif backup and backup.phase is Phase.DONE and last_good(view, backup):
         trials = backup_schedule(labels, BACKUP_TRIAL)
         # After a failed trial, the next backup is tried too.
         if trials and (
@@ -90,7 +90,7 @@ def _of_state(view: View, now: Timestamp) -> Iterator[Action]:
     ]
     has_news = any(one.phase is Phase.DONE and one.since > state.queued_at for one in backups)
     is_round_over = not any(one.is_under_way for one in backups) or now - state.since > HOUR
-    if has_news and is_round_over:
+    if (has_news and is_round_over) or (state.phase is Phase.DONE and not last_good(view, state)):
         yield Action.BACKUP
     elif state.phase is Phase.DONE and _needs_prune(view, state, now):
         yield Action.PRUNE

@@ -78,7 +78,7 @@ def find_slot(view: View, reference: str) -> tuple[Service, int]:
             f"{reference} fits {len(found)} slots ({', '.join(sorted(found)[:5])}): name one of them"
         )
     if not (found or service):
-        hint = "name a slot of a sticky service, such as db.1. `swarmd volume ls` shows them"
+        hint = "name a slot of a sticky service, such as db.1. If it was removed, deploy it first"
         raise NotFoundError("slot", reference, hint=hint)
     return (service, 1) if service and not found else found.popitem()[1]
 

@@ -16,10 +16,13 @@ from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.ports import Volume
 from swarmd.store.homes import claims
 from swarmd.store.view import View
+from swarmd.volumes.repository import last_good
 from swarmd.volumes.slots import bound_slots, expanded
 from swarmd.wire.times import rfc3339
 
 _ANONYMOUS = re.compile("[0-9a-f]{64}")
+#: What operations add to the names of their new volumes, and of those with the former data.
+_INCOMING, _KEPT = re.compile("-incoming-[0-9a-z]{8}$"), re.compile("-before-[0-9]{8}T[0-9]{6}Z$")
 #: A name is tried for so many of its numbers, as slots.
 _NUMBERS = 4
 
@@ -30,7 +33,7 @@ class State(StrEnum):
     IN_USE = "in use"
     #: no container runs with it, but a service or a stopped container has it
     IDLE = "idle"
-    #: only sticky slots name it, and their homes are other nodes
+    #: only sticky slots name it, and their homes are other nodes; or it has the data from before a switch
     OLD_COPY = "old copy"
     #: no service and no container has it
     ORPHAN = "orphan"
@@ -89,9 +92,13 @@ def _last_backups(view: View) -> dict[tuple[NodeID, str], str]:
         last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
         spec = view.spec(service)
         saved = [one for one in volumes_of(spec) if one.keeps_data and one.is_local]
-        if last and last.backup and (last.backup.mode is not Mode.DUMP or len(saved) == 1):
+        if (
+            last
+            and (backup := last_good(view, last))
+            and (backup.mode is not Mode.DUMP or len(saved) == 1)
+        ):
             for name in (expanded(one.name, spec, service, slot, node) for one in saved):
-                found[node.id, name] = rfc3339(last.backup.at)
+                found[node.id, name] = rfc3339(backup.at)
     return found
 
 
@@ -102,7 +109,10 @@ def _state(view: View, volume: Volume, namers: Sequence[_Namer]) -> tuple[State,
     stopped = [name for name in volume.stopped if not _task_name(view, name)]
     if waiting := [*stopped, *(one.title for one in namers if not one.has_moved)]:
         return State.IDLE, waiting
-    return State.OLD_COPY if namers else State.ORPHAN, [one.title for one in namers]
+    if _INCOMING.search(volume.name):
+        return State.IN_USE, ["a move or restore"]
+    is_kept = _KEPT.search(volume.name)
+    return State.OLD_COPY if namers or is_kept else State.ORPHAN, [one.title for one in namers]
 
 
 def _task_name(view: View, container: str) -> str:

@@ -12,7 +12,7 @@ from swarmd.model.settings import BACKUP
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
-from swarmd.volumes.repository import location_of
+from swarmd.volumes.repository import last_good, location_of
 from swarmd.wire.times import rfc3339
 
 #: A backup is overdue this long after it was due.
@@ -149,9 +149,7 @@ def data_lines(view: View, service: str, now: Timestamp) -> tuple[str, ...]:
     for one in (one for one in view.operations().values() if one.service == service):
         if not one.has_ended:
             lines.setdefault(one.id, f"{one.title}: {status_text(one)}")
-        elif one.action is Action.BACKUP and one.backup:
-            when = f"{rfc3339(one.backup.at)[:19]}Z"
-            lines[f"{one.id}/good"] = (
-                f"the last good {one.title} is from {when} ({one.backup.mode})"
-            )
+        elif one.action is Action.BACKUP and (backup := last_good(view, one)):
+            when = f"{rfc3339(backup.at)[:19]}Z"
+            lines[f"{one.id}/good"] = f"the last good {one.title} is from {when} ({backup.mode})"
     return tuple(lines[key] for key in sorted(lines))

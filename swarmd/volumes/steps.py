@@ -85,39 +85,50 @@ class Step:
     async def _back_up(self, repository: Repository, order: Order) -> None:
         backup = self._operation
         assert backup.mode is not None
-        content: Content
-        filled: tuple[str, ...] = ()
+        paths, filled = await self._volumes_to_save()
+        content: Content = paths
         if not backup.service:
             content = await self._export()
         elif backup.mode is Mode.DUMP:
             content = self._command(order)
-        else:
-            content, filled = await self._volumes_to_save()
         if backup.phase is Phase.ONLINE:
             # The state's repository is made with the setting: a new one would hide a lost one.
             await self._archive.open(repository, creates=bool(backup.service))
-            self.update(total_bytes=await self._local.size(backup) if backup.volumes else 0)
+            self.update(total_bytes=await self._local.size(backup) if content is paths else 0)
             if backup.mode is Mode.STOPPED:
                 return
         host = host_of(backup.service, backup.slot)
         tags = tags_of(backup.mode, order.stack, self.report.total_bytes or backup.total_bytes)
         made = await self._archive.save(repository, content, self._progress(), host=host, tags=tags)
+        for path in paths:
+            await self._files.mark(path)
         self.update(
             backup=Backup(id=made.id, mode=backup.mode, size_bytes=made.size_bytes, filled=filled)
         )
 
     async def _volumes_to_save(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """Their paths, and the names of those that have files."""
+        """Their paths, and the names of those that have files.
+
+        A database fills a new volume at once.  Its backup would hide the last one with data.
+        """
         backup = self._operation
-        may_run = "" if backup.mode is Mode.LIVE else f"{backup.subject}."
+        if not backup.volumes:
+            return (), ()
+        may_run = f"{backup.subject}." if backup.mode is Mode.STOPPED else ""
         volumes = await self._local.own(backup, may_run=None if backup.holds_slot else may_run)
         filled = tuple([one.name for one in volumes if await self._files.has_files(one.path)])
         had = backup.backup.filled if backup.backup and not backup.allows_empty else ()
-        for name in (one.name for one in volumes if one.name in had and one.name not in filled):
-            raise PreconditionError(
-                f"volume {name} is empty, and had files at the last backup: restore it, or run "
-                f"`swarmd volume backup --allow-empty {backup.subject}`"
-            )
+        for one in (one for one in volumes if one.name in had):
+            if one.name not in filled or not await self._files.is_marked(one.path):
+                what = (
+                    "is empty, and had files at"
+                    if one.name not in filled
+                    else "was created anew since"
+                )
+                raise PreconditionError(
+                    f"volume {one.name} {what} the last backup: restore it, or run "
+                    f"`swarmd volume backup --allow-empty {backup.subject}`"
+                )
         return tuple(one.path for one in volumes), filled
 
     async def _restore(self, repository: Repository) -> None:

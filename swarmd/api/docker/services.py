@@ -22,13 +22,14 @@ from swarmd.model.pitfalls import pitfalls
 from swarmd.model.port_addresses import opened
 from swarmd.model.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import autoscaled_hint
+from swarmd.model.settings import BACKUP, autoscaled_hint
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.spec_size import body_problem, size_problem
 from swarmd.model.task import TaskState
 from swarmd.model.validate import check_service, normalised
 from swarmd.store.find import find_service
 from swarmd.store.view import View
+from swarmd.volumes.repository import NO_REPOSITORY, location_of
 from swarmd.wire.container import check_templates
 from swarmd.wire.filters import SERVICE_KEYS, service_matches
 from swarmd.wire.service import ServiceCounts, decode_spec, encode, with_defaults
@@ -43,8 +44,18 @@ async def create(call: Call) -> Response:
     _check(msgspec.structs.replace(spec, name=spec.name or invented))
     await call.write(decide_service.create(call.request_id, spec, _registry_auth(request)))
     identity = decide_service.service_id(call.request_id)
-    warnings = [*pitfalls(spec), *_first_run(call, identity)]
+    warnings = [*pitfalls(spec), *_first_run(call, identity), *_backups(call.view, None, spec)]
     return respond.json({"ID": identity, "Warnings": warnings or None}, status=201)
+
+
+def _backups(view: View, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
+    """A deployment or a rollback ends backups that were set by hand."""
+    if new.labels.get(BACKUP):
+        return [] if location_of(view) else [NO_REPOSITORY]
+    was_saved = old is not None and old.labels.get(BACKUP)
+    return (
+        [f"{new.name} is no longer backed up: it has lost the label {BACKUP}"] if was_saved else []
+    )
 
 
 def _first_run(call: Call, identity: str) -> list[str]:
@@ -113,6 +124,7 @@ async def update(call: Call) -> Response:
     before = previous(view, service) if service and is_rollback else None
     if service:
         warnings += opened(view.spec(service), before.spec if before else spec)
+        warnings += _backups(view, stored, before.spec if before else spec)
     reference = request.params["id"]
     decide = (
         decide_service.roll_back(reference, version)

@@ -15,7 +15,7 @@ from pathlib import Path
 from swarmd.cli.command import Session, command, switch
 from swarmd.client.http import Client, path
 from swarmd.engine.streams import STDOUT, Frames
-from swarmd.errors import ProgramError
+from swarmd.errors import ProgramError, UnavailableError
 from swarmd.lib.printable import one_line
 
 _CHUNK_BYTES = 1 << 20
@@ -36,6 +36,13 @@ def pipe(session: Session, args: list[str], *, has_input: bool) -> None:
     """Copy the output of a command in a container to standard output."""
     del session
     engine, container, *argv = args
+    try:
+        _run(engine, container, argv, has_input=has_input)
+    except (UnavailableError, ConnectionError) as error:
+        raise ProgramError(f"the engine stopped answering while {argv[0]} ran") from error
+
+
+def _run(engine: str, container: str, argv: list[str], *, has_input: bool) -> None:
     client = Client(f"unix://{engine}")
     body = {"Cmd": argv, "AttachStdin": has_input, "AttachStdout": True, "AttachStderr": True}
     created = client.call("POST", path("containers", container, "exec"), body=body)

@@ -51,6 +51,8 @@ def ls(
     _print([_row(one) for one in volumes], _HEADINGS, format_)
     for node in found["Missing"]:
         name = node["Hostname"] or node["NodeID"]
+        if any(one["Hostname"] == name for one in found["Volumes"]):
+            name = f"the former {name} ({node['NodeID']})"
         click.echo(one_line(f"The volumes of {name} are not listed: {node['Error']}"), err=True)
 
 
@@ -69,6 +71,12 @@ def backups(session: Session, args: list[str], *, format_: str) -> None:
         for one in session.client.list("/swarmd/backups", {"of": "".join(args)})
     ]
     _print(rows, _OF_BACKUPS, format_)
+    if not args:
+        click.echo(
+            "These hold the swarm's state. For the backups of volumes, name a service.", err=True
+        )
+    elif not rows:
+        click.echo(one_line(f"No backup has the name {args[0]}."), err=True)
 
 
 @command("ps")

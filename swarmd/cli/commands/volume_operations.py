@@ -43,7 +43,7 @@ def move(session: Session, args: list[str], /, **how: bool) -> None:
 
 
 @command("backup", "SERVICE|SLOT [SERVICE|SLOT...]", count=(1, None))
-@switch("--allow-empty", text="Save a volume even if it has become empty")
+@switch("--allow-empty", text="Save a volume even if it has become empty, or is a new one")
 @_queuing
 def backup(session: Session, args: list[str], /, *, allow_empty: bool, **how: bool) -> None:
     """Back up the data of sticky slots now."""
@@ -251,4 +251,4 @@ def _start_problem(client: Client, slot: str) -> str:
 
 
 def _words(error: SwarmError) -> str:
-    return one_line(getattr(error, "message", str(error)))
+    return one_line(getattr(error, "message", str(error)).rpartition(" desc = ")[2])

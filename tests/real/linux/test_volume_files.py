@@ -147,3 +147,21 @@ async def test_the_receiver_can_neither_write_nor_leave_the_volume(
         )
     assert ended.status
     assert [[path.name for path in folder.iterdir()] for folder in folders] == [["out"], ["own"]]
+
+
+async def test_a_disk_that_fills_ends_the_copy(folders: tuple[Path, Path]) -> None:
+    (folders[0] / "large").write_bytes(os.urandom(16 << 20))
+    assert not (
+        await programs.run(("mount", "-ttmpfs", "-osize=1m", "small", str(folders[1])))
+    ).status
+    try:
+        with pytest.raises(ProgramError, match="No space left"):
+            await copy(*folders)
+    finally:
+        await programs.run(("umount", "--lazy", str(folders[1])))
+
+
+async def test_a_program_ends_although_its_child_keeps_its_output_open() -> None:
+    async with asyncio.timeout(10):
+        ended = await programs.run(("sh", "-c", "sleep 60 & echo failed >&2; exit 3"))
+    assert (ended.status, list(ended.errors)) == (3, ["failed"])

@@ -14,6 +14,7 @@ from swarmd.volumes.repository import repository_of
 from swarmd.volumes.status import data_lines, problems
 from swarmd.wire.backup import State
 from swarmd.wire.packed import unpack
+from tests.unit.api.fake_cluster import Api, FakeCluster
 from tests.unit.daemon.asking import ask
 from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.volumes.scene import DUMPS, Scene
@@ -116,6 +117,27 @@ def test_a_stopped_copy_that_hangs_gives_the_slot_back() -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("swarmd.volumes.phases.HOLD_LIMIT", 60 * 10**9)
         scene.play(story)
+
+
+@pytest.mark.parametrize("labels", [{}, DUMPS])
+def test_a_volume_that_was_made_anew_is_no_backup_but_one_that_moved_is(labels: dict) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.backed_up()
+        await scene.outcome("move")
+        await scene.runs_on(scene.other)
+        assert (await scene.outcome("backup")).phase is Phase.DONE
+        await scene.update(labels, 0)
+        await asyncio.sleep(10)
+        del scene.other.engine.volumes["data-1"]
+        scene.checks.forget(1)
+        await scene.update(labels, 1)
+        await scene.runs_on(scene.other)
+        assert "data-1 was created anew" in (await scene.outcome("backup")).problem
+        assert (await scene.outcome("backup", AllowEmpty=True)).phase is Phase.DONE
+
+    scene.play(story, labels)
 
 
 def test_a_missing_or_emptied_volume_is_no_backup() -> None:
@@ -265,3 +287,16 @@ def test_a_switch_that_cannot_end_holds_the_slot_until_somebody_decides() -> Non
         await scene.runs_on(scene.home)
 
     scene.play(story)
+
+
+async def test_a_backup_without_a_place_and_a_lost_schedule_are_warned_of() -> None:
+    cluster = FakeCluster()
+    await cluster.found()
+    api = Api(cluster)
+    created = await api.ask("service_create", body=json.loads(Scene.spec(MINUTELY)))
+    assert "--backup-to LOCATION" in json.loads(created.body)["Warnings"][0]
+    version = {"version": str(cluster.view().index)}
+    updated = await api.ask(
+        "service_update", body=json.loads(Scene.spec({})), id="db", query=version
+    )
+    assert json.loads(updated.body)["Warnings"][0].startswith("db is no longer backed up")
