@@ -52,7 +52,7 @@ def a_busy_slot_left_out_of_the_count(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(jobs, "_busy", lambda view, service: OneLess(busy(view, service)))
 
 
-@breaks("a job's run counts its own completions", Seed(0, CALM), "completions, and has")
+@breaks("a job's run counts its own completions", Seed(2, CALM), "completions, and has")
 def completions_of_an_earlier_run_counted(patch: pytest.MonkeyPatch) -> None:
     class Everything(Cleanliness):
         def is_clean(self, task: Task) -> bool:

@@ -40,7 +40,7 @@ def a_loopback_port_that_is_open(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(rules, "_limit", lambda _port: ())
 
 
-@breaks("a name resolves only within its network", Seed(1, CALM), "resolves to")
+@breaks("a name resolves only within its network", Seed(5, CALM), "resolves to")
 def names_told_to_everybody(patch: pytest.MonkeyPatch) -> None:
     """A resolver that does not look from which network it is asked."""
 
