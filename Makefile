@@ -32,7 +32,7 @@ check: lint
 	$(BIN)/python -m tools.suite --quick
 
 # ALSO=PYTHON: also run the tests that need no engine with that Python.
-test: system setup package .engine/bin/docker-compose .firewalls/fetched
+test: system setup package .engine/bin/docker-compose .firewalls/fetched .sshd/fetched
 	@tools/system test
 	$(BIN)/python -m tools.suite $(if $(ALSO),--also $(ALSO))
 
@@ -95,6 +95,9 @@ $(BIN)/restic: $(VENV)/installed tools/get-restic
 .firewalls/fetched: tools/get-firewalls | system
 	tools/get-firewalls .firewalls
 
+.sshd/fetched: tools/get-sshd | system
+	tools/get-sshd .sshd
+
 setup: $(VENV)/installed
 
 $(VENV)/installed: pyproject.toml requirements.lock
@@ -105,4 +108,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .engine .cli .traefik .rclone .firewalls .images .machine dist
+	rm -rf $(VENV) .engine .cli .traefik .rclone .firewalls .sshd .images .machine dist

@@ -33,7 +33,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     #: names in lower case
     headers: Mapping[str, str] = {}
     body: bytes = b""
-    #: who asks, as far as the socket knows: "uid=1000", or empty
+    #: who asks, as far as the socket knows: "ops(uid=1000)", or empty
     principal: str = ""
     #: where from: "unix" or the address of the peer
     origin: str = ""

@@ -13,6 +13,7 @@ import struct
 import sys
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from http import HTTPStatus
+from pathlib import Path
 from typing import Any, NamedTuple, Self, cast
 
 from aiohttp import HttpVersion11, web
@@ -278,7 +279,16 @@ def _client(transport: asyncio.BaseTransport) -> _Client:
         return _Client("", str(name[0]) if name else "", is_beside=False)
     credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
     _, uid, _ = _UCRED.unpack(credentials)
-    return _Client(f"uid={uid}", "unix", is_beside=True)
+    return _Client(_principal(uid), "unix", is_beside=True)
+
+
+def _principal(uid: int) -> str:
+    """`ops(uid=1000)`.  Only the local file is read: a directory server could block the loop."""
+    with contextlib.suppress(OSError):
+        for line in Path("/etc/passwd").read_text(errors="replace").splitlines() if uid else ():
+            if (fields := line.split(":"))[2:3] == [str(uid)]:
+                return f"{fields[0]}(uid={uid})"
+    return f"uid={uid}"
 
 
 class _Protocol(web.RequestHandler):

@@ -326,7 +326,7 @@ root = LazyGroup(
             envvar="SWARMD_HOST",
             default=API_HOST,
             show_default=True,
-            help="Daemon socket to connect to (also SWARMD_HOST)",
+            help="Daemon socket to connect to, or ssh://USER@HOST (also SWARMD_HOST)",
         ),
         click.Option(
             ["-v", "--version"],

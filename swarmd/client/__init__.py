@@ -1,6 +1,7 @@
 """What the command line and `deploy` share as clients of the daemon's API.
 
     http          HTTP/1.1 over a unix or TCP socket; blocking, plain JSON in and out
+    ssh           forwards a daemon's socket from another host
     planned       a client that only plans its writes
     digests       pins an image to its digest
     payload_refs  finds the secrets and configs that services name

@@ -231,8 +231,17 @@ def _encoded(body: object) -> bytes:
     return b"" if body is None else json.dumps(body).encode()
 
 
+def local_host(host: str) -> str:
+    """The address by which this process reaches the daemon.  Raises SwarmError."""
+    if not host.startswith("ssh://"):
+        return host
+    from swarmd.client.ssh import forwarded  # noqa: PLC0415 - slow to import
+
+    return f"unix://{forwarded(host)}"
+
+
 def _connected(host: str, patience_s: float | None) -> socket.socket:
-    scheme, _, address = host.partition("://")
+    scheme, _, address = local_host(host).partition("://")
     try:
         if scheme == "unix":
             return _connected_unix(address, patience_s)
@@ -251,7 +260,9 @@ def _connected(host: str, patience_s: float | None) -> socket.socket:
         raise UnavailableError(
             f"Cannot connect to the swarmd daemon at {host}. Is the swarmd daemon running?"
         ) from error
-    raise InvalidArgumentError(f"unable to parse docker host `{host}`: use unix:// or tcp://")
+    raise InvalidArgumentError(
+        f"unable to parse docker host `{host}`: use unix://, tcp:// or ssh://"
+    )
 
 
 def _connected_unix(address: str, patience_s: float | None) -> socket.socket:

@@ -42,7 +42,7 @@ IO = {
     "cli.commands.stack": "deploy files manage wait",
     "cli.commands.swarm": "ca flags",
     "cli.plan": "backup_client run",
-    "client": "files http operations planned",
+    "client": "files http operations planned ssh",
     "console": "access assets client feed main planner server stacks terminal volumes",
     "daemon": "daemon main metrics_server node_runner preflight systemd",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",

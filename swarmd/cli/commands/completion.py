@@ -86,7 +86,7 @@ def items(root: LazyGroup, words: list[str], incomplete: str) -> "Iterable[Compl
 
 def _names(wanted: Expected, host: str) -> list[str]:
     """Of what there is; none if the daemon is away, slow, or no manager's."""
-    if wanted.named not in _NAMES:
+    if wanted.named not in _NAMES or host.startswith("ssh://"):  # ssh may ask for a password
         return []
     where, name_of = _NAMES[wanted.named]
     try:

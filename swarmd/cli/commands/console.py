@@ -5,6 +5,7 @@ import ipaddress
 import click
 
 from swarmd.cli.command import Parsed, Session, command, switch
+from swarmd.client.http import local_host
 from swarmd.errors import InvalidArgumentError, PreconditionError
 
 
@@ -56,6 +57,6 @@ def console(
     from swarmd.cli.commands import console_run  # noqa: PLC0415 - help and completion need no asyncio
 
     if tls_cert:
-        console_run.for_users(session.host, listen, tls_cert, tls_key)
+        console_run.for_users(local_host(session.host), listen, tls_cert, tls_key)
     else:
-        console_run.for_owner(session.host, listen, opens_browser=not no_browser)
+        console_run.for_owner(local_host(session.host), listen, opens_browser=not no_browser)

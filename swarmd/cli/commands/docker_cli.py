@@ -5,12 +5,14 @@ So they take containers of all nodes: `swarmd exec web.2 sh`.
 
 import os
 import shutil
+import subprocess
 from typing import Any
 
 import click
 
 from swarmd.cli.command import Session
 from swarmd.cli.commands.stats import is_available, show
+from swarmd.client.http import local_host
 from swarmd.errors import PreconditionError
 
 _SHELLS = ("sh", "ash", "bash", "dash", "zsh")
@@ -25,7 +27,7 @@ class Passed(click.Command):
         return ctx.args
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Replace this process with the docker CLI.  Raises PreconditionError if it is missing."""
+        """Run the docker CLI.  Raises PreconditionError if it is missing."""
         session: Session = ctx.obj
         program = shutil.which("docker")
         if program is None:
@@ -34,7 +36,11 @@ class Passed(click.Command):
                 "or docker.io before Debian 13)"
             )
         flags = ["-it"] if self.name == "exec" and _wants_terminal(ctx.args) else []
-        os.execv(program, ["docker", "--host", session.host, str(self.name), *flags, *ctx.args])
+        host = local_host(session.host)
+        argv = ["docker", "--host", host, str(self.name), *flags, *ctx.args]
+        if host == session.host:
+            os.execv(program, argv)
+        return subprocess.call(argv, executable=program)  # this process keeps the tunnel
 
 
 def _wants_terminal(args: list[str]) -> bool:

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pwd
+import re
 import shutil
 import signal
 import subprocess
@@ -15,6 +16,7 @@ from swarmd.cli.command import Session, SeveralError, command
 from swarmd.cli.commands.front_units import DOCKER, DROP_INS, FALLBACK, NAMES, SCRIPT, SOCKET, units
 from swarmd.cli.format.tables import Json
 from swarmd.client.http import Client
+from swarmd.defaults import API_HOST
 from swarmd.errors import NotPermittedError, PreconditionError, SwarmError, UnavailableError
 
 _UNITS = Path("/etc/systemd/system")
@@ -85,6 +87,9 @@ def context(session: Session, args: list[str]) -> None:
         )
     host, user = session.client.host, _name_of_user()
     _check_way(session.client, user)
+    if re.fullmatch("ssh://[^/]+/?", host):
+        # Without a path, docker would reach the engine there.
+        host = host.rstrip("/") + API_HOST.removeprefix("unix://")
     verb = "create" if _run("docker", "context", "inspect", _CONTEXT).returncode else "update"
     _checked("docker", "context", verb, _CONTEXT, "--docker", f"host={host}")
     _checked("docker", "context", "use", _CONTEXT)

@@ -63,7 +63,8 @@ async def test_a_handler_gets_the_request_without_its_wrapping(
     assert request.target == "/services/w%20b/update?version=7&force=1"
     assert (request.query["version"], request.flag("force")) == ("7", True)
     assert (request.header("X-Registry-Auth"), request.body) == ("s", b'{"a": 1}')
-    assert (request.principal, request.origin) == (f"uid={os.getuid()}", "unix")
+    assert request.principal.removesuffix(")").endswith(f"uid={os.getuid()}")
+    assert request.origin == "unix"
 
 
 @pytest.mark.parametrize(

@@ -45,7 +45,7 @@ def test_what_users_type_cannot_leave_its_place_in_a_path() -> None:
     assert quoted("é {") == "%C3%A9%20%7B"
 
 
-@pytest.mark.parametrize("host", ["http://x", "ssh://x", "x"])
+@pytest.mark.parametrize("host", ["http://x", "x"])
 def test_an_address_that_is_no_daemons_is_refused(host: str) -> None:
     with pytest.raises(InvalidArgumentError, match="unable to parse docker host"):
         Client(host).get("/")
@@ -90,3 +90,11 @@ def test_a_deployment_imports_yaml_and_nothing_else_that_is_slow() -> None:
     code = f"import sys, swarmd.cli.commands.stack.deploy; print(*sorted({HEAVY!r} & set(sys.modules)))"
     ran = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert ran.stdout == "yaml\n"
+
+
+@pytest.mark.parametrize(
+    "host", ["-oProxyCommand=x", "-x@m1", "u:password@m1", "m1/a;b", "m1:ssh", ""]
+)
+def test_no_part_of_an_ssh_address_becomes_an_option_or_shell_text(host: str) -> None:
+    with pytest.raises(InvalidArgumentError, match="write ssh://USER@HOST"):
+        Client(f"ssh://{host}").get("/info")
