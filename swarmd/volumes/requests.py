@@ -15,6 +15,7 @@ from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, 
 from swarmd.ports import Timestamp
 from swarmd.store.find import find_node
 from swarmd.store.view import View
+from swarmd.volumes import scratch
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
 from swarmd.volumes.slots import (
     absence,
@@ -121,7 +122,10 @@ def planned(view: View, operation: Operation) -> Operation:
             raise WaitError(f"{operation.subject} does not run, and a dump needs its task")
         container_id = running[0].status.container.container_id
         operation = msgspec.structs.replace(operation, container_id=container_id)
-    return msgspec.structs.replace(operation, volumes=volumes_for(view, operation, service))
+    volumes = volumes_for(view, operation, service)
+    if operation.reads_dump and volumes and (why := scratch.obstacle(node)):
+        raise WaitError(why)
+    return msgspec.structs.replace(operation, volumes=volumes)
 
 
 def backup_mode(view: View, service: Service) -> Mode:

@@ -11,6 +11,7 @@ import msgspec
 from swarmd.dispatcher.control.versions import untried
 from swarmd.model.container_options import DEVICES, NETWORK_OF, PRIVILEGED, VOLUMES_FROM
 from swarmd.model.ids import ServiceID, Version, id_from
+from swarmd.model.node import Availability, Node
 from swarmd.model.operation import OPERATION_LABEL, Operation
 from swarmd.model.service import Service
 from swarmd.model.settings import SHARE_IMAGE, TOLERATE
@@ -27,7 +28,7 @@ from swarmd.model.spec import (
 )
 from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.view import View
-from swarmd.volumes.slots import expanded
+from swarmd.volumes.slots import expanded, name_of
 
 _DROPPED = (NETWORK_OF, VOLUMES_FROM, DEVICES, PRIVILEGED)
 _VERSION = Version(1)
@@ -37,6 +38,16 @@ replace = msgspec.structs.replace
 def scratch_id(operation: Operation) -> ServiceID:
     """The id of the operation's scratch service."""
     return ServiceID(id_from("scratch", operation.run))
+
+
+def obstacle(node: Node) -> str:
+    """Why no scratch service can start on the node; empty if one can."""
+    if node.spec.availability is Availability.ACTIVE:
+        return ""
+    return (
+        f"a dump is loaded by a task, and {name_of(node)} takes none: run "
+        f"`swarmd node update --availability active {name_of(node)}`"
+    )
 
 
 def created(view: View, operation: Operation, service: Service) -> list[Change]:
@@ -52,7 +63,7 @@ def created(view: View, operation: Operation, service: Service) -> list[Change]:
         ),
         resources=template.resources and replace(template.resources, reservations=None),
         restart_policy=RestartPolicy(condition=RestartCondition.NONE, max_attempts=0),
-        placement=Placement(constraints=(f"node.id=={operation.node_id}",)),
+        placement=Placement(constraints=(f"node.id == {operation.node_id}",)),
         networks=(NetworkAttachmentConfig(target="none"),),
     )
     shared = {key: text for key, text in current.spec.labels.items() if key == SHARE_IMAGE}

@@ -64,6 +64,22 @@ def test_a_slot_moves_at_zero_replicas_and_from_a_drained_node() -> None:
     scene.play(story)
 
 
+@pytest.mark.parametrize("availability", ["pause", "drain"])
+def test_a_dump_is_not_loaded_on_a_node_that_takes_no_task(availability: str) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        backup = await scene.backed_up()
+        await scene.ask("restore", **backup)
+        await scene.set_node(scene.home, Availability=availability)
+        await scene.until(lambda: "--availability active" in scene.last("restore").problem, 5)
+        assert not scene.last("restore").is_under_way
+        with pytest.raises(SwarmError, match="--availability active"):
+            await scene.ask("trial", **backup)
+
+    scene.play(story, DUMPS)
+
+
 def test_a_task_that_may_not_restart_is_started_again_after_its_move() -> None:
     scene = Scene()
 
