@@ -240,6 +240,7 @@ class Executor:
             action.networks,
             image=image or action.image,
             files_at=action.files_at,
+            secrets=await self._files.for_variables(action.task, action.spec),
         )
         for mount in request.volumes:
             there = await self._engine.inspect_volume(mount.source)

@@ -19,6 +19,7 @@ from swarmd.errors import (
 )
 from swarmd.model.assignment import PayloadData
 from swarmd.model.ids import TaskID
+from swarmd.model.needed_level import has_secret_variables
 from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.ports import EngineInfo, MemoryFile, MemoryFiles
@@ -75,6 +76,21 @@ class TaskFiles:
             ]
             await self._memory.write(task.id, files, uid=uid, gid=gid)
         return self._memory.path(task.id)
+
+    async def for_variables(self, task: Task, spec: ServiceSpec) -> dict[str, bytes]:
+        """The task's secrets by their targets, if its variables name any.  Raises SwarmError."""
+        if not has_secret_variables(spec):
+            return {}
+        named = payload_files(spec.task_template.container_spec or ContainerSpec())
+        try:
+            return {
+                file.target_name: await self._memory.read(task.id, file.stored_as)
+                for file in named
+                if file.kind == "secret"
+            }
+        except OSError as error:
+            await self._memory.remove(task.id)  # and will be brought again
+            raise EngineError(0, f"cannot read the task's secrets: {error}") from error
 
     async def _payload(self, task: Task, file: PayloadFile) -> PayloadData:
         try:

@@ -55,9 +55,10 @@ _FREE_NAMES = ("environment.", "labels.", "deploy.labels.", "logging.options.", 
 #: The start of `NAME=VALUE`, `"NAME": "VALUE"` or `--NAME VALUE`, and such a value.
 _ASSIGNMENT = re.compile(r"""(?<![\w.-])(?:[\w.-]++(?==|": ")|--[\w.-]++(?= [^-]))(?:=|": | )""")
 _VALUE = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|(?:\$\([^)]*\)|`[^`]*`|[^\s"'])+""")
-#: Values that only say where the password is: a secret's file, a shell's variable, a file's content.
+#: Values that only say where the password is: a secret or its file, a shell's variable, a file's content.
 _POINTER = re.compile(
     r"""("?)(?:/run/secrets/[\w./-]+|\$[A-Z_]+|\$\{\w+\}|\$\((?:cat |< ?)[\w./$"{}-]+\)|`cat [\w./-]+`)\1;?"""
+    r"""|"?\{\{ ?secret \\?"[\w./-]+\\?" ?\}\}"?"""
 )
 #: The same for any path, under a name such as POSTGRES_PASSWORD_FILE or --key-path.
 _OF_A_FILE, _PATH = re.compile(r"(file|path|dir)$", re.IGNORECASE), re.compile(r'"?\.?/[\w./-]+"?')

@@ -23,6 +23,7 @@ from swarmd.ports import MemoryFile
 T = TypeVar("T")
 
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_OLD_FILE = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC
 _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
@@ -56,6 +57,10 @@ class MountedFiles:
     ) -> None:
         """See `MemoryFiles`."""
         await self.run(partial(self._write, _checked(folder), files, (uid, gid)))
+
+    async def read(self, folder: str, name: str) -> bytes:
+        """See `MemoryFiles`."""
+        return await self.run(partial(self._read, _checked(folder), _checked(name)))
 
     async def list(self) -> Sequence[str]:
         """See `MemoryFiles`."""
@@ -126,6 +131,14 @@ class MountedFiles:
             except OSError:
                 _remove_tree(unfinished, root)  # half of it would keep the room that others need
                 raise
+
+    def _read(self, folder: str, name: str) -> bytes:
+        with (
+            _closing(self._mounted()) as root,
+            _closing(os.open(folder, _FOLDER, dir_fd=root)) as inside,
+            os.fdopen(os.open(name, _OLD_FILE, dir_fd=inside), "rb") as file,
+        ):
+            return file.read()
 
     def _remove(self, folder: str) -> None:
         root = self._opened()

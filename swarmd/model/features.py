@@ -95,3 +95,5 @@ HOME_CHANGES_LEVEL = 8
 VOLUME_LISTS_LEVEL = 8
 #: Adds moves, backups and restores of volumes.
 OPERATIONS_LEVEL = 8
+#: Adds the template function `secret` to variables.
+SECRET_VARIABLES_LEVEL = 8

@@ -11,12 +11,15 @@ from swarmd.model.features import (
     NODE_LOCAL_LEVEL,
     PAYLOADS_LEVEL,
     PORT_ADDRESSES_LEVEL,
+    SECRET_VARIABLES_LEVEL,
     STATEFUL_LEVEL,
 )
 from swarmd.model.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
 
-_ORDINAL = re.compile(r"\{\{[^{}]*(?<![\w.$\"-])ordinal\b")
+#: What precedes the name of a function in a template.
+_CALL = r"\{\{[^{}]*(?<![\w.$\"-])"
+_ORDINAL, _SECRET = re.compile(_CALL + r"ordinal\b"), re.compile(_CALL + r"secret\b")
 
 
 def feature_level_needed(spec: ServiceSpec) -> int:
@@ -31,8 +34,15 @@ def feature_level_needed(spec: ServiceSpec) -> int:
         CONTAINER_OPTIONS_LEVEL if options_of(spec) != NO_OPTIONS else FIRST_LEVEL,
         STATEFUL_LEVEL if _uses_ordinal(spec) else FIRST_LEVEL,
         PORT_ADDRESSES_LEVEL if host_bindings(spec) else FIRST_LEVEL,
+        SECRET_VARIABLES_LEVEL if has_secret_variables(spec) else FIRST_LEVEL,
         ENCRYPTION_LEVEL if spec.is_encrypted else FIRST_LEVEL,
     )
+
+
+def has_secret_variables(spec: ServiceSpec) -> bool:
+    """Whether the template of a variable calls `secret`."""
+    container = spec.task_template.container_spec
+    return container is not None and any(map(_SECRET.search, container.env))
 
 
 def _uses_ordinal(spec: ServiceSpec) -> bool:

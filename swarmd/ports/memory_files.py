@@ -43,6 +43,10 @@ class MemoryFiles(Protocol):
         """Make or replace a folder with its files: all or nothing.  Only `uid` may read it."""
         ...
 
+    async def read(self, folder: str, name: str) -> bytes:
+        """The content of one file."""
+        ...
+
     async def list(self) -> Sequence[str]:
         """All folders, including those that a crash left unfinished."""
         ...

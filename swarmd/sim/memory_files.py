@@ -53,6 +53,13 @@ class SimMemoryFiles:
             raise OSError(errno.ENOSPC, "No space left on device")
         state.folders[folder] = {file.name: file for file in files}
 
+    async def read(self, folder: str, name: str) -> bytes:
+        """As `MemoryFiles.read`."""
+        file = (await self._call()).folders.get(folder, {}).get(name)
+        if file is None:
+            raise OSError(errno.ENOENT, "No such file or directory")
+        return file.data
+
     async def list(self) -> Sequence[str]:
         """As `MemoryFiles.list`."""
         return sorted((await self._call()).folders)

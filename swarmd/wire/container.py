@@ -10,7 +10,8 @@ before the start; they derive the MAC address from the address as we do.
 Source: moby daemon/cluster/executor/container/container.go.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
 
 import msgspec
 
@@ -119,7 +120,7 @@ class ContainerRequest(Record, frozen=True, kw_only=True):
         )
 
 
-def container_request(
+def container_request(  # noqa: PLR0913 - all that a container depends on
     task: Task,
     spec: ServiceSpec,
     place: ContainerHost,
@@ -127,10 +128,12 @@ def container_request(
     *,
     image: str = "",
     files_at: str = "",
+    secrets: Mapping[str, bytes] = MappingProxyType({}),
 ) -> ContainerRequest:
     """The requests that create a task's container.
 
     `image` overrides the spec's image; `files_at` is the folder with its secrets and configs.
+    `secrets` are those that variables may name, by their targets.
 
     Raises InvalidArgumentError, in words for the task's Err, if a template or a security profile
     cannot be read, the engine is too old for a mount, or the node does not allow the container.
@@ -153,7 +156,7 @@ def container_request(
         if at_create
         else None,
         hostname=_hostname(container, fields),
-        env=_env(task, container, fields),
+        env=_env(task, container, fields, secrets),
         entrypoint=container.command,
         cmd=container.args,
         working_dir=container.dir,
@@ -190,7 +193,8 @@ def check_templates(spec: ServiceSpec) -> None:
     )
     fields = Expander(template_fields(task, spec, place))
     _expanded("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
-    _env(task, container, fields)
+    targets = (one.file.name for one in container.secrets if one.file)
+    _env(task, container, fields, dict.fromkeys(targets, some_id.encode()))
     for mount in container.mounts:
         _mount(mount, fields)
 
@@ -236,10 +240,17 @@ def _container_spec(spec: ServiceSpec) -> ContainerSpec:
     return container
 
 
-def _expanded(what: str, text: str, fields: Expander, *, entry: str | None = None) -> str:
+def _expanded(
+    what: str,
+    text: str,
+    fields: Expander,
+    *,
+    entry: str | None = None,
+    secrets: Mapping[str, bytes] | None = None,
+) -> str:
     """`text` without templates; Docker's complaint says `what` fails, and quotes the entry."""
     try:
-        return fields.expand(text)
+        return fields.expand(text, secrets)
     except TemplateError as error:
         quotes = "" if entry is None else quoted(entry)
         raise InvalidArgumentError(f"expanding {what}{quotes}: {error}") from error
@@ -281,13 +292,15 @@ def _labels(task: Task, spec: ServiceSpec, place: ContainerHost) -> Labels:
     }
 
 
-def _env(task: Task, container: ContainerSpec, fields: Expander) -> tuple[str, ...]:
+def _env(
+    task: Task, container: ContainerSpec, fields: Expander, secrets: Mapping[str, bytes]
+) -> tuple[str, ...]:
     """Values are templates, names are not; claimed generic resources come last."""
     env = []
     for entry in container.env:
         name, equals, value = entry.partition("=")
         what = "env failed: expanding env "
-        env.append(name + equals + _expanded(what, value, fields, entry=entry))
+        env.append(name + equals + _expanded(what, value, fields, entry=entry, secrets=secrets))
     return (*env, *_claimed(task.generic_resources))
 
 

@@ -3,7 +3,7 @@
 A container's hostname, environment values, mounts, volume labels and volume driver options may name
 facts of the task: `{{.Service.Name}}`, `{{index .Service.Labels "zone"}}`, `{{join "-" .Service.Name
 .Task.Slot}}`.  A payload whose driver is `golang` may also name what else the task is given:
-`{{secret "target"}}`, `{{config "target"}}`, `{{env "NAME"}}`.
+`{{secret "target"}}`, `{{config "target"}}`, `{{env "NAME"}}`.  A variable may name a secret, too.
 
 What one may do is limited, since leaders and agents execute them between other work: all texts of
 a spec together end within some ten milliseconds, a payload within a second.
@@ -34,6 +34,11 @@ OF_HOSTNAME = Limits(steps=200, characters=4096)
 #: What a template costs before its first token.
 _START_STEPS = 10
 _OF_PAYLOAD = Limits(steps=200_000, characters=16_000_000)
+#: Linux allows 128 KiB for a name and its value.
+_MOST_VARIABLE_BYTES = 100_000
+#: NUL, and what replaces bytes that are not UTF-8.
+_NO_TEXT = re.compile("[\0\ufffd]")
+_UNFIT = "the secret does not fit into a variable"
 _QUOTED_VALUE = re.compile(r'(expanding (?:env|map entry) "[^="]*)"?=.*', re.DOTALL)
 
 
@@ -80,24 +85,44 @@ class Expander:
         self.fields = fields
         self._limits, self._budget = limits, Budget(limits)
 
-    def expand(self, text: str) -> str:
-        """A text with its templates replaced.  Raises TemplateError in Docker's words."""
+    def expand(self, text: str, secrets: Mapping[str, bytes] | None = None) -> str:
+        """A text with its templates replaced.  Only that of a variable has `secrets`, by targets.
+
+        Raises TemplateError in Docker's words, which show nothing of a secret.
+        """
         if "{{" not in text:
             return text
+        references = _References(text, secrets or {}, {}, ())
+        functions = dict(_SPEC_FUNCTIONS)
+        if secrets is not None:
+            functions["secret"] = Function(references.secret_line, ("string",))
         try:
             self._budget.step(_START_STEPS)
             self._budget.spend(len(text))
-            return parse(
-                text, name=_NAME, functions=_SPEC_FUNCTIONS, needs_keys=True, budget=self._budget
+            expanded = parse(
+                text, name=_NAME, functions=functions, needs_keys=True, budget=self._budget
             ).render(self.fields)
         except (CallError, gotemplate.errors.TemplateError) as error:
-            if not self._budget.is_exceeded:
-                raise TemplateError(str(error)) from error
+            problem = error.without_data if references.is_sensitive else str(error)
+        else:
+            return _as_variable(expanded) if references.is_sensitive else expanded
+        if self._budget.is_exceeded:
             steps, characters = self._limits.steps, self._limits.characters
-            raise TemplateError(
+            problem = (
                 f"the templates take more than {steps} steps or {characters} characters together: "
                 "use fewer or shorter ones"
-            ) from error
+            )
+        raise TemplateError(problem)  # out here it has no cause that a log could print
+
+
+def _as_variable(value: str) -> str:
+    """Raises TemplateError for what the engine would refuse with an error that quotes it."""
+    if _NO_TEXT.search(value) or len(value.encode()) > _MOST_VARIABLE_BYTES:
+        raise TemplateError(
+            f"{_UNFIT}: it must be UTF-8 text of at most {_MOST_VARIABLE_BYTES} bytes. Read it "
+            "from its file instead"
+        )
+    return value
 
 
 def expand_payload(
@@ -165,7 +190,7 @@ _SPEC_FUNCTIONS = MappingProxyType({**_JOIN, "ordinal": Function(_ordinal, (), "
 
 
 class _References:
-    """What a payload's template asked for."""
+    """What a template asked for."""
 
     def __init__(
         self,
@@ -197,6 +222,10 @@ class _References:
             return f"template: {error.place}: {self._missing or unsaid}"
         return error.without_data if self.is_sensitive else str(error)
 
+    def secret_line(self, target: str) -> str:
+        """A secret without the byte order mark and the last line ends, which editors add."""
+        return self._secret(target).removeprefix("\ufeff").rstrip("\r\n")
+
     def _secret(self, target: str) -> str:
         data = self._found("secret", target, self._secrets)
         self.is_sensitive = True
@@ -224,4 +253,6 @@ def without_values(message: str) -> str:
 
     Docker's wording quotes the value, which may be a password.  Stored errors have more readers.
     """
-    return _QUOTED_VALUE.sub(r'\1": its value is not a valid template', message)
+    _, unfit, advice = message.rpartition(_UNFIT)
+    why = unfit + advice if unfit else "its value is not a valid template"
+    return _QUOTED_VALUE.sub(lambda found: f'{found[1]}": {why}', message)

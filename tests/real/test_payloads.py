@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.swarm import BRIEFLY, SLEEP, DockerError, RealSwarm
+from tests.real.test_swarmd_command import swarmd
 from tools.lab.lab import EngineOptions, Lab
 
 pytestmark = pytest.mark.real
@@ -74,6 +75,30 @@ def test_a_task_reads_its_secrets_and_configs_and_no_disk_of_a_worker_has_them(
 
     swarm.docker(1, "service", "rm", "reader")
     swarm.eventually("its files are gone", lambda: not _files_in_memory(swarm))
+
+
+def test_a_variable_gets_a_secret_and_its_next_revision(swarm: RealSwarm, tmp_path: Path) -> None:
+    (tmp_path / "stack.yml").write_text("""
+        services:
+          app:
+            image: busybox
+            command: sleep 1000
+            stop_grace_period: 0s
+            secrets: [pw]
+            environment: {PASSWORD: '{{secret "pw"}}'}
+            deploy: {update_config: {monitor: 1s}}
+        secrets: {pw: {file: pw}}
+    """)
+    for word in ("in a variable", "of the second kind"):
+        (tmp_path / "pw").write_text(f"{word}\r\n")
+        swarmd(swarm, "stack", "deploy", "--detach=false", "-c", str(tmp_path / "stack.yml"), "env")
+        assert swarm.docker(1, "exec", "env_app.1", "sh", "-c", 'echo "$PASSWORD."') == f"{word}.\n"
+        for asked in (("service", "inspect", "env_app"), ("history", "env_app")):
+            assert word not in swarmd(swarm, *asked)
+    swarmd(swarm, "service", "rollback", "env_app")
+    assert "PASSWORD=in a variable\n" in swarm.docker(1, "exec", "env_app.1", "env")
+    with pytest.raises(DockerError, match="secret target pw not found"):
+        swarm.docker(1, "service", "update", "--secret-rm", "env_pw", "env_app")
 
 
 def test_files_are_beside_what_else_a_container_has(swarm: RealSwarm, tmp_path: Path) -> None:

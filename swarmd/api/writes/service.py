@@ -41,10 +41,12 @@ from swarmd.model.features import (
     PLACEMENT_LEVEL,
     RUNS_LEVEL,
     SCALING_LEVEL,
+    SECRET_VARIABLES_LEVEL,
     VIP_COUNTS_LEVEL,
 )
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
+from swarmd.model.needed_level import has_secret_variables
 from swarmd.model.payload import payload_ids
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.schedule import overlaps_runs
@@ -305,6 +307,8 @@ def _check_placement_level(view: View, spec: ServiceSpec) -> None:
 def _check_relations(view: View, spec: ServiceSpec) -> None:
     if options_of(spec) != NO_OPTIONS:
         check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
+    if has_secret_variables(spec):
+        check_level(view, SECRET_VARIABLES_LEVEL, "secrets in variables")
     if problem := cycle_problem(view, spec):
         raise InvalidArgumentError(problem)
 

@@ -198,3 +198,51 @@ def test_an_engine_that_cannot_read_the_files_is_told_what_to_do(options, words)
     info = msgspec.structs.replace(INFO, security_options=options, root_dir="/var/lib/docker")
     with pytest.raises(UnsupportedError, match=words):
         container_root(info)
+
+
+def with_variable(value: str, data: bytes) -> World:
+    manager = Manager(spec(secrets=SPEC.task_template.container_spec.secrets, env=(f"A={value}",)))
+    manager.payloads = {"s1": PayloadData(data=data)}
+    return World(manager)
+
+
+@in_virtual_time
+@pytest.mark.parametrize(
+    ("value", "data", "expected"),
+    [
+        ('{{secret "password"}}', WORDS, "tell nobody"),
+        ('{{secret "password"}}', b"\xef\xbb\xbf" + WORDS + b"\r\n\n", "tell nobody"),
+        ('{{secret "password"}}', b" {{.Node.ID}}\n$B \n", " {{.Node.ID}}\n$B "),
+        ('db://u:{{secret "password" | urlquery}}@{{.Service.Name}}', b"@/", "db://u:%40%2F@web"),
+    ],
+)
+async def test_a_variable_gets_a_secret_that_swarmd_writes_nowhere(
+    value: str, data: bytes, expected: str, caplog
+) -> None:
+    caplog.set_level("DEBUG")
+    world, bodies = with_variable(value, data), []
+    create = world.machine.create
+    world.machine.create = lambda name, body: bodies.append(body) or create(name, body)
+    async with world.running(task(1)):
+        await until(lambda: b"t1" in world.disk.files.get("agent/tasks", b""))
+    assert msgspec.json.decode(bodies[0])["Env"] == [f"A={expected}"]
+    assert not any(WORDS in one for one in (*world.disk.files.values(), caplog.text.encode()))
+
+
+@in_virtual_time
+@pytest.mark.parametrize(
+    ("value", "more", "words"),
+    [
+        ('{{secret "password"}}', b"\0", "does not fit into a variable"),
+        ('{{secret "password"}}', b"\xff", "does not fit into a variable"),
+        pytest.param('{{secret "password"}}', b"x" * 100_000, "at most 100000 bytes", id="long"),
+        ('{{secret "password" | secret}}', b"", "not a valid template"),
+    ],
+)
+async def test_a_secret_that_no_variable_can_hold_is_not_shown(
+    value: str, more: bytes, words: str, caplog
+) -> None:
+    reason = await refusal(with_variable(value, WORDS + more))
+    assert 'env "A"' in reason
+    assert words in reason
+    assert "tell nobody" not in reason + caplog.text
