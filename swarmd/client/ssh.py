@@ -22,6 +22,14 @@ _ADDRESS = re.compile(
     re.ASCII,
 )
 _READY, _CLOSED = "swarmd-ready", "swarmd-closed"
+#: These override the user's configuration.  A shared connection would keep the forwarding for ever,
+#: and the user's own forwardings may be taken by another session.
+_OPTIONS = (
+    *("-oControlPath=none", "-oClearAllForwardings=no", "-oExitOnForwardFailure=no"),
+    *("-oRemoteCommand=none", "-oServerAliveInterval=15"),
+)
+#: The path of a socket is short, and ssh reads a colon as a separator.
+_FITTING_FOLDER = re.compile(r"[\w./+-]{1,80}", re.ASCII)
 #: Ctrl-C is for the command, which may still have something to ask.
 _UNINTERRUPTED = ("sh", "-c", "trap '' INT; exec \"$@\"", "sh")
 
@@ -41,11 +49,12 @@ def forwarded(host: str) -> str:
         raise UnavailableError(f"{host} needs the ssh command: install openssh-client")
     target = (found["user"] or "") + (found["name"] or found["ipv6"])
     remote = (found["socket"] or "").rstrip("/") or API_HOST.removeprefix("unix://")
-    folder = tempfile.mkdtemp(prefix="swarmd-")
+    fits = _FITTING_FOLDER.fullmatch(tempfile.gettempdir())
+    folder = tempfile.mkdtemp(prefix="swarmd-", dir=None if fits else "/tmp")  # noqa: S108 - the new folder is private
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     script = f"if test -w {remote}; then echo {_READY}; exec cat; else echo {_CLOSED}; fi"
     argv = (
-        *("ssh", "-T", "-oExitOnForwardFailure=yes", "-oRemoteCommand=none"),
+        *("ssh", "-T", *_OPTIONS),
         *(("-p", found["port"]) if found["port"] else ()),
         *("-L", f"{folder}/api:{remote}", "--", target, shlex.join(("sh", "-c", script))),
     )

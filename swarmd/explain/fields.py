@@ -58,7 +58,7 @@ _VALUE = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|(?:\$\([^)]*\)|`[^`]*`|[^\s"']
 #: Values that only say where the password is: a secret or its file, a shell's variable, a file's content.
 _POINTER = re.compile(
     r"""("?)(?:/run/secrets/[\w./-]+|\$[A-Z_]+|\$\{\w+\}|\$\((?:cat |< ?)[\w./$"{}-]+\)|`cat [\w./-]+`)\1;?"""
-    r"""|"?\{\{ ?secret \\?"[\w./-]+\\?" ?\}\}"?"""
+    r"""|"?\{\{ ?secret \\?"[\w./-]+\\?"(?: ?\| ?urlquery)? ?\}\}"?"""
 )
 #: The same for any path, under a name such as POSTGRES_PASSWORD_FILE or --key-path.
 _OF_A_FILE, _PATH = re.compile(r"(file|path|dir)$", re.IGNORECASE), re.compile(r'"?\.?/[\w./-]+"?')

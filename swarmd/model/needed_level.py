@@ -17,9 +17,9 @@ from swarmd.model.features import (
 from swarmd.model.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
 
-#: What precedes the name of a function in a template.
-_CALL = r"\{\{[^{}]*(?<![\w.$\"-])"
-_ORDINAL, _SECRET = re.compile(_CALL + r"ordinal\b"), re.compile(_CALL + r"secret\b")
+_STRING = re.compile(r'"(?:\\.|[^"\\])*+"|`[^`]*+`')
+#: What follows `{{` in a template, up to its `}}`.
+_ACTION = re.compile(rf'\{{\{{(?:{_STRING.pattern}|[^"`}}]|\}}(?!\}}))*+')
 
 
 def feature_level_needed(spec: ServiceSpec) -> int:
@@ -42,7 +42,7 @@ def feature_level_needed(spec: ServiceSpec) -> int:
 def has_secret_variables(spec: ServiceSpec) -> bool:
     """Whether the template of a variable calls `secret`."""
     container = spec.task_template.container_spec
-    return container is not None and any(map(_SECRET.search, container.env))
+    return container is not None and any(calls("secret", one) for one in container.env)
 
 
 def _uses_ordinal(spec: ServiceSpec) -> bool:
@@ -50,4 +50,10 @@ def _uses_ordinal(spec: ServiceSpec) -> bool:
     if container is None:
         return False
     texts = (container.hostname, *container.env, *(mount.source for mount in container.mounts))
-    return any(map(_ORDINAL.search, texts))
+    return any(calls("ordinal", one) for one in texts)
+
+
+def calls(function: str, text: str) -> bool:
+    """Whether a template in the text names the function."""
+    actions = _ACTION.findall(text) if function in text else ()
+    return any(re.search(rf"(?<![\w.$]){function}\b", _STRING.sub(" ", one)) for one in actions)

@@ -194,7 +194,7 @@ def check_templates(spec: ServiceSpec) -> None:
     fields = Expander(template_fields(task, spec, place))
     _expanded("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
     targets = (one.file.name for one in container.secrets if one.file)
-    _env(task, container, fields, dict.fromkeys(targets, some_id.encode()))
+    _env(task, container, fields, dict.fromkeys(targets, b"0" * 256))
     for mount in container.mounts:
         _mount(mount, fields)
 

@@ -24,6 +24,7 @@ from swarmd.lib.gotemplate.literals import from_utf8
 from swarmd.lib.gotemplate.template import Template, parse
 from swarmd.lib.gotemplate.values import Function, Struct
 from swarmd.lib.gotemplate.verbs import printed
+from swarmd.model.needed_level import calls
 
 #: What Docker calls every template in its complaints.
 _NAME = "expansion"
@@ -39,6 +40,8 @@ _MOST_VARIABLE_BYTES = 100_000
 #: NUL, and what replaces bytes that are not UTF-8.
 _NO_TEXT = re.compile("[\0\ufffd]")
 _UNFIT = "the secret does not fit into a variable"
+#: Errors that only a node finds, because they depend on a secret.  They quote nothing.
+_TOO_LARGE = re.compile(rf".*: ((?:{_UNFIT}|the templates take more than)[^\"]{{,200}})", re.DOTALL)
 _QUOTED_VALUE = re.compile(r'(expanding (?:env|map entry) "[^="]*)"?=.*', re.DOTALL)
 
 
@@ -245,7 +248,10 @@ class _References:
     def _variable(self, name: str) -> str:
         """Its value in the spec, as it stands there; empty if there is none."""
         entries = (entry.partition("=") for entry in self._env)
-        return next((value for found, equals, value in entries if equals and found == name), "")
+        text = next((value for found, equals, value in entries if equals and found == name), "")
+        if calls("secret", text):
+            raise CallError("variable ", name, " comes from a secret: use the function secret here")
+        return text
 
 
 def without_values(message: str) -> str:
@@ -253,6 +259,6 @@ def without_values(message: str) -> str:
 
     Docker's wording quotes the value, which may be a password.  Stored errors have more readers.
     """
-    _, unfit, advice = message.rpartition(_UNFIT)
-    why = unfit + advice if unfit else "its value is not a valid template"
+    too_large = _TOO_LARGE.fullmatch(message)
+    why = too_large[1] if too_large else "its value is not a valid template"
     return _QUOTED_VALUE.sub(lambda found: f'{found[1]}": {why}', message)

@@ -21,7 +21,10 @@ def sshd(swarm: RealSwarm, number: int, folder: Path, users: Mapping[str, str]) 
     for name in ("host", "user"):
         sh("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(folder / name))
     (folder / "known").write_text(f"{swarm.ip(number)} {(folder / 'host.pub').read_text()}")
-    options = f"-F none -i {folder}/user -oUserKnownHostsFile={folder}/known -oBatchMode=yes"
+    (folder / "options").write_text("ClearAllForwardings yes\nRequestTTY force\n")
+    options = (
+        f"-F {folder}/options -i {folder}/user -oUserKnownHostsFile={folder}/known -oBatchMode=yes"
+    )
     (folder / "ssh").write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} {options} "$@"\n')
     (folder / "ssh").chmod(0o755)
     accounts = {"sshd": "65533:65533", **users}

@@ -5,6 +5,7 @@ So they take containers of all nodes: `swarmd exec web.2 sh`.
 
 import os
 import shutil
+import signal
 import subprocess
 from typing import Any
 
@@ -40,7 +41,15 @@ class Passed(click.Command):
         argv = ["docker", "--host", host, str(self.name), *flags, *ctx.args]
         if host == session.host:
             os.execv(program, argv)
-        return subprocess.call(argv, executable=program)  # this process keeps the tunnel
+        return _waited_for(subprocess.Popen(argv, executable=program))
+
+
+def _waited_for(docker: "subprocess.Popen[bytes]") -> int:
+    """Its status, as a shell tells it.  This process only keeps the tunnel open meanwhile."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal sends it to docker, too
+    signal.signal(signal.SIGTERM, lambda *_: docker.terminate())
+    status = docker.wait()
+    return status if status >= 0 else 128 - status
 
 
 def _wants_terminal(args: list[str]) -> bool:

@@ -236,6 +236,7 @@ async def test_a_variable_gets_a_secret_that_swarmd_writes_nowhere(
         ('{{secret "password"}}', b"\0", "does not fit into a variable"),
         ('{{secret "password"}}', b"\xff", "does not fit into a variable"),
         pytest.param('{{secret "password"}}', b"x" * 100_000, "at most 100000 bytes", id="long"),
+        pytest.param('{{secret "password"}}' * 3, b"x" * 90_000, "characters together", id="many"),
         ('{{secret "password" | secret}}', b"", "not a valid template"),
     ],
 )
@@ -246,3 +247,13 @@ async def test_a_secret_that_no_variable_can_hold_is_not_shown(
     assert 'env "A"' in reason
     assert words in reason
     assert "tell nobody" not in reason + caplog.text
+
+
+@in_virtual_time
+async def test_a_config_does_not_get_the_template_of_a_variable_in_place_of_its_secret() -> None:
+    container = SPEC.task_template.container_spec
+    env = ('A={{secret "password"}}',)
+    manager = Manager(spec(secrets=container.secrets, configs=container.configs, env=env))
+    config = PayloadData(data=b'{{env "A"}}', templating="golang")
+    manager.payloads = {"s1": PayloadData(data=WORDS), "c1": config}
+    assert "variable A comes from a secret" in await refusal(World(manager))

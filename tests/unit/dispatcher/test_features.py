@@ -64,7 +64,11 @@ def test_what_every_version_can_do_goes_anywhere(old: Cluster) -> None:
         (spec(container_spec=None), FIRST_LEVEL),
         (spec(container_spec=NEEDY), PAYLOADS_LEVEL),
         (spec(container_spec=ContainerSpec(env=('A={{"a" | secret}}',))), SECRET_VARIABLES_LEVEL),
-        (spec(container_spec=ContainerSpec(env=('A={{print "secret"}} secret',))), FIRST_LEVEL),
+        (
+            spec(container_spec=ContainerSpec(env=('A={{printf `{"a":{"b":%q}}` (secret "p")}}',))),
+            SECRET_VARIABLES_LEVEL,
+        ),
+        (spec(container_spec=ContainerSpec(env=('A={{print "a secret"}} secret',))), FIRST_LEVEL),
         (
             spec(container_spec=ContainerSpec(image="busybox", secrets=(SecretReference(),))),
             PAYLOADS_LEVEL,

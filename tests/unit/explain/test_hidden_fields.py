@@ -59,7 +59,7 @@ def test_constraints_and_flags_are_not_taken_for_passwords() -> None:
             ]
         },
         {"Env": ["API_TOKEN=/run/secrets/token"]},
-        {"Env": ['API_TOKEN={{secret "token"}}']},
+        {"Env": ['API_TOKEN={{secret "token"}}', 'PASSWORD={{ secret "p" | urlquery }}']},
         {"Args": ["--password-file", "/etc/db", "--key-file=./key.pem"]},
         {"Args": ["sh", "-c", "PGPASSWORD=$(cat /run/secrets/db_password) pg_dump"]},
         {"Args": ["sh", "-c", 'export PGPASSWORD="$(< /db)"; a --token $TOKEN --key=${key}']},
