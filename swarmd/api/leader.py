@@ -26,12 +26,15 @@ from swarmd.engine.version import ApiVersion
 from swarmd.errors import (
     NoLeaderError,
     NotFoundError,
+    NotManagerError,
+    NotPermittedError,
     OutcomeUnknownError,
     UnavailableError,
     WireError,
 )
 from swarmd.model.ids import RequestID, Version, id_from, id_of
 from swarmd.model.settings import PUBLISH_ON
+from swarmd.peers.methods import FORWARD
 from swarmd.ports import Seconds
 from swarmd.raft.interface import Witness
 from swarmd.store.sequencer import Write, nothing
@@ -64,6 +67,7 @@ READS = frozenset({"plan", "whatif"})
 #: What a leader does not find if a newer manager forwards a request of a new kind.
 _HANDLER = "handler"
 _OLD_LEADER = "the leader's swarmd is too old for this request: upgrade all managers"
+_DEMOTED = "This node is not a swarm manager any more. Run this command on a manager."
 
 _NOT_ANSWERED = (
     "the swarm's leader did not answer in time. Make sure more than half of the managers are "
@@ -243,6 +247,10 @@ class Forwarder:
         except NotFoundError as error:
             if error.kind == _HANDLER:
                 error.args = (_OLD_LEADER,)  # still a 404, on which clients fall back
+            raise
+        except NotPermittedError as error:
+            if str(error).endswith(f"may not call {FORWARD}"):  # not the handler's refusal
+                raise NotManagerError(_DEMOTED) from error
             raise
         if answered.index:
             await self._leadership.wait_applied(answered.index)

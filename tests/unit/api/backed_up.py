@@ -23,7 +23,7 @@ async def backed_up(api: Api) -> None:
 
 
 def good(at: int) -> Backup:
-    return Backup(id="b" * 64, mode=Mode.LIVE, at=at)
+    return Backup(id="b" * 64, mode=Mode.LIVE, at=at, location="/backups")
 
 
 def operation(action: Action, phase: Phase, at: int, **more: Any) -> PutOperation:

@@ -9,6 +9,7 @@ from swarmd.api.leader import LEADERLESS_S, ForwardedRequest, ForwardedResponse
 from swarmd.errors import (
     NoLeaderError,
     NotFoundError,
+    NotPermittedError,
     OutcomeUnknownError,
     PreconditionError,
     UnavailableError,
@@ -131,6 +132,23 @@ async def test_an_answer_that_was_lost_is_asked_for_again(
     follower.cluster.failures = [failure]
     await follower.create(service())
     assert len(api.cluster.tables.services()) == 1
+
+
+@pytest.mark.parametrize(
+    ("before", "words"),
+    [
+        ([], "not a swarm manager any more"),
+        ([OutcomeUnknownError("lost")], "may have been carried out"),
+    ],
+)
+async def test_a_manager_that_was_demoted_while_it_was_cut_off_says_so(
+    follower: Api, before: list[Exception], words: str
+) -> None:
+    refusal = NotPermittedError("node n2 is a worker now: it may not call api.forward")
+    follower.cluster.failures = [*before, refusal]
+    status, message = await follower.refused("service_create", body=service())
+    assert status == 503
+    assert words in message
 
 
 async def test_a_leader_that_loses_office_meanwhile_asks_its_successor(api: Api) -> None:
