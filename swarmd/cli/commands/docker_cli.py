@@ -39,9 +39,9 @@ class Passed(click.Command):
         flags = ["-it"] if self.name == "exec" and _wants_terminal(ctx.args) else []
         host = local_host(session.host)
         argv = ["docker", "--host", host, str(self.name), *flags, *ctx.args]
-        if host == session.host:
-            os.execv(program, argv)
-        return _waited_for(subprocess.Popen(argv, executable=program))
+        if host != session.host:
+            return _waited_for(subprocess.Popen(argv, executable=program))
+        return os.execv(program, argv)
 
 
 def _waited_for(docker: "subprocess.Popen[bytes]") -> int:
