@@ -14,6 +14,7 @@ The path of a request.  From `dispatch` on, no code deals with HTTP or sockets.
 
 The handlers:
 
+    access/      what callers with less than all rights may do and see
     docker/      Docker's endpoints for the swarm's objects
     extensions/  the endpoints that Docker lacks, under `/swarmd/`
     proxy/       what the engine answers, alone or merged with the cluster's data

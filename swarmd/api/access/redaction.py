@@ -1,0 +1,250 @@
+"""Keeps of an answer only the fields that are listed here, for callers who may only look.
+
+No list has a command, a mount, an option of a driver, or a previous spec.  A field that a later
+engine or swarmd adds stays hidden until it is listed.
+
+There are two views.  A person sees why a task failed, and only Docker's own labels.  A proxy is
+configured by labels, so it sees all but swarmd's, which hold commands and URLs.  It does not see
+why a task failed, because such a text can quote a command or a path.
+"""
+
+import contextlib
+import functools
+from collections.abc import AsyncGenerator, Mapping
+from http import HTTPStatus
+from typing import Any, TypedDict, TypeVar
+
+import msgspec
+
+from swarmd.api.listing import encoded_array
+from swarmd.api.message import Response
+from swarmd.errors import EngineError
+from swarmd.lib.decoding import UNREADABLE
+
+T = TypeVar("T")
+
+#: nginx-proxy takes its routes from these variables, as other proxies do from labels.
+_ROUTING = frozenset(
+    """ACME_HTTP_CHALLENGE_LOCATION CERT_NAME ENABLE_HTTP_ON_MISSING_CERT EXTERNAL_HTTP_PORT
+    EXTERNAL_HTTPS_PORT HSTS HTTPS_METHOD NETWORK_ACCESS SERVER_TOKENS SSL_POLICY VIRTUAL_DEST
+    VIRTUAL_HOST VIRTUAL_HOST_MULTIPORTS VIRTUAL_PATH VIRTUAL_PORT VIRTUAL_PROTO VIRTUAL_ROOT
+    """.split()  # noqa: SIM905
+)
+#: The attributes of an event that are not labels of a container.
+_FACTS = frozenset({"name", "image", "exitCode", "signal", "container", "type"})
+_EVENT_TYPES = frozenset({"container", "network", "node", "service"})
+
+
+class _Labels(dict[str, str]):
+    """The labels that the caller may see."""
+
+
+class _Attributes(dict[str, str]):
+    """An event's attributes: `_FACTS`, and `_Labels`."""
+
+
+class _Variables(list[str]):
+    """The variables that the caller may see: at most `_ROUTING`."""
+
+
+def _only(whole: str, **parts: Any) -> Any:
+    """The type of a JSON object with the fields in `whole` as they are, and `parts` by their types."""
+    fields = dict.fromkeys(whole.split(), msgspec.Raw) | {n: t | None for n, t in parts.items()}
+    return TypedDict("Only", fields, total=False)  # type: ignore[operator]
+
+
+def _list(item: Any) -> Any:
+    return list[item]
+
+
+def _map(value: Any) -> Any:
+    return dict[str, value]
+
+
+_META = "ID Version CreatedAt UpdatedAt"
+_TASK_SPEC = _only(
+    "Resources RestartPolicy Placement ForceUpdate Runtime",
+    ContainerSpec=_only("Image Hostname TTY", Labels=_Labels),
+    Networks=_list(_only("Target Aliases")),
+)
+_SERVICE_SPEC = _only(
+    "Name Mode UpdateConfig RollbackConfig EndpointSpec",
+    Labels=_Labels,
+    TaskTemplate=_TASK_SPEC,
+    Networks=_list(_only("Target Aliases")),
+)
+_ATTACHED_NETWORK = _only(
+    _META,
+    Spec=_only("Name Internal Attachable Ingress Scope", Labels=_Labels),
+    DriverState=_only("Name"),
+    IPAMOptions=_only("Configs"),
+)
+_NETWORK = _only(
+    "Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress ConfigFrom "
+    "ConfigOnly Containers Peers",
+    IPAM=_only("Driver Config"),
+    Labels=_Labels,
+)
+_ADDRESSES = (
+    "EndpointID Gateway IPAddress IPPrefixLen IPv6Gateway GlobalIPv6Address GlobalIPv6PrefixLen "
+    "MacAddress"
+)
+_NETWORK_SETTINGS = _only(
+    f"Ports {_ADDRESSES}", Networks=_map(_only(f"NetworkID Aliases DNSNames {_ADDRESSES}"))
+)
+_CONTAINER_SUMMARY = _only(
+    "Id Names Image ImageID Created Ports State Status",
+    Labels=_Labels,
+    Health=_only("Status FailingStreak"),
+    HostConfig=_only("NetworkMode"),
+    NetworkSettings=_NETWORK_SETTINGS,
+)
+_CONTAINER = _only(
+    "Id Created Name Image RestartCount Platform",
+    State=_only(
+        "Status Running Paused Restarting OOMKilled Dead ExitCode StartedAt FinishedAt",
+        Health=_only("Status FailingStreak"),
+    ),
+    Config=_only("Hostname Domainname Image ExposedPorts Tty", Labels=_Labels, Env=_Variables),
+    HostConfig=_only("NetworkMode"),
+    NetworkSettings=_NETWORK_SETTINGS,
+)
+_VERSION = _only(
+    "Platform Components Version ApiVersion MinAPIVersion GitCommit GoVersion Os Arch "
+    "KernelVersion Experimental BuildTime"
+)
+_CLUSTER = _only(
+    f"{_META} TLSInfo RootRotationInProgress DataPathPort DefaultAddrPool SubnetSize",
+    Spec=_only(
+        "Name Orchestration Raft Dispatcher EncryptionConfig",
+        CAConfig=_only("NodeCertExpiry ForceRotate"),
+    ),
+)
+_INFO = (
+    "ID Name Containers ContainersRunning ContainersPaused ContainersStopped Images Driver "
+    "LoggingDriver CgroupDriver CgroupVersion KernelVersion OperatingSystem OSVersion OSType "
+    "Architecture NCPU MemTotal ServerVersion SystemTime ExperimentalBuild LiveRestoreEnabled"
+)
+_SWARM = "NodeID NodeAddr LocalNodeState ControlAvailable Error RemoteManagers Nodes Managers"
+_EVENT = _only(
+    "status id from scope time timeNano",
+    Type=str,
+    Action=str,
+    Actor=_only("ID", Attributes=_Attributes),
+)
+
+
+def _shapes(*, with_reasons: bool) -> dict[str, Any]:
+    """By route, the type of its answer, or of each item of a list."""
+
+    def reasons(names: str) -> str:
+        return names if with_reasons else ""
+
+    service = _only(
+        f"{_META} Endpoint JobStatus",
+        Spec=_SERVICE_SPEC,
+        UpdateStatus=_only(f"State StartedAt CompletedAt {reasons('Message')}"),
+        ServiceStatus=_only("RunningTasks DesiredTasks CompletedTasks JobState"),
+    )
+    task = _only(
+        f"{_META} ServiceID Slot NodeID DesiredState JobIteration",
+        Labels=_Labels,
+        Spec=_TASK_SPEC,
+        Status=_only(f"Timestamp State Message ContainerStatus PortStatus {reasons('Err')}"),
+        NetworksAttachments=_list(_only("Addresses", Network=_ATTACHED_NETWORK)),
+    )
+    node = _only(
+        f"{_META} Status ManagerStatus",
+        Spec=_only("Name Role Availability", Labels=_Labels),
+        Description=_only(
+            "Hostname Platform Resources TLSInfo",
+            Engine=_only("EngineVersion Plugins", Labels=_Labels),
+        ),
+    )
+    return {
+        "version": _VERSION,
+        "info": _only(_INFO, Swarm=_only(_SWARM, Cluster=_CLUSTER)),
+        "events": _EVENT,
+        "container_list": _CONTAINER_SUMMARY,
+        "container_inspect": _CONTAINER,
+        **dict.fromkeys(("service_list", "service_inspect"), service),
+        **dict.fromkeys(("task_list", "task_inspect"), task),
+        **dict.fromkeys(("node_list", "node_inspect"), node),
+        **dict.fromkeys(("network_list", "network_inspect"), _NETWORK),
+    }
+
+
+def _shown(kind: type, found: Any, *, with_labels: bool) -> Any:
+    """What the caller may see of labels, attributes or variables."""
+    if kind is _Variables:
+        return kind(one for one in found if with_labels and one.partition("=")[0] in _ROUTING)
+    if with_labels:
+        return kind(pair for pair in found.items() if not pair[0].startswith("swarmd."))
+    facts = _FACTS if kind is _Attributes else ()
+    return kind(
+        (name, text)
+        for name, text in found.items()
+        if name.startswith("com.docker.") or name in facts
+    )
+
+
+@functools.cache
+def _decoders(*, with_labels: bool) -> Mapping[str, "msgspec.json.Decoder[Any]"]:
+    hook = functools.partial(_shown, with_labels=with_labels)
+    return {
+        route: msgspec.json.Decoder(shape, dec_hook=hook)
+        for route, shape in _shapes(with_reasons=not with_labels).items()
+    }
+
+
+_ITEMS = msgspec.json.Decoder(list[msgspec.Raw])
+
+
+async def redacted(route: str, response: Response, *, with_labels: bool) -> Response:
+    """The answer of the handler `route`, for a proxy (`with_labels`) or else for a person.
+
+    Errors and the answers of other routes stay as they are.  Raises EngineError for an answer that
+    cannot be read.
+    """
+    decoder = _decoders(with_labels=with_labels).get(route)
+    if decoder is None or response.status != HTTPStatus.OK:
+        return response
+    body = response.body
+    if not isinstance(body, bytes):
+        body = _event_stream(decoder, body)
+    elif route == "events":
+        body = _events(decoder, body)
+    elif route.endswith("_list"):
+        items = (msgspec.json.encode(_read(decoder, item)) for item in _read(_ITEMS, body))
+        body = await encoded_array(items) + b"\n"
+    else:
+        body = msgspec.json.encode(_read(decoder, body)) + b"\n"
+    return msgspec.structs.replace(response, body=body)
+
+
+def _read(decoder: "msgspec.json.Decoder[T]", data: bytes | msgspec.Raw) -> T:
+    try:
+        return decoder.decode(data)
+    except UNREADABLE as error:
+        raise EngineError(502, "the engine's answer cannot be read") from error
+
+
+def _events(decoder: "msgspec.json.Decoder[Any]", lines: bytes) -> bytes:
+    """Events of `exec` are left out whole: a filter by prefix would spell out their commands."""
+    events = (_read(decoder, line) for line in lines.split(b"\n") if line.strip())
+    return b"".join(
+        msgspec.json.encode(event) + b"\n"
+        for event in events
+        if event.get("Type") in _EVENT_TYPES and not (event.get("Action") or "").startswith("exec")
+    )
+
+
+async def _event_stream(
+    decoder: "msgspec.json.Decoder[Any]", chunks: AsyncGenerator[bytes, None]
+) -> AsyncGenerator[bytes, None]:
+    rest = b""
+    async with contextlib.aclosing(chunks):
+        async for chunk in chunks:
+            whole, _, rest = (rest + chunk).rpartition(b"\n")
+            if shown := _events(decoder, whole):
+                yield shown

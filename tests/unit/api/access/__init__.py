@@ -1,0 +1,1 @@
+"""What callers with less than all rights may do and see."""
