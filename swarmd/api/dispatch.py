@@ -7,6 +7,7 @@ import logging
 from collections.abc import Mapping
 
 from swarmd.api import respond, routes
+from swarmd.api.access.roles import check_role
 from swarmd.api.message import Handler, Request, Response
 from swarmd.errors import SwarmError
 
@@ -29,6 +30,7 @@ class RequestRouter:
     async def answer(self, name: str, request: Request) -> Response:
         """Run the handler called `name`, and turn its errors into Docker's error responses."""
         try:
+            check_role(name, request)
             return await self._handlers[name](request.with_user())
         except SwarmError as error:
             return respond.refusal(error)

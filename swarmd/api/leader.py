@@ -34,6 +34,7 @@ from swarmd.errors import (
 )
 from swarmd.model.ids import RequestID, Version, id_from, id_of
 from swarmd.model.settings import PUBLISH_ON
+from swarmd.model.user import Caller
 from swarmd.peers.methods import FORWARD
 from swarmd.ports import Seconds
 from swarmd.raft.interface import Witness
@@ -99,6 +100,8 @@ class ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, array_like=Tru
     takes_body: bool = False
     #: counts as the forwarding manager's confirmation of the leader, for this request only
     witness: Witness | None = None
+    #: from `model.features.RIGHTS_LEVEL` on; an older leader would take it for the socket's owner
+    caller: Caller | None = None
 
     def __repr__(self) -> str:
         return f"ForwardedRequest({self.name}, {self.restored()})"
@@ -115,6 +118,7 @@ class ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, array_like=Tru
             body=self.body,
             principal=self.principal,
             origin=self.origin,
+            caller=self.caller,
         )
 
 
@@ -282,6 +286,7 @@ class Forwarder:
             origin=request.origin,
             takes_body=True,
             witness=self._leadership.witness(),
+            caller=request.caller,
         )
         is_write = _is_write(name, request)
         items = await self._leadership.ask_leader(pack(asked), is_write=is_write)

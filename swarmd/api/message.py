@@ -12,6 +12,7 @@ import msgspec
 from swarmd.defaults import USER_HEADER
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import BadRequestError
+from swarmd.model.user import ROOT, Caller, Rights
 
 _USER_CHARS = 128
 #: What Go's httputils.BoolValue takes for false.
@@ -37,6 +38,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     principal: str = ""
     #: where from: "unix" or the address of the peer
     origin: str = ""
+    #: None: the owner of the socket
+    caller: Caller | None = None
 
     def __repr__(self) -> str:
         """Without its body, which may be a secret."""
@@ -46,6 +49,11 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     def path(self) -> str:
         """The target without its query."""
         return self.target.partition("?")[0]
+
+    @property
+    def rights(self) -> Rights:
+        """What the client may do."""
+        return ROOT if self.caller is None else self.caller.rights
 
     def flag(self, name: str) -> bool:
         """A boolean of the query, read as Go does: anything but "", 0, no, false, none is true."""

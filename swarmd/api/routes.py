@@ -1,8 +1,8 @@
-"""The one table of paths: ours, merged, hijacked; whatever is not in it is passed to the engine.
+"""The one table of paths, each with its handler, the role that it needs, and its scope.
 
 Routes form a tree of path segments, so a lookup does not depend on their number.  Under the paths
 of cluster objects, an unknown path or method gets Docker's 404.  All other unknown requests go to
-the engine.
+the engine, and need the role administer.
 """
 
 import enum
@@ -10,6 +10,8 @@ from collections.abc import Mapping, Sequence
 from urllib.parse import unquote
 
 import msgspec
+
+from swarmd.model.user import UserRole
 
 
 class Kind(enum.Enum):
@@ -27,14 +29,34 @@ class Kind(enum.Enum):
     UNKNOWN = "unknown"
 
 
+class Scope(enum.Enum):
+    """What a route offers a caller that is limited to stacks."""
+
+    #: nothing: it concerns the whole swarm
+    SWARM = "swarm"
+    #: what is the caller's own, which the handler or the check of its write decides
+    OWN = "own"
+    #: the object that `{id}` names, if it is in one of the caller's stacks
+    STACK = "stack"
+    SERVICE = "service"
+    TASK = "task"
+    SECRET = "secret"  # noqa: S105  a word
+    CONFIG = "config"
+    CONTAINER = "container"
+    #: a command that the caller has created
+    EXEC = "exec"
+
+
 class Route(msgspec.Struct, frozen=True):
     """A row of the table.  `{x}` in a pattern stands for any one segment."""
 
     kind: Kind
     method: str
     pattern: str
-    #: of its handler; empty for hijacked routes
-    name: str = ""
+    #: of its handler, if swarmd has one
+    name: str
+    role: UserRole
+    scope: Scope
 
 
 class Match(msgspec.Struct, frozen=True):
@@ -47,121 +69,138 @@ class Match(msgspec.Struct, frozen=True):
 
 
 _OURS = """
-    POST   /swarm/init                swarm_init
-    POST   /swarm/join                swarm_join
-    POST   /swarm/leave               swarm_leave
-    GET    /swarm                     swarm_inspect
-    POST   /swarm/update              swarm_update
-    GET    /swarm/unlockkey           swarm_unlock_key
-    POST   /swarm/unlock              swarm_unlock
-    GET    /nodes                     node_list
-    GET    /nodes/{id}                node_inspect
-    DELETE /nodes/{id}                node_remove
-    POST   /nodes/{id}/update         node_update
-    GET    /services                  service_list
-    POST   /services/create           service_create
-    GET    /services/{id}             service_inspect
-    DELETE /services/{id}             service_remove
-    POST   /services/{id}/update      service_update
-    GET    /services/{id}/logs        service_logs
-    GET    /tasks                     task_list
-    GET    /tasks/{id}                task_inspect
-    GET    /tasks/{id}/logs           task_logs
-    GET    /secrets                   secret_list
-    POST   /secrets/create            secret_create
-    GET    /secrets/{id}              secret_inspect
-    DELETE /secrets/{id}              secret_remove
-    POST   /secrets/{id}/update       secret_update
-    GET    /configs                   config_list
-    POST   /configs/create            config_create
-    GET    /configs/{id}              config_inspect
-    DELETE /configs/{id}              config_remove
-    POST   /configs/{id}/update       config_update
-    GET    /swarmd/doctor             doctor
-    POST   /swarmd/node/vacate        node_vacate
-    GET    /swarmd/versions           node_versions
-    GET    /swarmd/volumes            swarm_volumes
-    GET    /swarmd/backups            backup_list
-    POST   /swarmd/backups/repository  backup_repository
-    GET    /swarmd/operations         operation_list
-    POST   /swarmd/operations         operation_create
-    DELETE /swarmd/operations/{id}    operation_cancel
-    GET    /swarmd/usage              usage
-    GET    /swarmd/services/{id}/usage  service_usage
-    GET    /swarmd/logs               any_logs
-    GET    /swarmd/history            history
-    GET    /swarmd/history/state      history_state
-    POST   /swarmd/history/exec/{id}    history_exec
-    POST   /swarmd/history/backup/{id}  history_backup
-    GET    /swarmd/whatif             whatif
-    POST   /swarmd/services/{id}/run  service_run
-    GET    /swarmd/services/{id}/versions  service_versions
-    POST   /swarmd/services/{id}/rollback  service_rollback
-    GET    /swarmd/rebalance          rebalance
-    POST   /swarmd/rebalance          rebalance
-    POST   /swarmd/whatif             whatif
-    POST   /swarmd/plan               plan
-    GET    /swarmd/services/{id}/explain  service_explain
-    GET    /swarmd/tasks/{id}/explain  task_explain
-    POST   /swarmd/tasks/{id}/terminal  task_terminal
-    GET    /swarmd/stacks             stack_list
-    GET    /swarmd/stacks/{id}/revisions  stack_history
-    DELETE /swarmd/stacks/{id}/revisions  stack_purge
-    GET    /swarmd/stacks/{id}/revisions/{number}  stack_revision
-    GET    /swarmd/stacks/{id}/progress  stack_progress
-    GET    /swarmd/stacks/{id}/diff      stack_diff
-    GET    /swarmd/stacks/{id}/rollback  stack_rollback_plan
-    POST   /swarmd/stacks/{id}/rollback  stack_rollback
-    POST   /swarmd/stacks/{id}/report    stack_report
-    POST   /swarmd/stacks/{id}/plan      stack_plan
-    POST   /swarmd/stacks/{id}/apply     stack_apply
-    POST   /swarmd/transfer-leadership  transfer_leadership
-    GET    /swarmd/index              state_index
-    GET    /swarmd/users              user_list
-    POST   /swarmd/users/create       user_create
-    POST   /swarmd/users/{id}/update  user_update
-    DELETE /swarmd/users/{id}         user_remove
-    POST   /swarmd/backup             backup
-    POST   /swarmd/restore            restore
+    POST   /swarm/init                             swarm_init           administer  swarm
+    POST   /swarm/join                             swarm_join           administer  swarm
+    POST   /swarm/leave                            swarm_leave          administer  swarm
+    GET    /swarm                                  swarm_inspect        administer  swarm
+    POST   /swarm/update                           swarm_update         administer  swarm
+    GET    /swarm/unlockkey                        swarm_unlock_key     administer  swarm
+    POST   /swarm/unlock                           swarm_unlock         administer  swarm
+    GET    /nodes                                  node_list            discover    own
+    GET    /nodes/{id}                             node_inspect         discover    own
+    DELETE /nodes/{id}                             node_remove          administer  swarm
+    POST   /nodes/{id}/update                      node_update          operate     swarm
+    GET    /services                               service_list         discover    own
+    POST   /services/create                        service_create       deploy      own
+    GET    /services/{id}                          service_inspect      discover    service
+    DELETE /services/{id}                          service_remove       deploy      service
+    POST   /services/{id}/update                   service_update       operate     service
+    GET    /services/{id}/logs                     service_logs         read        service
+    GET    /tasks                                  task_list            discover    own
+    GET    /tasks/{id}                             task_inspect         discover    task
+    GET    /tasks/{id}/logs                        task_logs            read        task
+    GET    /secrets                                secret_list          deploy      own
+    POST   /secrets/create                         secret_create        deploy      own
+    GET    /secrets/{id}                           secret_inspect       deploy      secret
+    DELETE /secrets/{id}                           secret_remove        deploy      secret
+    POST   /secrets/{id}/update                    secret_update        deploy      secret
+    GET    /configs                                config_list          deploy      own
+    POST   /configs/create                         config_create        deploy      own
+    GET    /configs/{id}                           config_inspect       deploy      config
+    DELETE /configs/{id}                           config_remove        deploy      config
+    POST   /configs/{id}/update                    config_update        deploy      config
+    GET    /swarmd/doctor                          doctor               administer  swarm
+    POST   /swarmd/node/vacate                     node_vacate          administer  swarm
+    GET    /swarmd/versions                        node_versions        read        own
+    GET    /swarmd/volumes                         swarm_volumes        read        swarm
+    GET    /swarmd/backups                         backup_list          deploy      own
+    POST   /swarmd/backups/repository              backup_repository    administer  swarm
+    GET    /swarmd/operations                      operation_list       read        own
+    POST   /swarmd/operations                      operation_create     deploy      own
+    DELETE /swarmd/operations/{id}                 operation_cancel     deploy      own
+    GET    /swarmd/usage                           usage                read        swarm
+    GET    /swarmd/services/{id}/usage             service_usage        read        service
+    GET    /swarmd/logs                            any_logs             read        own
+    GET    /swarmd/history                         history              read        own
+    GET    /swarmd/history/state                   history_state        read        swarm
+    POST   /swarmd/history/exec/{id}               history_exec         administer  swarm
+    POST   /swarmd/history/backup/{id}             history_backup       administer  swarm
+    GET    /swarmd/whatif                          whatif               operate     swarm
+    POST   /swarmd/services/{id}/run               service_run          operate     service
+    GET    /swarmd/services/{id}/versions          service_versions     read        service
+    POST   /swarmd/services/{id}/rollback          service_rollback     operate     service
+    GET    /swarmd/rebalance                       rebalance            operate     swarm
+    POST   /swarmd/rebalance                       rebalance            operate     swarm
+    POST   /swarmd/whatif                          whatif               operate     swarm
+    POST   /swarmd/plan                            plan                 operate     own
+    GET    /swarmd/services/{id}/explain           service_explain      read        service
+    GET    /swarmd/tasks/{id}/explain              task_explain         read        task
+    POST   /swarmd/tasks/{id}/terminal             task_terminal        deploy      task
+    GET    /swarmd/stacks                          stack_list           read        own
+    GET    /swarmd/stacks/{id}/revisions           stack_history        read        stack
+    DELETE /swarmd/stacks/{id}/revisions           stack_purge          administer  swarm
+    GET    /swarmd/stacks/{id}/revisions/{number}  stack_revision       deploy      stack
+    GET    /swarmd/stacks/{id}/progress            stack_progress       operate     stack
+    GET    /swarmd/stacks/{id}/diff                stack_diff           deploy      stack
+    GET    /swarmd/stacks/{id}/rollback            stack_rollback_plan  deploy      stack
+    POST   /swarmd/stacks/{id}/rollback            stack_rollback       deploy      stack
+    POST   /swarmd/stacks/{id}/report              stack_report         deploy      stack
+    POST   /swarmd/stacks/{id}/plan                stack_plan           deploy      stack
+    POST   /swarmd/stacks/{id}/apply               stack_apply          deploy      stack
+    POST   /swarmd/transfer-leadership             transfer_leadership  administer  swarm
+    GET    /swarmd/index                           state_index          operate     swarm
+    GET    /swarmd/users                           user_list            administer  swarm
+    POST   /swarmd/users/create                    user_create          administer  swarm
+    POST   /swarmd/users/{id}/update               user_update          administer  swarm
+    DELETE /swarmd/users/{id}                      user_remove          administer  swarm
+    POST   /swarmd/backup                          backup               administer  swarm
+    POST   /swarmd/restore                         restore              administer  swarm
 """
 _MERGED = """
-    GET    /_ping                     ping
-    HEAD   /_ping                     ping
-    GET    /version                   version
-    GET    /info                      info
-    GET    /events                    events
-    GET    /containers/json           container_list
-    POST   /containers/create         container_create
-    GET    /containers/{id}/json      container_inspect
-    POST   /volumes/create            volume_create
-    GET    /networks                  network_list
-    POST   /networks/create           network_create
-    POST   /networks/prune            network_prune
-    GET    /networks/{id}             network_inspect
-    DELETE /networks/{id}             network_remove
-    POST   /networks/{id}/connect     network_connect
-    POST   /networks/{id}/disconnect  network_disconnect
+    GET    /_ping                                  ping                 discover    own
+    HEAD   /_ping                                  ping                 discover    own
+    GET    /version                                version              discover    own
+    GET    /info                                   info                 discover    own
+    GET    /events                                 events               discover    own
+    GET    /containers/json                        container_list       discover    own
+    POST   /containers/create                      container_create     administer  swarm
+    GET    /containers/{id}/json                   container_inspect    discover    container
+    POST   /volumes/create                         volume_create        administer  swarm
+    GET    /networks                               network_list         discover    own
+    POST   /networks/create                        network_create       deploy      own
+    POST   /networks/prune                         network_prune        administer  swarm
+    GET    /networks/{id}                          network_inspect      discover    own
+    DELETE /networks/{id}                          network_remove       deploy      own
+    POST   /networks/{id}/connect                  network_connect      administer  swarm
+    POST   /networks/{id}/disconnect               network_disconnect   administer  swarm
 """
 # Old clients ask for a raw stream without an Upgrade header, so the paths must be known.  Any other
 # passed request is hijacked too if it carries one.
 _HIJACKED = """
-    POST   /containers/{id}/attach
-    GET    /containers/{id}/attach/ws
-    POST   /exec/{id}/start
-    POST   /session
-    POST   /grpc
+    POST   /containers/{id}/attach                 container_attach     administer  swarm
+    GET    /containers/{id}/attach/ws              container_attach     administer  swarm
+    POST   /exec/{id}/start                        exec_start           deploy      exec
+    POST   /session                                session              administer  swarm
+    POST   /grpc                                   session              administer  swarm
+"""
+# Any other call of the engine needs the role administer.
+_PASSED = """
+    GET    /containers/{id}/logs                   container_logs       read        container
+    GET    /containers/{id}/stats                  container_stats      read        container
+    GET    /containers/{id}/top                    container_top        deploy      container
+    POST   /containers/{id}/exec                   exec_create          deploy      container
+    POST   /exec/{id}/resize                       exec_resize          deploy      exec
+    GET    /exec/{id}/json                         exec_inspect         deploy      exec
+    GET    /distribution/{id}/json                 distribution         deploy      own
 """
 
 
 def _rows(kind: Kind, text: str) -> tuple[Route, ...]:
-    return tuple(Route(kind, *line.split()) for line in text.split("\n") if line.strip())
+    rows = (line.split() for line in text.strip().split("\n"))
+    return tuple(
+        Route(kind, method, pattern, name, UserRole(role), Scope(scope))
+        for method, pattern, name, role, scope in rows
+    )
 
 
 ROUTES = (
     *_rows(Kind.OURS, _OURS),
     *_rows(Kind.MERGED, _MERGED),
     *_rows(Kind.HIJACKED, _HIJACKED),
+    *_rows(Kind.PASSED, _PASSED),
 )
+#: Rows with one name have one role and one scope.
+BY_NAME = {route.name: route for route in ROUTES}
 
 #: First segments below which an unknown path is nobody's.
 _OWN_NOUNS = frozenset(route.pattern.split("/")[1] for route in ROUTES if route.kind is Kind.OURS)
@@ -217,6 +256,8 @@ def find(method: str, path: str) -> Match:
     if route is None:
         # An encoded slash is part of a name where a route fits.  The engine reads it as a slash.
         segments = unquote(path).split("/")[1:]
+        if segments[:1] == ["distribution"]:  # the name of an image has slashes
+            segments[1:-1] = ["/".join(segments[1:-1])]
         route = _TREE.find(method, segments)
     if route is None:
         is_own = bool(segments) and segments[0] in _OWN_NOUNS

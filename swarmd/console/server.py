@@ -35,6 +35,7 @@ _RECHECK_S = 2
 _UNCONFIRMED_S = 60
 #: With any port, for `ssh -L`.
 _LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:\d+)?")
+_ROLES = (UserRole.READ, UserRole.OPERATE, UserRole.ADMINISTER)
 _ID = f"{{id:{ID}}}"
 #: Endpoints below `/swarmd` that every user may read.
 _FORWARDED = (
@@ -62,7 +63,7 @@ class Console:
 
     def application(self) -> web.Application:
         """All routes behind the guards."""
-        read, operate, administer = UserRole
+        read, operate, administer = UserRole.READ, UserRole.OPERATE, UserRole.ADMINISTER
         volumes = self._volumes
         calls: list[tuple[str, str, UserRole, _Call]] = [
             ("GET", "/session", read, self._session),
@@ -189,7 +190,7 @@ class Console:
         return _json({"token": token})
 
     async def _session(self, _request: web.Request, user: User) -> object:
-        roles = [role for role in UserRole if user.role.includes(role)]
+        roles = [role for role in _ROLES if user.role.includes(role)]
         return {"name": user.name, "roles": roles}
 
     async def _log_out(self, request: web.Request, _user: User) -> None:

@@ -31,7 +31,7 @@ The other packages share these types.
     autoscale          the autoscaling policy of a service
     usage              what nodes report of their usage, and sums over nodes
     cluster            settings, root CA, keys
-    user               accounts of the web console
+    user               users, tokens and their rights
     node               a node's spec, description and status
     features           what older nodes cannot do
     needed_level       the level that a node needs for a spec

@@ -8,7 +8,7 @@ from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.meta import Meta
 from swarmd.model.spec import SECOND, Driver
-from swarmd.model.user import User
+from swarmd.model.user import Token, User
 from swarmd.ports import Timestamp
 
 CFSSL = "cfssl"
@@ -164,8 +164,10 @@ class Cluster(Record, frozen=True, kw_only=True):
     lock: Lock = Lock()
     #: from `model.features.ROTATION_LEVEL` on; None = the root is to stay
     rotation: RootRotation | None = None
-    #: of the web console, by name; from `model.features.USERS_LEVEL` on
+    #: by name; from `model.features.USERS_LEVEL` on
     users: tuple[User, ...] = ()
+    #: by name; from `model.features.RIGHTS_LEVEL` on
+    tokens: tuple[Token, ...] = ()
 
     def __repr__(self) -> str:
         return redacted(self, "root_key", "gossip_keys")

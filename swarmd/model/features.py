@@ -97,3 +97,5 @@ VOLUME_LISTS_LEVEL = 8
 OPERATIONS_LEVEL = 8
 #: Adds the template function `secret` to variables.
 SECRET_VARIABLES_LEVEL = 8
+#: Adds the roles `discover` and `deploy`, stacks and grants of users, tokens and the remote API.
+RIGHTS_LEVEL = 8

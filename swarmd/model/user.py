@@ -1,32 +1,105 @@
-"""Users of the web console.  The API's socket knows no users: whoever can open it may do anything."""
+"""Users, tokens and their rights.  Whoever can open the API's unix socket needs none of them."""
 
 import enum
 
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
+from swarmd.ports import Timestamp
 
 
 class UserRole(enum.Enum):
-    """What a user may do.  Each role includes those before it."""
+    """What a caller may do.  Each role may use the routes of those before it."""
 
+    DISCOVER = "discover"
     READ = "read"
     OPERATE = "operate"
+    DEPLOY = "deploy"
     ADMINISTER = "administer"
 
     def includes(self, other: "UserRole") -> bool:
-        """Whether this role may do all that `other` may."""
-        order = list(UserRole)
-        return order.index(self) >= order.index(other)
+        """Whether this role may use all routes that `other` may."""
+        return _RANK[self] >= _RANK[other]
+
+
+_RANK = {role: rank for rank, role in enumerate(UserRole)}
+
+
+class Rights(Record, frozen=True, kw_only=True):
+    """A role, the stacks that it is limited to, and what its specs may ask of the hosts."""
+
+    role: UserRole
+    #: empty: all
+    stacks: tuple[str, ...] = ()
+    #: as `api.access.grants` reads them
+    grants: tuple[str, ...] = ()
+
+    @property
+    def is_root(self) -> bool:
+        """Whether nothing is checked."""
+        return self.role is UserRole.ADMINISTER
+
+    def sees(self, stack: str) -> bool:
+        """Whether the objects of a stack are shown.  An empty name stands for those of no stack."""
+        return not self.stacks or stack in self.stacks
+
+    def owns(self, stack: str) -> bool:
+        """Whether the objects of a stack may be deployed and used without a grant."""
+        return bool(stack) and self.sees(stack)
+
+    def __str__(self) -> str:
+        stacks = f" in {', '.join(self.stacks)}" if self.stacks else ""
+        grants = f" with {', '.join(self.grants)}" if self.grants else ""
+        return self.role.value + stacks + grants
+
+
+ROOT = Rights(role=UserRole.ADMINISTER)
 
 
 class User(Record, frozen=True, kw_only=True):
-    """An account.  Only the console interprets the hash."""
+    """An account.  Only the console interprets the hash, which is empty without a password."""
 
     name: str
     role: UserRole
     password_hash: str
     #: counts its changes, so that one that was undone still ends the user's sessions
     version: int = 0
+    #: from `model.features.RIGHTS_LEVEL` on
+    stacks: tuple[str, ...] = ()
+    grants: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
         return redacted(self, "password_hash")
+
+    @property
+    def rights(self) -> Rights:
+        """What the user may do."""
+        return Rights(role=self.role, stacks=self.stacks, grants=self.grants)
+
+
+class Token(Record, frozen=True, kw_only=True):
+    """A credential of the remote API: a secret, or the key of a client certificate."""
+
+    name: str
+    #: SHA-256 of the secret, or of the certificate's DER
+    digest: str
+    #: its own; None: those that `user` has at the time
+    rights: Rights | None = None
+    user: str = ""
+    #: PEM, signed by its own key.  No CA stands behind it, so no node accepts it as a node's.
+    certificate: str = ""
+    created_at: Timestamp
+    expires_at: Timestamp
+    #: 0: never
+    used_at: Timestamp = 0
+
+    def __repr__(self) -> str:
+        return redacted(self, "digest")
+
+
+class Caller(Record, frozen=True, kw_only=True):
+    """Who makes a request, if not the owner of the unix socket."""
+
+    name: str
+    rights: Rights
+    #: of the caller's token; empty if it came by a socket
+    digest: str = ""

@@ -1,4 +1,5 @@
-"""What callers with less than all rights may do and see.
+"""Who may do what through the API, and what they see.
 
-redaction  keeps of an answer only what a reader may see
+roles      which routes a role may use
+redaction  the fields that the roles `discover` and `read` see
 """

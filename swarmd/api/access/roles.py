@@ -1,0 +1,25 @@
+"""Which routes a caller may use, by the table of routes.  Pure."""
+
+from swarmd.api.message import Request
+from swarmd.api.routes import BY_NAME, Scope
+from swarmd.errors import NotPermittedError
+from swarmd.model.user import UserRole
+
+
+def check_role(name: str, request: Request) -> None:
+    """Raises NotPermittedError unless the caller may use the route.  An unlisted one has no name."""
+    caller = request.caller
+    if caller is None or caller.rights.is_root:
+        return
+    route, rights = BY_NAME.get(name), caller.rights
+    needed = route.role if route else UserRole.ADMINISTER
+    if not rights.role.includes(needed):
+        raise NotPermittedError(
+            f"{request.method} {request.path} needs the role {needed.value}, and {caller.name} has "
+            f"the role {rights.role.value}"
+        )
+    if route and route.scope is Scope.SWARM and rights.stacks:
+        raise NotPermittedError(
+            f"{request.method} {request.path} concerns the whole swarm, and {caller.name} is "
+            f"limited to {', '.join(rights.stacks)}"
+        )
