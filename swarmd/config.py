@@ -12,6 +12,8 @@ from swarmd.defaults import API_HOST, ENGINE_HOST, TUNNEL_PORT
 class AgentConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The agent's limits, timeouts and intervals."""
 
+    #: has the socket for tasks
+    api_folder: str = "/run/swarmd-tasks/api"
     #: concurrent creates and starts; more do not make an engine faster (benchmarks/)
     engine_calls: int = 8
     #: concurrent inspections, signals, kills and removals; they never wait for creates

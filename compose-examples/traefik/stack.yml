@@ -18,14 +18,12 @@ services:
     ports:
       - "${PORT:-80}:80"
     networks: [proxy]
-    volumes:
-      # swarmd's socket: the engine's own knows no services.  Whoever controls Traefik is root on every node.
-      - /run/swarmd.sock:/var/run/docker.sock
+    labels:
+      # A read-only socket, on workers too.  With Docker's or swarmd's own socket, Traefik would be root.
+      # Traefik 3.7 finds it by DOCKER_HOST.  Give an older one --providers.swarm.endpoint=unix:///run/swarmd/docker.sock.
+      swarmd.api: discover
     deploy:
-      # Only managers can list services.
       mode: global
-      placement:
-        constraints: [node.role == manager]
 
   app:
     image: busybox

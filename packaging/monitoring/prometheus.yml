@@ -8,6 +8,8 @@ rule_files:
 scrape_configs:
   - job_name: swarmd
     dockerswarm_sd_configs:
+      # This socket is root on every node.  A service with `--api discover` has a read-only one, on any
+      # node: unix:///run/swarmd/docker.sock
       - host: unix:///run/swarmd.sock
         role: nodes
         port: 9324

@@ -375,6 +375,7 @@ class Agent:
             node_id=self._node_id,
             description=self._describe(),
             api_version=version,
+            api_folder=self._config.api_folder,
         )
 
 

@@ -13,11 +13,10 @@ from swarmd.compose.document import Json, Place
 from swarmd.compose.notes import Severity
 from swarmd.compose.paths import absolute
 from swarmd.compose.shapes import fields, text, without_effect
+from swarmd.model.task_api import socket_warning
 
 _PROPAGATIONS = ("rprivate", "private", "rshared", "shared", "rslave", "slave")
 _IGNORED = Severity.IGNORED
-#: Where proxies and consoles look for the swarm.
-_ENGINE_SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 
 
 def volumes(value: Json, at: Place) -> list[Json]:
@@ -54,12 +53,8 @@ def resolved(
         return mount
     if not posixpath.isabs(source):
         raise at.refusal(f"the base directory of the relative path {source} is unknown")
-    if source in _ENGINE_SOCKETS:
-        at.note(
-            Severity.DOUBTFUL,
-            "the engine answers there, and is not in a swarm: mount /run/swarmd.sock instead, or "
-            "run `swarmd front on` on the nodes",
-        )
+    if warning := socket_warning(source):
+        at.note(Severity.DOUBTFUL, warning)
     return {**mount, "source": source}
 
 

@@ -7,5 +7,6 @@ node_runner     starts and stops the node
 logs            the format of the log
 systemd         readiness and watchdog notifications
 metrics_server  serves `/metrics`
+task_api        serves the socket for tasks
 lifecycle/      entering and leaving a swarm
 """

@@ -8,6 +8,7 @@ import asyncio
 import logging
 from collections.abc import AsyncGenerator, Mapping, Sequence
 
+from swarmd.api.access.discovery import Discovery
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.extensions.usage import UsageHandlers
 from swarmd.api.extensions.volumes import VolumeHandlers
@@ -40,7 +41,7 @@ from swarmd.peers import methods
 from swarmd.peers.address_change import placed
 from swarmd.peers.addresses import Addresses
 from swarmd.peers.identity import load, wipe
-from swarmd.ports import Address, CertificateFacts, Connection, Timestamp
+from swarmd.ports import Address, CertificateFacts, Connection, Peer, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import Witness
 from swarmd.store.sequencer import Write
@@ -82,7 +83,10 @@ class Daemon:
         api = ApiHooks(
             on_store=self.nouns.events.follow,
             forward=lambda _peer, payload: self.nouns.forwarder.serve(payload),
+            discover=self._serve_discovery,
         )
+        #: set by who serves the socket for tasks
+        self.discovery: Discovery | None = None
         self._runner = NodeRunner(ports, settings, api)
         #: the files are of a `swarm init` that nobody was told of
         self._is_left_over = False
@@ -384,6 +388,19 @@ class Daemon:
         """See `Cluster`."""
         async with self._runner.changing:
             await leave.leave(self._runner)
+
+    # ---- api.access.discovery.Swarm
+
+    def discover(self, payload: bytes) -> AsyncGenerator[bytes, None]:
+        """See `Swarm`."""
+        if self.node is None or not self.node.manager_picker.leader:
+            raise UnavailableError("this node has not reached a manager yet")
+        return self.node.links.stream(self.node.manager_picker.leader, methods.DISCOVER, payload)
+
+    def _serve_discovery(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+        if self.discovery is None:
+            raise UnavailableError(IS_STARTING)
+        return self.discovery.serve(peer, payload)
 
     # ---- api.backup.Keeping
 

@@ -34,11 +34,12 @@ from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.server import Guards, Server, check_aiohttp
 from swarmd.api.socket_activation import FRONT, Inherited, take, turn_away
 from swarmd.ca.crypto import X509Crypto
-from swarmd.config import DaemonConfig
+from swarmd.config import AgentConfig, DaemonConfig
 from swarmd.daemon import systemd
 from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.logs import set_up
 from swarmd.daemon.metrics_server import exporting
+from swarmd.daemon.task_api import api_folder, serve_tasks
 from swarmd.dataplane.nameservers import nameservers
 from swarmd.dns.probe import is_answered
 from swarmd.dns.sockets import listen
@@ -133,6 +134,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
         state_dir=config.state_dir,
         api_socket=_own_socket([*config.hosts, *(one.host for one in held)]),
         upstreams=nameservers(),
+        agent=AgentConfig(api_folder=str(api_folder(config.state_dir))),
     )
     disk = FileDisk(Path(config.state_dir))
     memory_files = MountedFiles(root_for(config.state_dir))
@@ -224,6 +226,7 @@ async def _serve(
             await stack.enter_async_context(exporting(daemon, config.metrics_addr))
         # The node touches its files and the machine only when all sockets are bound.
         async with Server(config.hosts, front, upstream, elsewhere, guards, held=held):
+            asked = group.create_task(serve_tasks(daemon, front, upstream, config.state_dir))
             running = group.create_task(daemon.run())
             calm_collector()
             systemd.tell("READY=1")  # what a unit with `Type=notify` waits for
@@ -231,6 +234,7 @@ async def _serve(
             await stop.wait()
             log.info("stopping")
             await daemon.prepare_stop()
+        asked.cancel()
         running.cancel()
 
 

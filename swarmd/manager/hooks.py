@@ -23,6 +23,8 @@ class ApiHooks(msgspec.Struct, frozen=True, kw_only=True):
     on_store: Callable[[Store], None]
     #: answers a request that another manager forwards
     forward: Handler
+    #: answers a question of another node's socket for tasks
+    discover: Handler
 
 
 class NodeHooks(msgspec.Struct, frozen=True, kw_only=True):

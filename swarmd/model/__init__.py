@@ -13,6 +13,7 @@ The other packages share these types.
     validate           checks a spec, with Docker's messages
     spec_size          the limits of a whole spec
     pitfalls           warnings about valid settings that are probably mistakes
+    task_api           the socket in a task with `--api discover`
     constraints        parses placement constraints and preferences
     patterns           matches their regular expressions
     sameness           whether two specs are equivalent

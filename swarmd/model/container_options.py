@@ -26,7 +26,10 @@ VOLUMES_FROM = "swarmd.volumes-from"
 CPU_SHARES = "swarmd.cpu-shares"
 CPUSET = "swarmd.cpuset"
 MEMORY_SWAP = "swarmd.memory-swap"
+API = "swarmd.api"
 
+#: The value of `API` that turns it off.
+NO_API = "none"
 #: The engine's count for every GPU of the host.
 ALL_GPUS = -1
 _NAME = r"[\w.-]+"
@@ -74,6 +77,8 @@ class ContainerOptions:
     cpu_shares: int = 0
     cpuset: str = ""
     memory_swap: int = 0
+    #: the task has the read-only socket
+    api: bool = False
 
     @property
     def shared(self) -> tuple[str, ...]:
@@ -189,4 +194,5 @@ PARSERS: Mapping[str, Callable[[str], Any]] = {
     CPU_SHARES: lambda text: int(_matching(r"\d{1,6}", text, "a weight such as 512")),
     CPUSET: lambda text: _matching(r"\d+(-\d+)?(,\d+(-\d+)?)*", text, "CPUs such as 0-2,4"),
     MEMORY_SWAP: lambda text: int(_matching(r"-1|\d{1,18}", text, "a number of bytes, or -1")),
+    API: lambda text: _matching(f"discover|{NO_API}", text, f"discover or {NO_API}") != NO_API,
 }

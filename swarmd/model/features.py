@@ -95,6 +95,8 @@ HOME_CHANGES_LEVEL = 8
 VOLUME_LISTS_LEVEL = 8
 #: Adds moves, backups and restores of volumes.
 OPERATIONS_LEVEL = 8
+#: Adds the socket for tasks.
+TASK_API_LEVEL = 8
 #: Adds the template function `secret` to variables.
 SECRET_VARIABLES_LEVEL = 8
 #: Adds the roles `discover` and `deploy`, stacks and grants of users, tokens and the remote API.

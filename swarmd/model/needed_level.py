@@ -13,6 +13,7 @@ from swarmd.model.features import (
     PORT_ADDRESSES_LEVEL,
     SECRET_VARIABLES_LEVEL,
     STATEFUL_LEVEL,
+    TASK_API_LEVEL,
 )
 from swarmd.model.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
@@ -27,11 +28,13 @@ def feature_level_needed(spec: ServiceSpec) -> int:
     container = spec.task_template.container_spec
     has_files = container is not None and bool(container.secrets or container.configs)
     has_local = any(network.node_local for network in spec.task_template.networks)
+    options = options_of(spec)
     return max(
         PAYLOADS_LEVEL if has_files else FIRST_LEVEL,
         JOBS_LEVEL if spec.mode.kind.is_job else FIRST_LEVEL,
         NODE_LOCAL_LEVEL if has_local else FIRST_LEVEL,
-        CONTAINER_OPTIONS_LEVEL if options_of(spec) != NO_OPTIONS else FIRST_LEVEL,
+        CONTAINER_OPTIONS_LEVEL if options != NO_OPTIONS else FIRST_LEVEL,
+        TASK_API_LEVEL if options.api else FIRST_LEVEL,
         STATEFUL_LEVEL if _uses_ordinal(spec) else FIRST_LEVEL,
         PORT_ADDRESSES_LEVEL if host_bindings(spec) else FIRST_LEVEL,
         SECRET_VARIABLES_LEVEL if has_secret_variables(spec) else FIRST_LEVEL,

@@ -335,6 +335,8 @@ class Node:
             methods.SEND_IMAGE: self.images.copies.send,
             methods.SUMMON: self._on_announcement,
         }
+        if self.manager is not None:
+            own[methods.DISCOVER] = self._hooks.api.discover
         if method in own:
             return own[method]
         return None if self.manager is None else self.manager.handlers.get(method)

@@ -45,6 +45,7 @@ SUMMON = "node.summon"
 ENLIST = "raft.enlist"
 RETIRE = "raft.retire"
 FORWARD = "api.forward"
+DISCOVER = "api.discover"
 #: not a call: the permission to open a Raft connection
 STEP = "raft.step"
 #: not a call: the permission to connect to a node's API
@@ -94,6 +95,7 @@ RULES: Mapping[str, Access] = {
     ENLIST: Access.MANAGERS,
     RETIRE: Access.NODES,
     FORWARD: Access.MANAGERS,
+    DISCOVER: Access.NODES,
     STEP: Access.MANAGERS,
     VISIT: Access.MANAGERS,
     FOUND: Access.RETURNING,

@@ -7,6 +7,7 @@ from random import Random
 import msgspec
 
 from swarmd.errors import ConflictError, NotFoundError, SwarmError
+from swarmd.model.container_options import API
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.sim.client import Client, Found
 from swarmd.sim.history import UnansweredError
@@ -202,12 +203,14 @@ def _spec(name: str, wish: ServiceWish, files: Mapping[str, object]) -> bytes:
         ports.append({"TargetPort": 80, "PublishedPort": wish.published_port})
     if wish.host_port:
         ports.append({"TargetPort": 90, "PublishedPort": wish.host_port, "PublishMode": "host"})
+    labels = {"Labels": {API: "discover"}} if wish.mark % 3 == 1 else {}
+    container = {"Image": "busybox", "Env": [f"MARK={wish.mark}"], **files, **labels}
     return json.dumps(
         {
             "Name": name,
             "Labels": {PUBLISH_ON: wish.publish_on} if wish.publish_on else {},
             "TaskTemplate": {
-                "ContainerSpec": {"Image": "busybox", "Env": [f"MARK={wish.mark}"], **files},
+                "ContainerSpec": container,
                 "Resources": {"Reservations": reserved},
                 "RestartPolicy": {"Condition": "any", "Delay": 500_000_000},
                 "Placement": {"Constraints": [wish.constraint] if wish.constraint else []},

@@ -59,7 +59,7 @@ from swarmd.wire.container_networks import (
     with_engine_networks,
     with_loose_filter,
 )
-from swarmd.wire.container_options import with_options
+from swarmd.wire.container_options import with_options, with_task_api
 from swarmd.wire.mounts import check_known
 from swarmd.wire.node_local import NodeLocal, node_local
 from swarmd.wire.payload_files import payload_mounts
@@ -90,6 +90,8 @@ class ContainerHost(Record, frozen=True, kw_only=True):
     description: NodeDescription = NodeDescription()
     #: as negotiated with the engine, (1, 51)
     api_version: tuple[int, int]
+    #: has the socket for tasks
+    api_folder: str = ""
 
 
 class ContainerRequest(Record, frozen=True, kw_only=True):
@@ -168,6 +170,8 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
         stop_timeout=_stop_timeout(container),
         exposed_ports={key: {} for key in host_config.port_bindings},
     )
+    if options_of(spec).api:
+        body = with_task_api(body, place.api_folder)
     return ContainerRequest(
         name=task_name(task, spec.name),
         body=msgspec.json.encode(body),

@@ -5,10 +5,11 @@ from collections.abc import Collection, Iterator, Mapping
 import msgspec
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.model import task_api
 from swarmd.model.container_options import ContainerOptions
 from swarmd.model.grants import allow_flags, missing_grants
 from swarmd.model.task import Task
-from swarmd.wire.container_body import HostConfig
+from swarmd.wire.container_body import CreateBody, HostConfig
 
 
 def with_options(
@@ -42,6 +43,15 @@ def with_options(
         cpuset_cpus=options.cpuset,
         memory_swap=options.memory_swap,
     )
+
+
+def with_task_api(body: CreateBody, folder: str) -> CreateBody:
+    """The request with the socket in `folder`, and with a variable that names it if it has none."""
+    mount = {"Type": "bind", "Source": folder, "Target": task_api.FOLDER, "ReadOnly": True}
+    config = msgspec.structs.replace(body.host_config, mounts=(*body.host_config.mounts, mount))
+    is_set = any(one.partition("=")[0] == task_api.HOST_VARIABLE for one in body.env)
+    added = () if is_set else (f"{task_api.HOST_VARIABLE}={task_api.HOST}",)
+    return msgspec.structs.replace(body, host_config=config, env=(*body.env, *added))
 
 
 def _device_requests(options: ContainerOptions) -> Iterator[Mapping[str, object]]:

@@ -30,6 +30,7 @@ WORLD = {
 IO = {
     "agent": "executor homes logs loop node_local observe pulls session waiting",
     "api": "audit leader listen listing server socket_activation",
+    "api.access": "discovery pacing task_socket",
     "api.extensions": "history leadership plan rebalance saved_plans volumes whatif",
     "api.proxy": "events hijack remote_containers upstream",
     "autoscale": "loop",
@@ -44,7 +45,7 @@ IO = {
     "cli.plan": "backup_client run",
     "client": "files http operations planned ssh",
     "console": "access assets client feed main planner server stacks terminal volumes",
-    "daemon": "daemon main metrics_server node_runner preflight systemd",
+    "daemon": "daemon main metrics_server node_runner preflight systemd task_api",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",
     "dataplane": "loop nameservers standalone stream withdrawal_delivery withdrawals",
     "deploy": "files revision",

@@ -26,6 +26,7 @@ from swarmd.model.settings import BACKUP, autoscaled_hint
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.spec_size import body_problem, size_problem
 from swarmd.model.task import TaskState
+from swarmd.model.task_api import socket_warning
 from swarmd.model.validate import check_service, normalised
 from swarmd.store.find import find_service
 from swarmd.store.view import View
@@ -45,7 +46,19 @@ async def create(call: Call) -> Response:
     await call.write(decide_service.create(call.request_id, spec, _registry_auth(request)))
     identity = decide_service.service_id(call.request_id)
     warnings = [*pitfalls(spec), *_first_run(call, identity), *_backups(call.view, None, spec)]
+    warnings += _sockets(call, None, spec)
     return respond.json({"ID": identity, "Warnings": warnings or None}, status=201)
+
+
+def _sockets(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
+    """Warnings about new mounts of a whole API.  `swarmd stack deploy` has its own, with lines."""
+
+    def warnings(spec: ServiceSpec | None) -> set[str]:
+        container = spec.task_template.container_spec if spec else None
+        mounts = container.mounts if container else ()
+        return {socket_warning(mount.source) for mount in mounts if mount.type == "bind"}
+
+    return [] if call.author.deployment else sorted(warnings(new) - warnings(old) - {""})
 
 
 def _backups(view: View, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
@@ -125,6 +138,7 @@ async def update(call: Call) -> Response:
     if service:
         warnings += opened(view.spec(service), before.spec if before else spec)
         warnings += _backups(view, stored, before.spec if before else spec)
+        warnings += _sockets(call, stored, before.spec if before else spec)
     reference = request.params["id"]
     decide = (
         decide_service.roll_back(reference, version)

@@ -42,6 +42,7 @@ from swarmd.model.features import (
     RUNS_LEVEL,
     SCALING_LEVEL,
     SECRET_VARIABLES_LEVEL,
+    TASK_API_LEVEL,
     VIP_COUNTS_LEVEL,
 )
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
@@ -307,6 +308,8 @@ def _check_placement_level(view: View, spec: ServiceSpec) -> None:
 def _check_relations(view: View, spec: ServiceSpec) -> None:
     if options_of(spec) != NO_OPTIONS:
         check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
+    if options_of(spec).api:
+        check_level(view, TASK_API_LEVEL, "--api discover")
     if has_secret_variables(spec):
         check_level(view, SECRET_VARIABLES_LEVEL, "secrets in variables")
     if problem := cycle_problem(view, spec):

@@ -160,8 +160,9 @@ def test_a_relative_path_needs_a_folder_to_count_from() -> None:
     assert found.model["services"]["web"]["volumes"][0].get("source") == "/opt/x"
 
 
-def test_who_mounts_the_engines_socket_hears_where_the_swarm_answers() -> None:
+def test_who_mounts_the_engines_socket_hears_of_a_safer_one() -> None:
     """Proxies and consoles are told by their manuals to mount it."""
     (note,) = loaded(service("volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']")).notes
     assert (note.line, note.key) == (4, "volumes.0")
-    assert "/run/swarmd.sock" in note.text
+    assert "swarmd.api=discover" in note.text
+    assert "swarmd front on" in note.text

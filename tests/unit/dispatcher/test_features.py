@@ -6,7 +6,12 @@ import msgspec
 import pytest
 
 from swarmd.agent.description import NodeFacts, describe
-from swarmd.model.features import FIRST_LEVEL, PAYLOADS_LEVEL, SECRET_VARIABLES_LEVEL
+from swarmd.model.features import (
+    FIRST_LEVEL,
+    PAYLOADS_LEVEL,
+    SECRET_VARIABLES_LEVEL,
+    TASK_API_LEVEL,
+)
 from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ConfigReference, ContainerSpec, SecretReference, ServiceSpec
@@ -63,6 +68,8 @@ def test_what_every_version_can_do_goes_anywhere(old: Cluster) -> None:
         (spec(), FIRST_LEVEL),
         (spec(container_spec=None), FIRST_LEVEL),
         (spec(container_spec=NEEDY), PAYLOADS_LEVEL),
+        (spec(container_spec=ContainerSpec(labels={"swarmd.api": "discover"})), TASK_API_LEVEL),
+        (spec(container_spec=ContainerSpec(labels={"swarmd.api": "none"})), FIRST_LEVEL),
         (spec(container_spec=ContainerSpec(env=('A={{"a" | secret}}',))), SECRET_VARIABLES_LEVEL),
         (
             spec(container_spec=ContainerSpec(env=('A={{printf `{"a":{"b":%q}}` (secret "p")}}',))),

@@ -473,3 +473,18 @@ def test_a_cpu_limit_is_capped_at_the_nodes_cores(limit: int, given: int) -> Non
         TASK, spec(ContainerSpec(image="a"), resources=resources), place, ALONE
     )
     assert msgspec.json.decode(made.body)["HostConfig"]["NanoCpus"] == given * 10**9
+
+
+@pytest.mark.parametrize(
+    ("env", "host"), [((), "unix:///run/swarmd/docker.sock"), (("DOCKER_HOST=own",), "own")]
+)
+def test_the_socket_for_tasks_is_in_a_read_only_folder(env: tuple[str, ...], host: str) -> None:
+    container = ContainerSpec(image="a", env=env, labels={"swarmd.api": "discover"})
+    template = TaskSpec(container_spec=container, force_update=0)
+    spec = ServiceSpec(name="proxy", labels={}, task_template=template, mode=ServiceMode())
+    place = msgspec.structs.replace(PLACE, api_folder="/run/x")
+    body = msgspec.json.decode(container_request(TASK, spec, place, TaskNetworks()).body)
+    assert body["Env"] == [f"DOCKER_HOST={host}"]
+    assert body["HostConfig"]["Mounts"] == [
+        {"Type": "bind", "Source": "/run/x", "Target": "/run/swarmd", "ReadOnly": True}
+    ]

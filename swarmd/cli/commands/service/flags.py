@@ -14,6 +14,7 @@ import click
 from swarmd.cli.command import Command, Parsed
 from swarmd.cli.flags import mounts, parse, ports
 from swarmd.cli.flags.settings import setting_options
+from swarmd.model.container_options import API, PARSERS
 
 Kind = tuple[str, Callable[[str], Any]]
 
@@ -33,6 +34,12 @@ _MOUNT: Kind = ("mount", lambda text: mounts.mount(text, os.getcwd()))  # noqa: 
 _PORT: Kind = ("port", ports.ports)
 _SECRET: Kind = ("secret", lambda text: mounts.file_reference(text, "secret"))
 _CONFIG: Kind = ("config", lambda text: mounts.file_reference(text, "config"))
+
+
+def _api(text: str) -> str:
+    PARSERS[API](text)
+    return text
+
 
 _COMMON_SWITCHES = (
     ("-d --detach", "Exit immediately instead of waiting for the service to converge"),
@@ -152,6 +159,11 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ("--stop-signal", _TEXT, "Signal to stop the container"),
     ("--isolation", _TEXT, "Service container isolation mode"),
     ("--oom-score-adj", _INT, "Tune host's OOM preferences (-1000 to 1000)"),
+    (
+        "--api",
+        ("string", _api),
+        'Give tasks a read-only API socket for service discovery ("discover", "none")',
+    ),
 )
 
 _COMMON_LISTS: tuple[tuple[str, Kind, str], ...] = (

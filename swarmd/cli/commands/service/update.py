@@ -16,6 +16,7 @@ from swarmd.cli.commands.service.spec import (
     UPDATE_FLAGS,
     Flags,
     asked,
+    with_api,
 )
 from swarmd.cli.flags.parse import key_values, swarm_hosts
 from swarmd.cli.flags.settings import setting_labels
@@ -54,7 +55,9 @@ def updated_spec(spec: Json, flags: Flags) -> Json:
     container = template.setdefault("ContainerSpec", {})
     container |= asked(flags, _PLAIN)
     new["Labels"] = _labels(new.get("Labels"), flags, "label") | setting_labels("service", flags)
-    container["Labels"] = _labels(container.get("Labels"), flags, "container_label")
+    container["Labels"] = with_api(
+        _labels(container.get("Labels"), flags, "container_label"), flags
+    )
     for part, changes in (
         (container, _CONTAINER_CHANGES),
         (template, _TEMPLATE_CHANGES),

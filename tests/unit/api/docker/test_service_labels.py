@@ -144,3 +144,25 @@ async def test_a_stored_setting_that_a_manager_would_ignore_is_refused_unless_it
 
 def test_only_settings_of_services_name_a_level_because_only_theirs_is_checked() -> None:
     assert {one.of for one in SETTINGS.values() if one.level > 1} == {"service"}
+
+
+@pytest.mark.parametrize("source", ["/var/run/docker.sock", "/run/swarmd.sock"])
+async def test_a_new_mount_of_a_whole_api_gets_a_warning_with_the_remedy(
+    api: Api, source: str
+) -> None:
+    mounts = [{"Type": "bind", "Source": source, "Target": "/s", "ReadOnly": True}]
+    body = service(TaskTemplate={"ContainerSpec": {"Image": "a", "Mounts": mounts}})
+    (text,) = msgspec.json.decode((await api.ask("service_create", body=body)).body)["Warnings"]
+    assert "--api discover" in text
+    version = (await api.get("service_inspect", "web"))["Version"]["Index"]
+    again = await api.ask("service_update", id="web", body=body, query={"version": version})
+    assert msgspec.json.decode(again.body) == {"Warnings": None}
+
+
+async def test_the_socket_for_tasks_is_refused_while_a_manager_would_ignore_it(api: Api) -> None:
+    await api.cluster.commit(
+        PutCluster(record=replace(api.cluster.view().cluster, feature_level=7))
+    )
+    container = {"Image": "a", "Labels": {"swarmd.api": "discover"}}
+    body = service(TaskTemplate={"ContainerSpec": container})
+    assert "too old for --api discover" in (await api.refused("service_create", body=body))[1]

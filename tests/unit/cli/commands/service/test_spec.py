@@ -149,6 +149,7 @@ def test_a_flag_changes_its_member_of_the_task(args: str, part: str, wanted: obj
     [
         ("-e A=1 -e B=2 -e A=3", "Env", ["B=2", "A=3"]),
         ("--container-label a=b", "Labels", {"a": "b"}),
+        ("--api discover", "Labels", {"swarmd.api": "discover"}),
         ("--entrypoint sh", "Command", ["sh"]),
         ("-t", "TTY", True),
         ("--init", "Init", True),
@@ -277,6 +278,8 @@ def test_an_update_without_flags_changes_nothing_that_restarts_a_task() -> None:
         ("--health-cmd x", "Healthcheck", {"Test": ["CMD-SHELL", "x"]}),
         ("--sysctl-add a=1", "Sysctls", {"a": "1"}),
         ("--container-label-add a=b", "Labels", {"a": "b"}),
+        ("--api discover", "Labels", {"swarmd.api": "discover"}),
+        ("--container-label-add swarmd.api=discover --api none", "Labels", {}),
         ("--credential-spec file://x", "Privileges", {"CredentialSpec": {"File": "x"}}),
         ("--stop-grace-period 3s", "StopGracePeriod", 3 * S),
     ],

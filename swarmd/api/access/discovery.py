@@ -1,0 +1,264 @@
+"""Answers the questions on the socket for tasks, on managers and on workers.
+
+A node answers for its own engine.  A worker asks a manager about the cluster.  The manager trusts
+the worker no more than the worker trusts its task: it checks the question, and redacts the answer.
+
+If the cluster cannot be asked, the answer is an error.  A proxy then keeps its routes, whereas a
+shorter list would make it drop them.
+"""
+
+import asyncio
+import contextlib
+import re
+from collections.abc import AsyncGenerator, Mapping
+from http import HTTPStatus
+from typing import Protocol
+from urllib.parse import urlencode
+
+import msgspec
+
+from swarmd.api import respond, routes
+from swarmd.api.access.pacing import Pacer
+from swarmd.api.access.redaction import redacted
+from swarmd.api.dispatch import RequestRouter
+from swarmd.api.leader import PIECE_BYTES, REQUEST_S
+from swarmd.api.message import Handler, Request, Response
+from swarmd.api.proxy.documents import Document, answered, merged, read
+from swarmd.api.proxy.network_views import Listed, Seen, listed, matches, resolve
+from swarmd.api.proxy.upstream import Upstream
+from swarmd.api.read import filters_text, parse_filters
+from swarmd.engine.version import ApiVersion
+from swarmd.errors import (
+    BadRequestError,
+    NotFoundError,
+    NotPermittedError,
+    UnavailableError,
+)
+from swarmd.model.container_options import options_of
+from swarmd.model.user import Caller, Rights, UserRole
+from swarmd.ports import Peer
+from swarmd.store.view import View
+from swarmd.wire.packed import pack, unpack
+from swarmd.wire.swarm import Standing
+
+#: The routes that only a manager can answer.
+_OF_CLUSTER = frozenset(
+    f"{noun}_{verb}" for noun in ("service", "task", "node") for verb in ("list", "inspect")
+)
+_OF_NODE = ("ping", "version", "info", "container_list", "container_inspect")
+ROUTES = frozenset({*_OF_CLUSTER, *_OF_NODE, "network_list", "network_inspect", "events"})
+_PATTERNS = {route.name: route.pattern for route in routes.ROUTES if route.name in ROUTES}
+#: Other keys are dropped, such as `size`, for which the engine reads all files of a container.
+_KEYS = ("filters", "all", "limit", "since", "until", "status", "scope", "insertDefaults")
+#: Nothing in it can lead the engine to another path.
+_NAME = re.compile(r"\w[\w.-]*", re.ASCII)
+_CALLER = Caller(name="task", rights=Rights(role=UserRole.DISCOVER))
+#: Of one node, streams included.
+_MOST_CALLS = 64
+#: Longer than a manager waits for its leader.
+_MANAGER_S = REQUEST_S + 5
+
+
+class Question(msgspec.Struct, frozen=True, kw_only=True):
+    """All that is kept of a task's request."""
+
+    route: str
+    version: tuple[int, int]
+    id: str = ""
+    query: Mapping[str, str] = {}
+
+    def request(self) -> Request:
+        """The request for the handler.  Raises BadRequestError."""
+        pattern = _PATTERNS[self.route]
+        if "{id}" in pattern and not _NAME.fullmatch(self.id):
+            raise BadRequestError(f"invalid name or id {self.id!r}")
+        query = {key: self.query[key] for key in _KEYS if key in self.query}
+        return Request(
+            method="GET",
+            target=pattern.replace("{id}", self.id) + (f"?{urlencode(query)}" if query else ""),
+            params={"id": self.id},
+            version=ApiVersion(*self.version),
+            query=query,
+            principal=_CALLER.name,
+            caller=_CALLER,
+        )
+
+
+class Swarm(Protocol):
+    """What `Discovery` needs from the daemon."""
+
+    def standing(self) -> Standing:
+        """See `Cluster`."""
+        ...
+
+    def view(self) -> View:
+        """See `Cluster`."""
+        ...
+
+    def discover(self, payload: bytes) -> AsyncGenerator[bytes, None]:
+        """Call `Discovery.serve` on a manager.  Raises what that raises, or UnavailableError."""
+        ...
+
+
+class Discovery:
+    """Both ends: `answer` is for this node's tasks, `serve` for other nodes."""
+
+    def __init__(
+        self, front: RequestRouter, swarm: Swarm, upstream: Upstream, networks: Handler
+    ) -> None:
+        self._front, self._swarm, self._upstream = front, swarm, upstream
+        #: lists the cluster's networks, or raises
+        self._networks = networks
+        #: by the id of the node that asks
+        self._pacers: dict[str, Pacer] = {}
+
+    async def answer(self, question: Question) -> Response:
+        """Answer a task's question on one of `ROUTES`.  Raises SwarmError."""
+        match question.route:
+            case "info":
+                return _as_active(await self._here(question))
+            case "network_list":
+                return await self._network_list(question)
+            case "network_inspect":
+                return await self._network(question)
+            case "events" if not self._swarm.standing().is_manager:
+                return await self._events(question)
+            case route if route in _OF_CLUSTER:
+                return await self._of_cluster(question)
+            case _:
+                return await self._here(question)
+
+    async def _here(self, question: Question) -> Response:
+        response = await self._front.answer(question.route, question.request())
+        return await redacted(question.route, response, with_labels=True)
+
+    async def _network_list(self, question: Question) -> Response:
+        filters = parse_filters(question.query.get("filters", ""))
+        here = await self._here(question)
+        if here.status != HTTPStatus.OK:
+            return here
+        local = [n for n in listed(answered(here, list[msgspec.Raw])) if n.seen.scope != "swarm"]
+        shared = [n for n in await self._cluster_networks(question) if matches(n.seen, filters)]
+        return respond.json([network.document for network in (*shared, *local)])
+
+    async def _network(self, question: Question) -> Response:
+        here = await self._here(question)
+        if here.status == HTTPStatus.OK and answered(here, Seen).scope != "swarm":
+            return here
+        found = resolve(question.id, await self._cluster_networks(question))
+        if found is None:
+            raise NotFoundError("network", question.id)
+        return respond.json(found.document)
+
+    async def _cluster_networks(self, question: Question) -> list[Listed]:
+        answer = await self._of_cluster(Question(route="network_list", version=question.version))
+        return listed(answered(answer, list[msgspec.Raw]))
+
+    async def _events(self, question: Question) -> Response:
+        """This engine's events and the cluster's.  Past events are sorted only within each."""
+        here = await self._here(question)
+        if isinstance(here.body, bytes) or not _wants_cluster_events(question):
+            return here
+        there = await self._of_cluster(question)
+        if isinstance(there.body, bytes):
+            return there
+        both = _interleaved(here.body, there.body, is_endless=not question.query.get("until"))
+        return msgspec.structs.replace(here, body=both)
+
+    async def _of_cluster(self, question: Question) -> Response:
+        if self._swarm.standing().is_manager:
+            return await self._as_manager(question)
+        async with contextlib.AsyncExitStack() as stack:
+            items = self._swarm.discover(pack(question))
+            stack.push_async_callback(items.aclose)
+            try:
+                async with asyncio.timeout(_MANAGER_S):
+                    status = unpack(await anext(items, b""), int)
+                    if status != HTTPStatus.OK or question.route != "events":
+                        body = b"".join([piece async for piece in items])
+                        return respond.encoded(body, status=status)
+            except TimeoutError:
+                raise UnavailableError("the manager did not answer in time: try again") from None
+            stack.pop_all()
+            return respond.stream(items, "application/json")
+
+    async def _as_manager(self, question: Question) -> Response:
+        """The cluster's part of an answer, and nothing of this manager's engine."""
+        if question.route == "network_list":
+            networks = await self._networks(question.request())
+            return await redacted(question.route, networks, with_labels=True)
+        if question.route == "events":
+            filters = {**parse_filters(question.query.get("filters", "")), "scope": ("swarm",)}
+            question = msgspec.structs.replace(
+                question,
+                query={**question.query, "filters": filters_text(filters)},
+                version=self._upstream.facts.offered,
+            )
+        elif question.route not in _OF_CLUSTER:
+            raise NotPermittedError(f"a node may not ask a manager for {question.route}")
+        return await self._here(question)
+
+    async def serve(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+        """Question → the status, then the body in pieces.  Raises SwarmError."""
+        self._check(peer)
+        pacer = self._pacers.setdefault(peer.node_id, Pacer())
+        question = unpack(payload, Question)
+        with pacer.holding(_MOST_CALLS):
+            response = await pacer.answer(lambda: self._as_manager(question))
+            yield pack(int(response.status))
+            if isinstance(body := response.body, bytes):
+                for at in range(0, len(body), PIECE_BYTES):
+                    yield body[at : at + PIECE_BYTES]
+                return
+            async with contextlib.aclosing(body):
+                async for lines in body:
+                    self._check(peer)
+                    yield lines
+
+    def _check(self, peer: Peer) -> None:
+        view = self._swarm.view()
+        tasks = view.tasks_on(peer.node_id).values()
+        if not any(task.is_wanted and options_of(view.spec_of(task)).api for task in tasks):
+            raise NotPermittedError("no task with --api discover is meant to run on this node")
+
+
+def _as_active(info: Response) -> Response:
+    """Caddy drops all services for a minute if it sees `pending`, as after a restart of swarmd."""
+    document = answered(info, Document)
+    swarm = read(document.get("Swarm"), Document) or {}
+    if read(swarm.get("LocalNodeState"), str) != "pending":
+        return info
+    return respond.json(merged(document, Swarm=merged(swarm, LocalNodeState="active")))
+
+
+def _wants_cluster_events(question: Question) -> bool:
+    filters = parse_filters(question.query.get("filters", ""))
+    types = set(filters.get("type") or ("service",))
+    return "swarm" in (filters.get("scope") or ("swarm",)) and types != {"container"}
+
+
+async def _interleaved(
+    *streams: AsyncGenerator[bytes, None], is_endless: bool
+) -> AsyncGenerator[bytes, None]:
+    """The chunks of all streams as they come.  If one breaks off, the client has to ask again."""
+
+    def next_of(stream: AsyncGenerator[bytes, None]) -> "asyncio.Future[bytes]":
+        return asyncio.ensure_future(anext(stream, b""))  # noqa: TID251 - no group can span a yield
+
+    reads = {next_of(stream): stream for stream in streams}
+    try:
+        while reads:
+            done, _ = await asyncio.wait(reads, return_when=asyncio.FIRST_COMPLETED)
+            for one in done:
+                stream = reads.pop(one)
+                if chunk := one.result():
+                    yield chunk
+                    reads[next_of(stream)] = stream
+                elif is_endless:
+                    return
+    finally:
+        for one in reads:
+            one.cancel()
+        await asyncio.gather(*reads, return_exceptions=True)  # noqa: TID251 - as above
+        for stream in streams:
+            await stream.aclose()

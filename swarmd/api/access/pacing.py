@@ -1,0 +1,55 @@
+"""Limits how much of the daemon a client may take.
+
+A client that asks too much is slowed down, not refused: Traefik asks once for each task, and would
+drop the routes of those for which it gets an error.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator
+
+from swarmd.api.message import Response
+from swarmd.errors import UnavailableError
+
+REQUESTS_PER_S = 200
+#: A client that has been quiet for this long may use up that time's requests at once.
+BURST_S = 10.0
+#: So much of an answer counts as one more request.
+REQUEST_BYTES = 16 * 1024
+AT_ONCE = 4
+
+
+class Pacer:
+    """One client's allowance."""
+
+    def __init__(self) -> None:
+        #: the loop's time up to which the allowance is used
+        self._used_until = float("-inf")
+        self._turns = asyncio.Semaphore(AT_ONCE)
+        self._open = 0
+
+    async def take(self, requests: float = 1) -> None:
+        """Count requests, and wait until they are due."""
+        now = asyncio.get_running_loop().time()
+        self._used_until = max(self._used_until, now - BURST_S) + requests / REQUESTS_PER_S
+        await asyncio.sleep(max(0, self._used_until - now))
+
+    async def answer(self, ask: Callable[[], Awaitable[Response]]) -> Response:
+        """Call `ask` when it is due.  A long answer is held back for its size."""
+        async with self._turns:
+            await self.take()
+            response = await ask()
+            if isinstance(response.body, bytes):
+                await self.take(len(response.body) / REQUEST_BYTES)
+            return response
+
+    @contextlib.contextmanager
+    def holding(self, most: int) -> Iterator[None]:
+        """Count an answer that stays open.  Raises UnavailableError if `most` are."""
+        if self._open >= most:
+            raise UnavailableError(f"{most} requests are open: close one, then try again")
+        self._open += 1
+        try:
+            yield
+        finally:
+            self._open -= 1

@@ -1,0 +1,167 @@
+"""Serves the socket that tasks with `--api discover` have.
+
+Its client may be a proxy that was broken into.  So this server reads as little HTTP as it can: one
+request on each connection, and of that only the first line.  No header or body reaches a handler.
+"""
+
+import asyncio
+import contextlib
+import logging
+import re
+import socket
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
+from http.client import responses
+from pathlib import Path
+from urllib.parse import parse_qsl
+
+from swarmd.api import listen, respond, routes
+from swarmd.api.access.discovery import ROUTES, Question
+from swarmd.api.access.pacing import Pacer
+from swarmd.api.message import Response
+from swarmd.api.proxy.upstream import Upstream
+from swarmd.api.versions import agreed, split_version
+from swarmd.errors import BadRequestError, NotPermittedError, SwarmError
+from swarmd.model.task_api import SOCKET
+
+log = logging.getLogger(__name__)
+
+#: Further connections wait in the kernel's backlog.
+MOST_CONNECTIONS = 128
+MOST_STREAMS = 32
+MOST_HEAD_BYTES = 16 * 1024
+#: How long a client may take to send its request, or to read a part of the answer.
+PATIENCE_S = 10.0
+_GLANCE_S = 1.0
+_LINE = re.compile(rb"([A-Z]+) (/[!-~]*) HTTP/1\.([01])\r\n")
+
+
+def bind(folder: Path) -> socket.socket:
+    """A listening socket in `folder`, which stays when the daemon ends: containers have mounted it.
+
+    Every user of a container may connect.  The folder above keeps the host's users out.
+    Raises OSError, StateError.
+    """
+    folder.parent.mkdir(mode=0o700, exist_ok=True)
+    folder.mkdir(exist_ok=True)
+    folder.chmod(0o755)
+    listener = listen.bind(f"unix://{folder / SOCKET}")
+    (folder / SOCKET).chmod(0o666)
+    return listener
+
+
+class TaskSocket:
+    """The server.  All tasks of the node share its limits."""
+
+    def __init__(
+        self, answer: Callable[[Question], Awaitable[Response]], upstream: Upstream
+    ) -> None:
+        self._answer = answer
+        #: only for the engine's API versions
+        self._upstream = upstream
+        self._requests, self._connects = Pacer(), Pacer()
+
+    async def run(self, listener: socket.socket) -> None:
+        """Serve until cancelled."""
+        room = asyncio.Semaphore(MOST_CONNECTIONS)
+        async with asyncio.TaskGroup() as group:
+            while True:
+                await room.acquire()
+                await self._connects.take()
+                connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+                serving = group.create_task(self._serve(connection))
+                serving.add_done_callback(lambda _: room.release())
+
+    async def _serve(self, connection: socket.socket) -> None:
+        reader, writer = await asyncio.open_unix_connection(sock=connection, limit=MOST_HEAD_BYTES)
+        writer.transport.set_write_buffer_limits(0)  # after `drain`, closing loses nothing
+        try:
+            await self._converse(reader, writer)
+        except* (OSError, asyncio.IncompleteReadError, SwarmError) as error:
+            log.debug("a task's request ended early", extra={"reason": repr(error)})
+        except* Exception:
+            log.exception("internal error in a task's request")
+        finally:
+            writer.transport.abort()
+
+    async def _converse(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        method, is_chunked = "GET", False
+        with contextlib.ExitStack() as stack:
+            try:
+                method, target, is_chunked = await _request_line(reader)
+                question = await self._question(method, target)
+                if question.route == "events":
+                    stack.enter_context(self._requests.holding(MOST_STREAMS))
+                response = await self._requests.answer(lambda: self._answer(question))
+            except SwarmError as error:
+                response = respond.refusal(error)
+            if isinstance(body := response.body, bytes):
+                head = self._head(response, {"Content-Length": str(len(body))})
+                await _write(writer, head if method == "HEAD" else head + body)
+                return
+            async with contextlib.aclosing(body):
+                framing = {"Transfer-Encoding": "chunked"} if is_chunked else {}
+                await _write(writer, self._head(response, framing))
+                await _until_hang_up(reader, _stream(writer, body, is_chunked=is_chunked))
+
+    async def _question(self, method: str, target: str) -> Question:
+        raw_path, _, query = target.partition("?")
+        asked, path = split_version(raw_path)
+        match = routes.find(method, path)
+        if match.name not in ROUTES:
+            raise NotPermittedError(
+                f"this socket (--api discover) does not answer {method} {path}. It only shows "
+                "services, tasks, nodes, networks, containers and events"
+            )
+        facts = self._upstream.facts
+        if not facts.server or (asked is not None and not facts.accepts(asked)):
+            await self._upstream.refresh(_GLANCE_S)
+        return Question(
+            route=match.name,
+            version=agreed(asked, self._upstream.facts),
+            id=match.params.get("id", ""),
+            query=dict(reversed(parse_qsl(query))),
+        )
+
+    def _head(self, response: Response, framing: dict[str, str]) -> bytes:
+        given = {**self._upstream.facts.headers, **response.headers, **framing}
+        headers = {name.title(): value for name, value in given.items()} | {"Connection": "close"}
+        lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+        reason = responses.get(response.status, "")
+        return f"HTTP/1.1 {response.status:d} {reason}\r\n{lines}\r\n".encode()
+
+
+async def _request_line(reader: asyncio.StreamReader) -> tuple[str, str, bool]:
+    """The method, the target, and whether the client speaks HTTP/1.1."""
+    try:
+        async with asyncio.timeout(PATIENCE_S):
+            head = await reader.readuntil(b"\r\n\r\n")
+    except asyncio.LimitOverrunError:
+        raise BadRequestError(f"the request is longer than {MOST_HEAD_BYTES} bytes") from None
+    if (line := _LINE.match(head)) is None:
+        raise BadRequestError("the request is not HTTP/1.1")
+    return line[1].decode(), line[2].decode(), line[3] == b"1"
+
+
+async def _write(writer: asyncio.StreamWriter, data: bytes) -> None:
+    if writer.is_closing():
+        raise ConnectionResetError
+    writer.write(data)
+    async with asyncio.timeout(PATIENCE_S):
+        await writer.drain()
+
+
+async def _stream(
+    writer: asyncio.StreamWriter, body: AsyncGenerator[bytes, None], *, is_chunked: bool
+) -> None:
+    async for chunk in body:
+        await _write(writer, b"%x\r\n%b\r\n" % (len(chunk), chunk) if is_chunked else chunk)
+    if is_chunked:
+        await _write(writer, b"0\r\n\r\n")
+
+
+async def _until_hang_up(reader: asyncio.StreamReader, work: Coroutine[None, None, None]) -> None:
+    """Do `work`, unless the client hangs up or sends more."""
+    async with asyncio.TaskGroup() as group:
+        working, waiting = group.create_task(work), group.create_task(reader.read(1))
+        working.add_done_callback(lambda _: waiting.cancel())
+        waiting.add_done_callback(lambda _: working.cancel())

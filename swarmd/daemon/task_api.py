@@ -1,0 +1,40 @@
+"""Puts the socket for tasks together."""
+
+import logging
+from pathlib import Path
+
+from swarmd.api.access.discovery import Discovery
+from swarmd.api.access.task_socket import TaskSocket, bind
+from swarmd.api.dispatch import RequestRouter
+from swarmd.api.proxy.upstream import Upstream
+from swarmd.daemon.daemon import Daemon
+from swarmd.errors import StateError
+from swarmd.lib.tasks import supervise
+from swarmd.linux.clock import SystemRandom
+from swarmd.linux.memory_files import root_for
+
+log = logging.getLogger(__name__)
+
+
+def api_folder(state_dir: str) -> Path:
+    """The folder that tasks mount."""
+    return Path(f"{root_for(state_dir)}-tasks", "api")
+
+
+async def serve_tasks(
+    daemon: Daemon, front: RequestRouter, upstream: Upstream, state_dir: str
+) -> None:
+    """Serve until cancelled.  The socket exists after the first step, so before any task starts."""
+    networks = daemon.nouns.forwarder.handlers()["cluster_network_list"]
+    daemon.discovery = Discovery(front, daemon, upstream, networks)
+    server = TaskSocket(daemon.discovery.answer, upstream)
+    try:
+        listener = bind(api_folder(state_dir))
+    except (OSError, StateError) as error:
+        log.warning(
+            "tasks with --api discover cannot work on this node", extra={"reason": str(error)}
+        )
+        return
+    with listener:
+        uniform = SystemRandom().uniform
+        await supervise("task socket", lambda: server.run(listener), uniform, daemon.crashes)

@@ -1,0 +1,30 @@
+"""The read-only socket in a task: where it is, and the warning for those who mount a whole API."""
+
+import posixpath
+
+#: In the container.  A folder is mounted, because a new daemon makes a new socket file.
+FOLDER = "/run/swarmd"
+SOCKET = "docker.sock"
+HOST_VARIABLE = "DOCKER_HOST"
+HOST = f"unix://{FOLDER}/{SOCKET}"
+
+_REMEDY = (
+    "For a proxy or a monitor, replace the mount with the container label swarmd.api=discover "
+    "(--api discover)"
+)
+
+
+def socket_warning(source: str) -> str:
+    """The warning for a bind mount of Docker's or swarmd's socket; empty for any other source."""
+    path = posixpath.normpath(source).removeprefix("/var")
+    if path == "/run/docker.sock":
+        return (
+            f"{source} makes the task root on its node, even if it is mounted read-only. It shows "
+            f"the swarm only after `swarmd front on`. {_REMEDY}"
+        )
+    if path == "/run/swarmd.sock":
+        return (
+            f"{source} makes a task on a manager root on every node, even if it is mounted "
+            f"read-only. {_REMEDY}"
+        )
+    return ""
