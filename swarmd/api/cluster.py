@@ -12,6 +12,7 @@ import msgspec
 
 from swarmd.api.message import Request, Response
 from swarmd.api.writes.levels import check_level
+from swarmd.api.writes.quota import check_quotas
 from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
 from swarmd.errors import BadRequestError
 from swarmd.lib.golang import nanoseconds
@@ -147,6 +148,7 @@ class Call:
             if self.author.message or self.author.atomic:
                 check_level(view, DEPLOYMENTS_LEVEL, "atomic deployments and messages")
             changes = decide(view, now)
+            check_quotas(view, changes, now)
             return recorded(view, changes, now, self.author)
 
         write = Write(

@@ -14,6 +14,7 @@ from swarmd.api.extensions import (
     job_runs,
     leadership,
     operations,
+    quotas,
     rebalance,
     stacks,
     state_index,
@@ -40,6 +41,7 @@ _ROUTED: Mapping[str, CallHandler] = {
     **state_index.HANDLERS,
     **users.HANDLERS,
     **stacks.HANDLERS,
+    **quotas.HANDLERS,
 }
 
 

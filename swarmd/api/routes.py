@@ -137,6 +137,9 @@ _OURS = """
     POST   /swarmd/stacks/{id}/report              stack_report         deploy      stack
     POST   /swarmd/stacks/{id}/plan                stack_plan           deploy      stack
     POST   /swarmd/stacks/{id}/apply               stack_apply          deploy      stack
+    GET    /swarmd/stacks/{id}/quota               stack_quota          read        stack
+    POST   /swarmd/stacks/{id}/quota               stack_quota_update   administer  swarm
+    GET    /swarmd/quotas                          quota_list           read        swarm
     POST   /swarmd/transfer-leadership             transfer_leadership  administer  swarm
     GET    /swarmd/index                           state_index          operate     swarm
     GET    /swarmd/users                           user_list            administer  swarm

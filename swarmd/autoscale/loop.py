@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from swarmd.autoscale.demand import Demand, measured, queried
 from swarmd.autoscale.scaler import Scaler, current_scaling, rescaled, woken
+from swarmd.dispatcher.scheduler.quota import room_for
 from swarmd.errors import UnavailableError
 from swarmd.lib.bell import Bell
 from swarmd.model.autoscale import Policy, policy_of
@@ -84,7 +85,8 @@ class Autoscaler:
             return
         demands = await self._demands(view, service, policy)
         current = current_scaling(view, service)
-        decided = scaler.decide(policy, current, demands, self._store.now())
+        room = room_for(view, service)
+        decided = scaler.decide(policy, current, demands, self._store.now(), room)
         if decided != service.scaling:
             await self._write(lambda newest: rescaled(newest, service, decided))
             _log(service.name, current, decided)

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 import msgspec
 
 from swarmd.autoscale.demand import Demand
+from swarmd.dispatcher.scheduler.quota import Room, room_for
 from swarmd.model.autoscale import Policy, policy_of
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.schedule import unknown_zone_problem
@@ -39,7 +40,12 @@ class Scaler:
         self._problem_since: Timestamp | None = None
 
     def decide(
-        self, policy: Policy, current: Scaling, demands: Sequence[Demand], now: Timestamp
+        self,
+        policy: Policy,
+        current: Scaling,
+        demands: Sequence[Demand],
+        now: Timestamp,
+        room: Room | None = None,
     ) -> Scaling:
         """The next decision; equal to `current` if there is nothing to record."""
         have, replicas, why = current.replicas, 0, ""
@@ -53,11 +59,15 @@ class Scaler:
         scheduled = policy.scheduled(now)
         if scheduled > replicas or not demands:
             replicas, why = scheduled, f"the timetable asked for {scheduled}"
-        replicas = self._decided = policy.limited(replicas)
+        replicas, bound = policy.limited(replicas), ""
+        if room and replicas > room.replicas:
+            replicas, bound = room
+        self._decided = replicas
         return Scaling(
             replicas=replicas,
             why=current.why if replicas == have else why,
             problem=self._problem(current.problem, demands, now),
+            bound=bound,
         )
 
     def _stabilized(self, policy: Policy, have: int, wanted: int, now: Timestamp) -> int:
@@ -107,6 +117,8 @@ def rescaled(view: View, seen: Service, scaling: Scaling | None) -> list[Change]
     service = view.service(seen.id)
     if not service or (service.spec_version, service.scaling) != (seen.spec_version, seen.scaling):
         return []
+    if scaling and (room := room_for(view, service)) and scaling.replicas > room.replicas:
+        return []  # another service has taken the room meanwhile
     reason = None
     if scaling and scaling.replicas != view.scaled_spec(service).replicas:
         reason = Reason(Cause.AUTOSCALED, scaling.why)

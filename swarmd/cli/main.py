@@ -168,6 +168,7 @@ stack = LazyGroup(
         "diff": ("swarmd.cli.commands.stack.history:diff", "Compare two revisions of a stack"),
         "down": ("swarmd.cli.commands.stack.manage:rm", ""),
         "history": ("swarmd.cli.commands.stack.history:history", "List the revisions of a stack"),
+        "limit": ("swarmd.cli.commands.stack.limit:limit", "Show or change the quota of a stack"),
         "list": ("swarmd.cli.commands.stack.manage:ls", ""),
         "logs": (
             "swarmd.cli.commands.service.logs:stack_logs",

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
+from swarmd.dispatcher.scheduler.quota import stack_of, summary
 from swarmd.explain import fields
 from swarmd.explain.fields import Fields
 from swarmd.explain.service import explain
@@ -76,6 +77,8 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     left_volumes: tuple[str, ...] = ()
     #: of the nodes where its tasks start, fullest first; empty if it reserves nothing
     capacity: tuple[Capacity, ...] = ()
+    #: what its stack would have booked of its quota; empty without one
+    quota: str = ""
 
 
 def beyond(found: Sequence[Difference], usual: Sequence[Difference]) -> list[Difference]:
@@ -222,6 +225,7 @@ class _Service:
             return None
         found = self._after.service(self._id)
         spec = self._after.spec(found) if found else None
+        named = spec or (old and self._before.spec(old))
         all_after = self._after.tasks_of(self._id).values()
         waiting = [task for task in all_after if task.is_wanted and _waits(task)]
         has_run = any(task.is_running for task in self._was.values())
@@ -242,6 +246,7 @@ class _Service:
             is_sticky=spec is not None and is_sticky(spec.labels),
             left_volumes=self._left_volumes(tasks),
             capacity=self._capacity(found, tasks) if found else (),
+            quota=summary(self._after, stack_of(named)) if named else "",
         )
 
     def _capacity(self, service: Service, tasks: Sequence[TaskChange]) -> tuple[Capacity, ...]:

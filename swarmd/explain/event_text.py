@@ -5,10 +5,12 @@ from typing import Any
 
 import msgspec
 
+from swarmd.dispatcher.scheduler.quota import quota_text
 from swarmd.explain import fields
 from swarmd.explain.differences import FieldChange, field_changes
 from swarmd.lib.golang import duration_text
 from swarmd.model.base import docker_name
+from swarmd.model.cluster import Quota
 from swarmd.model.history import (
     ClusterSummary,
     Event,
@@ -75,6 +77,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.HOME_KEPT: "a slot that it remembers has a newer home",
     Cause.HOME_LOST: "it was down for longer than the swarmd.move-after of {0}",
     Cause.NO_NODE: "every node refused it",
+    Cause.QUOTA: "the quota of its stack had no room",
     Cause.OPERATION: "the {0} needed it",
     Cause.UNUSED: "nothing used it any more",
     Cause.TERMINAL: "a user opened a terminal in {0}",
@@ -245,6 +248,8 @@ def _service(before: ServiceSummary, after: ServiceSummary) -> Iterator[str]:
         yield f"autoscaled to {new.replicas}"
     if new and new.problem != (old.problem if old else ""):
         yield f"a metric is missing: {new.problem}" if new.problem else "its metrics are back"
+    if new and new.bound and new.bound != (old.bound if old else ""):
+        yield f"cannot grow: {new.bound}"
 
 
 def _node(before: NodeSummary, after: NodeSummary) -> Iterator[str]:
@@ -267,6 +272,7 @@ def _cluster(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
         yield "unlock key changed"
     if before.begun_at != after.begun_at:
         yield "recovered or restored"
+    yield from _quotas(before.quotas, after.quotas)
     yield from (f"user {name} removed" for name in before.users if name not in after.users)
     for name, (role, mark) in after.users.items():
         old_role, old_mark = before.users.get(name, ("", mark))
@@ -274,3 +280,10 @@ def _cluster(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
             yield f"user {name} {'given' if old_role else 'created with'} the role {role}"
         if mark != old_mark:
             yield f"password of user {name} changed"
+
+
+def _quotas(before: Mapping[str, Quota], after: Mapping[str, Quota]) -> Iterator[str]:
+    yield from (f"quota of stack {stack} removed" for stack in before if stack not in after)
+    for stack, quota in after.items():
+        if quota != before.get(stack):
+            yield f"quota of stack {stack} set to {quota_text(quota)}"

@@ -12,6 +12,7 @@ from swarmd.autoscale.scaler import current_scaling
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, current_tasks, key_of
 from swarmd.dispatcher.control.versions import way_back
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
+from swarmd.dispatcher.scheduler.quota import stack_of, summary, waiting_for_room
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes
@@ -73,6 +74,7 @@ class Autoscaled(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     replicas: int
     why: str
     problem: str
+    bound: str
     declared: int
     min: int
     max: int
@@ -112,6 +114,8 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     is_one_shot: bool = False
     #: its operations under way, its last backups, and what is wrong with them
     data: tuple[str, ...] = ()
+    #: what its stack has booked of its quota; empty without one
+    quota: str = ""
 
 
 def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
@@ -135,6 +139,7 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         is_one_shot=service.job is None and view.spec(service).runs_to_completion,
         nodes=nodes,
         autoscaling=_autoscaled(view, service),
+        quota=summary(view, stack_of(view.spec(service))),
         changes=cheapest_changes(nodes),
         rollback_cause=status.failure.cause
         if status and status.failure and service.was_rolled_back
@@ -280,7 +285,10 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     """Each node's reasons to refuse the first waiting task; for a global task, its own node's."""
     if not waiting or _blocked(view, service, waiting):
         return ()
-    task = min(waiting, key=lambda one: (one.slot, one.id))
+    beyond = waiting_for_room(view, service, waiting)
+    task = min(waiting, key=lambda one: (one.id in beyond, one.slot, one.id))
+    if task.id in beyond:
+        return ()  # its error names the quota
     if doubt(view, service, task.slot):
         return ()  # its error says how to decide
     if held_back(view, service, [task]) and all(node.is_ready for node in homes(view, task)):

@@ -1,5 +1,7 @@
 """The cluster itself: its settings, its root of trust, its keys.  One record, named "default"."""
 
+from collections.abc import Mapping
+
 import msgspec
 
 from swarmd.defaults import VXLAN_PORT
@@ -137,6 +139,17 @@ class RootRotation(Record, frozen=True, kw_only=True):
         return redacted(self, "key")
 
 
+class Quota(Record, frozen=True, kw_only=True):
+    """What all tasks of a stack may take together.  0 means no bound, or no default."""
+
+    nano_cpus: int = 0
+    memory_bytes: int = 0
+    tasks: int = 0
+    #: the limits of one task, for a service that sets none
+    default_nano_cpus: int = 0
+    default_memory_bytes: int = 0
+
+
 class Cluster(Record, frozen=True, kw_only=True):
     """The one cluster record."""
 
@@ -166,6 +179,8 @@ class Cluster(Record, frozen=True, kw_only=True):
     rotation: RootRotation | None = None
     #: by name; from `model.features.USERS_LEVEL` on
     users: tuple[User, ...] = ()
+    #: by stack, which need not exist; from `model.features.QUOTAS_LEVEL` on
+    quotas: Mapping[str, Quota] = {}
     #: by name; from `model.features.RIGHTS_LEVEL` on
     tokens: tuple[Token, ...] = ()
 

@@ -101,3 +101,5 @@ TASK_API_LEVEL = 8
 SECRET_VARIABLES_LEVEL = 8
 #: Adds the roles `discover` and `deploy`, stacks and grants of users, tokens and the remote API.
 RIGHTS_LEVEL = 8
+#: Adds quotas of stacks.
+QUOTAS_LEVEL = 8

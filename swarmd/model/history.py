@@ -6,7 +6,7 @@ configs, for keys, or for registry credentials.  Fields may only be added at the
 
 import msgspec
 
-from swarmd.model.cluster import ClusterSpec
+from swarmd.model.cluster import ClusterSpec, Quota
 from swarmd.model.network import NetworkSpec
 from swarmd.model.node import NodeSpec, NodeState
 from swarmd.model.operation import Phase
@@ -75,6 +75,7 @@ class ClusterSummary(_Stored, frozen=True, tag="c"):
     begun_at: Timestamp
     #: of the console: name → role, and a short hash of the salted password hash
     users: dict[str, tuple[str, str]] = {}
+    quotas: dict[str, Quota] = {}
 
 
 class OperationSummary(_Stored, frozen=True, tag="o"):

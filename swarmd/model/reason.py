@@ -63,6 +63,7 @@ class Cause(StrEnum):
     HOME_DOUBTED = "home-doubted"
     HOME_KEPT = "home-kept"
     NO_NODE = "no-node"
+    QUOTA = "quota"
     OPERATION = "operation"
     # Deletion of records
     UNUSED = "unused"

@@ -100,6 +100,8 @@ class Scaling(Record, frozen=True, kw_only=True):
     why: str = ""
     #: which metric is missing, and what to do
     problem: str = ""
+    #: the quota that keeps it from growing; from `model.features.QUOTAS_LEVEL` on
+    bound: str = ""
 
 
 class VirtualIP(Record, frozen=True, kw_only=True):

@@ -28,6 +28,7 @@ Clients:
     data           moves, backs up and restores their data: one writer, on the newest copy
     application    deploys releases of one stack that uses all features at once
     application_checks  the five rules of deployments
+    tenant         asks for more than the quota of its stack; its invariants
     operators      changes nodes
     rivals         clients that compete for one service
     releases       deploys versions, some of them broken

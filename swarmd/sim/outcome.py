@@ -7,6 +7,7 @@ import msgspec
 from swarmd.sim.application import SERVICES
 from swarmd.sim.fleet import FLEET
 from swarmd.sim.rivals import CONTESTED
+from swarmd.sim.tenant import TENANT
 from swarmd.sim.workload import NAMES
 
 
@@ -21,6 +22,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
     fleet: bool = False
     #: the workload of `application` instead of the usual one
     application: bool = False
+    #: the workload of `tenant` instead of the usual one
+    tenant: bool = False
     #: names of faults; empty = all of them
     faults: tuple[str, ...] = ()
 
@@ -33,6 +36,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
             words.append("--fleet")
         if self.application:
             words.append("--application")
+        if self.tenant:
+            words.append("--tenant")
         if self.managers != Mix().managers:
             words.append(f"--managers {self.managers}")
         if self.workers != Mix().workers:
@@ -45,7 +50,7 @@ MIX = Mix()
 
 #: In the words of a violation: an id; a host or a service.
 _ID = re.compile(r"\b([0-9a-z]{25})\b")
-_NAME = re.compile(rf"\b(h\d+|{'|'.join((*NAMES, *CONTESTED, *FLEET, *SERVICES))})\b")
+_NAME = re.compile(rf"\b(h\d+|{'|'.join((*NAMES, *CONTESTED, *FLEET, *SERVICES, *TENANT))})\b")
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):

@@ -22,6 +22,7 @@ from swarmd.sim.operators import Operator
 from swarmd.sim.outcome import MIX, Mix, Outcome
 from swarmd.sim.rivals import Rivals
 from swarmd.sim.sitting import Sitting
+from swarmd.sim.tenant import Tenant, TenantChecks
 from swarmd.sim.wishes import NodeWish, Wishes
 from swarmd.sim.workload import Workload
 from swarmd.sim.world import World
@@ -77,18 +78,20 @@ class _Run:
         self._world, self._mix = world, mix
         self._client = Client(world)
         self._wishes = Wishes()
-        self._workload: Application | Fleet | Workload
+        self._workload: Application | Fleet | Tenant | Workload
+        checks: type[ApplicationChecks | FleetChecks | TenantChecks] | None = None
         if mix.application:
-            self._workload = Application(world, self._client)
+            self._workload, checks = Application(world, self._client), ApplicationChecks
         elif mix.fleet:
-            self._workload = Fleet(world, self._client)
+            self._workload, checks = Fleet(world, self._client), FleetChecks
+        elif mix.tenant:
+            self._workload, checks = Tenant(world, self._client), TenantChecks
         else:
             self._workload = Workload(world, self._client, self._wishes)
         self._operator = Operator(world, self._client, self._wishes)
         self._rivals = Rivals(world, self._client)
         self._faults = Faults(world, mix.faults)
         self._checkers = Checkers(world, self._client)
-        checks = ApplicationChecks if mix.application else FleetChecks if mix.fleet else None
         self._own_checks = checks(world) if checks else None
         world.on_newer.append(self._operator.follow)
         self._chance = Random(f"run {world.seed}")
@@ -103,7 +106,7 @@ class _Run:
         async with asyncio.TaskGroup() as group:
             looking = group.create_task(self._look())
             await self._boot()
-            if isinstance(self._workload, Application):
+            if isinstance(self._workload, Application | Tenant):
                 await self._workload.begin()
             await self._break()
             await self._heal()
@@ -142,7 +145,7 @@ class _Run:
 
     async def _break(self) -> None:
         mix = self._mix
-        is_usual = not (mix.fleet or mix.application)
+        is_usual = not (mix.fleet or mix.application or mix.tenant)
         end = self._world.loop.now + (
             SAFETY_S if is_usual else FLEET_S if mix.fleet else APPLICATION_S
         )

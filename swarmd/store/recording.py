@@ -174,8 +174,9 @@ def _cluster(_view: View, cluster: Cluster) -> Summary:
     texts = (cluster.join_secrets.worker, cluster.join_secrets.manager, cluster.signing_root[0])
     worker, manager, root = map(_short_hash, texts)
     users = {one.name: (one.role.value, _short_hash(one.password_hash)) for one in cluster.users}
+    quotas = dict(cluster.quotas)
     return ClusterSummary(
-        cluster.spec, worker, manager, root, cluster.lock.number, cluster.begun_at, users
+        cluster.spec, worker, manager, root, cluster.lock.number, cluster.begun_at, users, quotas
     )
 
 

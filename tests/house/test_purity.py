@@ -82,7 +82,7 @@ IO = {
     "sim": (
         "application chance client council data disk engine engine_state faults fleet host jobs "
         "kernel loop many members memory_files net operators payloads probes releases rivals run "
-        "sitting volumes workload world writers"
+        "sitting tenant volumes workload world writers"
     ),
     "store": "store",
     "usage": "collector",

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.real.swarm import WEB, RealSwarm
+from tests.real.swarm import WEB, DockerError, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
@@ -115,3 +115,22 @@ def test_runs_overlap_with_their_own_arguments_exit_codes_and_logs(swarm: RealSw
         "Running sleep 600",
     ]
     assert swarmd(swarm, "service", "logs", "--raw", rows[1].split()[1]) == "second\n"
+
+
+def test_the_engine_enforces_a_default_limit_and_a_full_quota_refuses_growth(
+    swarm: RealSwarm,
+) -> None:
+    defaults = ("--default-cpus", "0.25", "--default-memory", "16M")
+    swarmd(swarm, "stack", "limit", "small", "--cpus", "0.25", "--memory", "1G", *defaults)
+    where = (
+        "--label=com.docker.stack.namespace=small",
+        f"--constraint=node.hostname=={swarm.host(1)}",
+    )
+    swarm.docker(1, *CREATE, "web", *where, "busybox", "sleep", "600")
+    swarm.settled("web", 1)
+    (container,) = swarm.docker(1, "ps", "-q", "--filter", "name=web.1").split()
+    fields = "{{.HostConfig.NanoCpus}} {{.HostConfig.Memory}}"
+    assert swarm.docker(1, "inspect", "-f", fields, container).split() == ["250000000", "16777216"]
+    with pytest.raises(DockerError, match=r"would need 0\.5 CPUs, and its quota is 0\.25 CPUs"):
+        swarm.docker(1, "service", "scale", "-d", "web=2")
+    swarmd(swarm, "stack", "limit", "small", "--rm")

@@ -11,6 +11,7 @@ from swarmd.api.message import Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.api.writes import payload_refs as decide_payload_refs
 from swarmd.api.writes import service as decide_service
+from swarmd.api.writes.quota import with_default_limits
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.control.versions import last_good, previous
@@ -39,7 +40,7 @@ from swarmd.wire.service import ServiceCounts, decode_spec, encode, with_default
 async def create(call: Call) -> Response:
     """Create a service (201).  Its id derives from the request id, so a retry is safe."""
     request = call.request
-    spec = _read_spec(request)
+    spec = with_default_limits(call.view, _read_spec(request))
     # Checked with a name, though the one that it gets is chosen where the others are known.
     invented = invented_name(call.request_id, 0)
     _check(msgspec.structs.replace(spec, name=spec.name or invented))
@@ -117,7 +118,7 @@ async def update(call: Call) -> Response:
     """Update a service's spec, unless it has changed since the client read it."""
     request = call.request
     version = read_object_version(request, "service")
-    spec = _read_spec(request)
+    spec = with_default_limits(call.view, _read_spec(request))
     is_rollback = _is_rollback(request)
     auth_from = request.query.get("registryAuthFrom", "") or "spec"
     if auth_from not in ("spec", "previous-spec"):

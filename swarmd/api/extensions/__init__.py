@@ -5,6 +5,7 @@ whatif plan    predict the effect of changes, and of requests
 offline        the same predictions from a backup
 history        past events and past states
 stacks         revisions of stacks, and their rollback
+quotas         what stacks may take, and what they have booked
 saved_plans    saves plans, and applies each in one write
 job_runs       runs a job with other arguments
 rebalance      spreads running tasks evenly, on request

@@ -13,6 +13,7 @@ from swarmd.api import respond, routes
 from swarmd.api.cluster import Call, CallHandler, Cluster, Decide
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
+from swarmd.api.writes.quota import check_quotas
 from swarmd.api.writes.transaction import releasing_ports
 from swarmd.errors import BadRequestError, SwarmError
 from swarmd.explain.differences import Difference, beyond, differences
@@ -78,8 +79,10 @@ class _PlannedCall(Call):
 
     async def write(self, decide: Decide) -> None:
         """Into the fork."""
-        view = self.view
-        self._forecast.change(*releasing_ports(view, decide(view, self._forecast.now)))
+        view, now = self.view, self._forecast.now
+        changes = decide(view, now)
+        check_quotas(view, changes, now)
+        self._forecast.change(*releasing_ports(view, changes))
         self.index = self.view.index
 
 
@@ -160,7 +163,11 @@ def planned_id(seed: str, number: int) -> RequestID:
 async def forecast_of(
     view: View, now: Timestamp, changes: Sequence[Change]
 ) -> tuple[Sequence[Difference], bool]:
-    """The differences that one write would cause, and whether the placement is exact."""
+    """The differences that one write would cause, and whether the placement is exact.
+
+    Raises ConflictError if a quota would refuse the write.
+    """
+    check_quotas(view, changes, now)
     forecast = Forecast(view, now)
     forecast.change(*changes)
     for _ in forecast.decide():

@@ -156,6 +156,10 @@ def _summary(found: Json) -> Iterator[str]:
         yield f"Limits: {auto['Min']} to {auto['Max']}. Declared replicas: {auto['Declared']}."
         if auto["Problem"]:
             yield f"It is not scaled down while a metric is missing: {auto['Problem']}."
+        if auto.get("Bound"):
+            yield f"It needs more replicas, but {auto['Bound']}."
+    if found.get("Quota"):
+        yield f"Quota: {found['Quota']}."
     if found["Update"]:
         yield f"Its update has stopped: {found['Update']}."
     if cause := found.get("RollbackCause"):

@@ -34,6 +34,8 @@ def told(differences: Sequence[Json], *, is_exact: bool = True) -> Iterator[Line
         yield "Nothing would change.", ""
         return
     yield from objects(differences)
+    for quota in dict.fromkeys(one["Quota"] for one in differences if one.get("Quota")):
+        yield one_line(f"Quota: afterwards, {quota}."), ""
     yield _sum(differences), ""
     if not is_exact:
         yield "So many tasks move that some may run on a different node than shown.", ""

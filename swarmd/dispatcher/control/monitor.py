@@ -15,6 +15,7 @@ from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.restart import is_last
 from swarmd.dispatcher.control.slots import Cleanliness, current_tasks
 from swarmd.dispatcher.control.step import Wake, restart_policy
+from swarmd.dispatcher.scheduler.quota import is_shut_out
 from swarmd.dispatcher.scheduler.readiness import is_confirmed, may_finish
 from swarmd.model.ids import TaskID
 from swarmd.model.service import Failure, Service, UpdateStatus
@@ -38,8 +39,8 @@ class Monitor:
         period = UPDATE_MONITOR if config.monitor is None else config.monitor
         #: nanoseconds in which a task that ends has failed; the delay after it is among them
         self._period = period if config.delay < period else config.delay + SECOND
-        #: the watched tasks
-        self.tasks = self._made() + self._taken_over()
+        #: the watched tasks; one that a quota shuts out must not hold up the others
+        self.tasks = [t for t in self._made() + self._taken_over() if not is_shut_out(t)]
         #: the restarts of those that crashed late, each with its own monitor period
         self._retries = list(self._second_chances())
 

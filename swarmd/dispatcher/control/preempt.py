@@ -25,6 +25,7 @@ from swarmd.dispatcher.scheduler.filters import (
     priority_of,
     with_task,
 )
+from swarmd.dispatcher.scheduler.quota import waiting_for_room
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.stateful import held_back, homes
 from swarmd.dispatcher.scheduler.topology import neighbour_names
@@ -73,8 +74,10 @@ def _unplaceable(view: View, service: Service) -> list[Task]:
     ]
     if not pending or unmet(view, service, min(task.created_at for task in pending)):
         return []
-    held = held_back(view, service, pending)
-    return [task for task in pending if task.id not in held]
+    for hold in (held_back, waiting_for_room):
+        held = hold(view, service, pending)
+        pending = [task for task in pending if task.id not in held]
+    return pending
 
 
 def _holds_data(view: View, task: Task) -> bool:

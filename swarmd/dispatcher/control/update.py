@@ -44,6 +44,7 @@ from swarmd.dispatcher.control.step import (
 )
 from swarmd.dispatcher.control.versions import last_good, way_back
 from swarmd.dispatcher.scheduler.place import needs_room_of
+from swarmd.dispatcher.scheduler.quota import is_shut_out
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.lib.golang import duration_text
 from swarmd.model.features import GOOD_VERSIONS_LEVEL, IMAGES_LEVEL
@@ -399,7 +400,7 @@ class _Update:
 
     def _begin(self, slot: Slot, now: Timestamp, *, is_first: bool) -> list[Change]:
         old = slot.wanted[0] if slot.wanted else slot.newest
-        start_first = is_first and bool(slot.wanted)
+        start_first = is_first and not all(map(is_shut_out, slot.wanted))
         is_held = not start_first and may_run(self._view, old)
         task = new_task(
             self._view,

@@ -79,6 +79,8 @@ class WorkQueue:
         """What concerns more than one service; once for a batch, which may touch every node."""
         if Kind.CLUSTER in kinds:
             self.everything(view)
+        if Kind.SERVICE in kinds and view.cluster is not None and view.cluster.quotas:
+            self.release_waiting()  # it may have given up room, though none of its tasks ends
         if Kind.NODE in kinds:
             self._dirty.update(self._dependents.take_all())
             for service in view.services().values():

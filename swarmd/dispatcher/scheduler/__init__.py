@@ -6,6 +6,7 @@ refusals     detailed reasons, for `service explain`
 readiness    whether the dependencies of a service are met
 partners     pairs tasks that share a network namespace or volumes
 stateful     where and when tasks of sticky and ordered services may start
+quota        what services take of their stack's quota, and which tasks wait for it
 spread       divides tasks by placement preferences
 constraints  checks a node against constraints
 topology     constraints on where other tasks are

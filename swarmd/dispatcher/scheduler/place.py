@@ -6,7 +6,8 @@ service keeps failing, then the best by `ranking`, then the one with fewest task
 then with fewest in all.
 
 A task that knows its node already (global services) is checked against it.  A task that finds no
-place keeps PENDING and is told why.  So does one that waits for a dependency or a partner.
+place keeps PENDING and is told why.  So does one that waits for a dependency, a partner, or
+room in the quota of its stack.
 
 Source: swarmkit manager/scheduler/scheduler.go.
 """
@@ -31,6 +32,7 @@ from swarmd.dispatcher.scheduler.filters import (
 )
 from swarmd.dispatcher.scheduler.load import Loads
 from swarmd.dispatcher.scheduler.partners import Pairing
+from swarmd.dispatcher.scheduler.quota import waiting_for_room
 from swarmd.dispatcher.scheduler.ranking import Ranking
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.dispatcher.scheduler.resources import claim
@@ -99,12 +101,14 @@ def place(
         yield from news
         most -= len(news)
         waiting = [task for task in waiting if task.id not in errors]
-    held = held_back(view, service, waiting)
-    whys = (_unplaced([t], held[t.id], now, Cause.SLOT_WAITS)[0] for t in waiting if t.id in held)
-    news = _news(view, whys, most)
-    yield from news
-    free = [task for task in waiting if task.id not in held]
-    yield from _place(view, service, free, _Moment(now, usage), most - len(news))
+    for hold, cause in ((held_back, Cause.SLOT_WAITS), (waiting_for_room, Cause.QUOTA)):
+        held = hold(view, service, waiting)
+        whys = [_unplaced([t], held[t.id], now, cause)[0] for t in waiting if t.id in held]
+        news = _news(view, whys, most)
+        yield from news
+        most -= len(news)
+        waiting = [task for task in waiting if task.id not in held]
+    yield from _place(view, service, waiting, _Moment(now, usage), most)
 
 
 def _dependency_errors(

@@ -1,0 +1,76 @@
+"""`/swarmd/quotas` and `/swarmd/stacks/{name}/quota`: what stacks may take, and what they have booked."""
+
+from collections.abc import Mapping
+from typing import Annotated
+
+import msgspec
+from msgspec import UNSET, UnsetType
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.message import Response
+from swarmd.api.read import read_json
+from swarmd.api.writes.quota import changed
+from swarmd.dispatcher.scheduler.quota import booked, quota_of, unlimited
+from swarmd.errors import BadRequestError
+from swarmd.model.base import docker_name
+from swarmd.model.cluster import Quota
+from swarmd.store.view import View
+
+_Number = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+_NAME_CHARS = 255
+
+
+class _Body(msgspec.Struct, frozen=True, rename=docker_name, forbid_unknown_fields=True):
+    """The fields of `Quota` that are to change."""
+
+    nano_cpus: _Number | UnsetType = UNSET
+    memory_bytes: _Number | UnsetType = UNSET
+    tasks: _Number | UnsetType = UNSET
+    default_nano_cpus: _Number | UnsetType = UNSET
+    default_memory_bytes: _Number | UnsetType = UNSET
+
+
+async def list_(call: Call) -> Response:
+    """The stacks that have a quota, by name."""
+    view = call.view
+    assert view.cluster is not None
+    return respond.json([_shown(view, stack) for stack in view.cluster.quotas])
+
+
+async def inspect(call: Call) -> Response:
+    """One stack's quota.  Neither the stack nor its quota has to exist."""
+    return respond.json(_shown(call.view, call.request.params["id"]))
+
+
+async def update(call: Call) -> Response:
+    """Change the fields that the body has.  No task is stopped for it."""
+    stack = call.request.params["id"]
+    if not stack.isprintable() or len(stack) > _NAME_CHARS:
+        raise BadRequestError(f"a stack's name has at most {_NAME_CHARS} printable characters")
+    body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
+    fields = {name: one for name, one in msgspec.structs.asdict(body).items() if one is not UNSET}
+    await call.write(lambda view, _now: changed(view, stack, fields))
+    return respond.empty()
+
+
+def _shown(view: View, stack: str) -> Mapping[str, object]:
+    quota, services = quota_of(view, stack) or Quota(), view.services_in(stack)
+    return {
+        "Stack": stack,
+        "Quota": _named(msgspec.structs.asdict(quota)),
+        "Booked": _named(booked(view, stack)._asdict()),
+        "Services": len(services),
+        "Unlimited": sorted(one.name for one in services if unlimited(quota, view.spec(one))),
+    }
+
+
+def _named(fields: Mapping[str, int]) -> Mapping[str, int]:
+    return {docker_name(name): value for name, value in fields.items()}
+
+
+HANDLERS: Mapping[str, CallHandler] = {
+    "quota_list": list_,
+    "stack_quota": inspect,
+    "stack_quota_update": update,
+}

@@ -1,0 +1,168 @@
+"""Sets the quota of a stack, and holds the writes of clients to it.  Pure.
+
+The leader's own writes are not checked, so nothing here blocks an automatic rollback.
+"""
+
+import math
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.api.writes.levels import check_level
+from swarmd.dispatcher.scheduler.quota import (
+    CPUS,
+    MEMORY,
+    TASKS,
+    Amount,
+    booked,
+    booking,
+    exceeded,
+    limits_of,
+    planned_tasks,
+    quota_of,
+    size_of,
+    stack_of,
+    total,
+    unlimited,
+)
+from swarmd.errors import BadRequestError, ConflictError
+from swarmd.model.autoscale import policy_of
+from swarmd.model.cluster import Quota
+from swarmd.model.features import QUOTAS_LEVEL
+from swarmd.model.sameness import is_same_work
+from swarmd.model.schedule import overlaps_runs
+from swarmd.model.service import Service
+from swarmd.model.spec import ResourceRequirements, ServiceSpec
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import forked
+from swarmd.store.entry import Change, PutCluster, PutService
+from swarmd.store.view import View
+
+#: Every change of the cluster's record writes all of them.
+MAX_QUOTAS = 1000
+#: The engine starts no container with less.
+_LEAST = Amount(nano_cpus=10_000_000, memory_bytes=6 << 20, tasks=1)
+_FLAGS = {CPUS: "cpus", MEMORY: "memory", TASKS: "tasks"}
+_LIMITS = {CPUS: ("CPU", "--limit-cpu"), MEMORY: ("memory", "--limit-memory")}
+
+
+def changed(view: View, stack: str, fields: Mapping[str, int]) -> Sequence[Change]:
+    """The write that changes these fields of a stack's quota.  A quota with none left is removed."""
+    check_level(view, QUOTAS_LEVEL, "quotas")
+    assert view.cluster is not None
+    quota = replace(quota_of(view, stack) or Quota(), **fields)
+    _check_form(quota)
+    quotas = {**view.cluster.quotas, stack: quota}
+    quotas = {name: quotas[name] for name in sorted(quotas) if quotas[name] != Quota()}
+    if len(quotas) > MAX_QUOTAS:
+        raise ConflictError(f"a swarm has at most {MAX_QUOTAS} quotas: remove one first")
+    return [PutCluster(record=replace(view.cluster, quotas=quotas))]
+
+
+def _check_form(quota: Quota) -> None:
+    bounds, defaults = Amount.allowed_by(quota), Amount.default_of(quota)
+    for resource, flag in _FLAGS.items():
+        for amount in (bounds, defaults):
+            if amount[resource] and amount[resource] < _LEAST[resource]:
+                raise BadRequestError(
+                    f"no task can run with {amount.text(resource)}: "
+                    f"give at least {_LEAST.text(resource)}"
+                )
+        if 0 < bounds[resource] < defaults[resource]:
+            raise BadRequestError(
+                f"the default of {defaults.text(resource)} for one task is more than the quota of "
+                f"{bounds.text(resource)}: lower --default-{flag}, or raise --{flag}"
+            )
+
+
+def with_default_limits(view: View, spec: ServiceSpec) -> ServiceSpec:
+    """A client's spec with the limits that it lacks and its stack has defaults for.
+
+    A default never cuts below the reservation.
+    """
+    quota, service = quota_of(view, stack_of(spec)), view.service_named(spec.name)
+    if quota is None or (service and _asks_no_more(view.spec(service), spec)):
+        return spec
+    limits, size, defaults = limits_of(spec), size_of(spec), Amount.default_of(quota)
+    cpus, memory = (defaults[one] and max(defaults[one], size[one]) for one in (CPUS, MEMORY))
+    filled = replace(
+        limits, nano_cpus=limits.nano_cpus or cpus, memory_bytes=limits.memory_bytes or memory
+    )
+    if filled == limits:
+        return spec
+    resources = replace(spec.task_template.resources or ResourceRequirements(), limits=filled)
+    return replace(spec, task_template=replace(spec.task_template, resources=resources))
+
+
+def _asks_no_more(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether a service that may be older than its quota keeps its tasks, and gets no others."""
+    # A client names networks, where a stored spec has their ids.
+    one, other = (
+        replace(s, task_template=replace(s.task_template, networks=())) for s in (old, new)
+    )
+    return stack_of(old) == stack_of(new) and is_same_work(one, other) and _most(new) <= _most(old)
+
+
+def _most(spec: ServiceSpec) -> float:
+    """How many tasks it can come to have at once; per node, if it is global."""
+    if policy := policy_of(spec):
+        return policy.maximum
+    if overlaps_runs(spec.labels):
+        return math.inf
+    job = spec.mode.replicated_job
+    return (job.max_concurrent or 0) if job else spec.replicas
+
+
+def check_quotas(view: View, changes: Sequence[Change], now: Timestamp) -> None:
+    """Raise ConflictError if a write takes a stack beyond its quota, or further beyond it."""
+    if view.cluster is None or not view.cluster.quotas:
+        return
+    written = dict.fromkeys(one.record.id for one in changes if isinstance(one, PutService))
+    if not written:
+        return
+    after = forked(view, changes, now)
+    stacks: dict[str, list[Service]] = {}
+    for service in filter(None, map(after.service, written)):
+        stacks.setdefault(stack_of(after.spec(service)), []).append(service)
+    for stack, services in stacks.items():
+        if quota := quota_of(view, stack):
+            for service in services:
+                _check_limits(quota, view, after.spec(service))
+            _check_room(quota, view, after, services)
+
+
+def _check_limits(quota: Quota, before: View, spec: ServiceSpec) -> None:
+    old, stack = before.service_named(spec.name), stack_of(spec)
+    if old and _asks_no_more(before.spec(old), spec):
+        return
+    for resource in unlimited(quota, spec):
+        (name, flag), key = _LIMITS[resource], _FLAGS[resource]
+        raise ConflictError(
+            f"service {spec.name} has no {name} limit, and stack {stack} has a quota of "
+            f"{Amount.allowed_by(quota).text(resource)}. Set deploy.resources.limits.{key} or {flag}, "
+            f"or have an administrator set a default: swarmd stack limit {stack} --default-{key} …"
+        )
+
+
+def _check_room(quota: Quota, before: View, after: View, services: Sequence[Service]) -> None:
+    stack = stack_of(after.spec(services[0]))
+    had, needs = booked(before, stack), booked(after, stack)
+    for resource in exceeded(quota, total([needs, had.times(-1)]), needs):
+        shares = {one.name: booking(after, one) for one in services}
+        name = max(shares, key=lambda one: shares[one][resource])
+        is_changing = any(
+            booking(after, one)[resource] > _at_rest(after, one)[resource]
+            for one in after.services_in(stack)
+        )
+        hint = " That includes old tasks, until their update or run has ended." * is_changing
+        raise ConflictError(
+            f"stack {stack} would need {needs.text(resource)}, and its quota is "
+            f"{Amount.allowed_by(quota).text(resource)}.{hint} Service {name} would take "
+            f"{shares[name].text(resource)}. Shrink a service, or have an administrator raise the "
+            f"quota: swarmd stack limit {stack} --{_FLAGS[resource]} …"
+        )
+
+
+def _at_rest(view: View, service: Service) -> Amount:
+    spec = view.scaled_spec(service)
+    return size_of(spec).times(planned_tasks(view, spec))

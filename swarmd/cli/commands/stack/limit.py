@@ -1,0 +1,115 @@
+"""`swarmd stack limit`: shows and changes the quotas of stacks."""
+
+import json
+from collections.abc import Callable, Iterator
+
+import click
+
+from swarmd.cli.command import Parsed, Session, command, switch
+from swarmd.cli.commands.stack.manage import valid_name
+from swarmd.cli.flags import parse
+from swarmd.cli.format.tables import Json, table
+from swarmd.client.http import path
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.golang import size_text
+from swarmd.lib.printable import one_line
+
+_NONE = "none"
+#: flag → field of the API
+_FIELDS = {
+    "cpus": "NanoCPUs",
+    "memory": "MemoryBytes",
+    "tasks": "Tasks",
+    "default_cpus": "DefaultNanoCPUs",
+    "default_memory": "DefaultMemoryBytes",
+}
+#: field of the API → its name, and the text of a value
+_RESOURCES: dict[str, tuple[str, Callable[[int], str]]] = {
+    "NanoCPUs": ("cpus", lambda nano: f"{nano / 1e9:.12g}"),
+    "MemoryBytes": ("memory", size_text),
+    "Tasks": ("tasks", str),
+}
+
+
+def _amount(name: str, read: Callable[[str], int]) -> Parsed:
+    def amount(text: str) -> int:
+        if text == _NONE:
+            return 0
+        if (value := read(text)) <= 0:
+            raise InvalidArgumentError(f'give an amount above 0, or "{_NONE}" to remove it')
+        return value
+
+    return Parsed(name, amount)
+
+
+_CPUS, _MEMORY = _amount("decimal", parse.nano_cpus), _amount("bytes", parse.memory)
+
+
+@command("limit", "[STACK]", count=(0, 1))
+@click.option("--cpus", type=_CPUS, help="CPUs for all tasks of the stack")
+@click.option("--memory", type=_MEMORY, help="Memory for all tasks of the stack")
+@click.option("--tasks", type=_amount("int", parse.integer), help="Number of tasks of the stack")
+@click.option("--default-cpus", type=_CPUS, help="CPU limit for a service that sets none")
+@click.option("--default-memory", type=_MEMORY, help="Memory limit for a service that sets none")
+@switch("--rm", text="Remove the whole quota")
+@switch("--json", "is_json", text="Print it as JSON")
+def limit(
+    session: Session, args: list[str], *, rm: bool, is_json: bool, **amounts: int | None
+) -> None:
+    """Show or change the quota of a stack.
+
+    A flag changes only its own value, and "none" removes that.  Without a stack, list all quotas.
+    """
+    body = {_FIELDS[flag]: value for flag, value in amounts.items() if value is not None}
+    if rm and body:
+        raise InvalidArgumentError(f'--rm removes all values: to remove one, set it to "{_NONE}"')
+    body = dict.fromkeys(_FIELDS.values(), 0) if rm else body
+    if not args:
+        if body:
+            raise InvalidArgumentError("name the stack whose quota is to change")
+        quotas = session.client.list("/swarmd/quotas")
+        click.echo(json.dumps(quotas, indent=4) if is_json else _listed(quotas))
+        return
+    where = path("swarmd", "stacks", valid_name(args[0]), "quota")
+    if body:
+        session.client.post(where, body)
+    found = session.client.get(where)
+    click.echo(json.dumps(found, indent=4) if is_json else _table(found))
+    for note in _notes(found):
+        click.echo(one_line(note), err=True)
+
+
+def _table(found: Json) -> str:
+    rows = [("RESOURCE", "BOOKED", "QUOTA", "DEFAULT LIMIT")]
+    for field, (name, text) in _RESOURCES.items():
+        bound, default = found["Quota"][field], found["Quota"].get(f"Default{field}")
+        row = (text(bound) if bound else _NONE, text(default) if default else "-")
+        rows.append((name, text(found["Booked"][field]), *row))
+    return table(rows).rstrip()
+
+
+def _listed(quotas: list[Json]) -> str:
+    rows = [["NAME", *(name.upper() for name, _ in _RESOURCES.values())]]
+    for one in quotas:
+        cells = (
+            f"{text(one['Booked'][field])}/{text(bound) if (bound := one['Quota'][field]) else '-'}"
+            for field, (_, text) in _RESOURCES.items()
+        )
+        rows.append([one_line(one["Stack"]), *cells])
+    return table(rows).rstrip()
+
+
+def _notes(found: Json) -> Iterator[str]:
+    stack, quota = found["Stack"], found["Quota"]
+    if not found["Services"]:
+        yield f"Stack {stack} has no services."
+    if over := [n for f, (n, _) in _RESOURCES.items() if 0 < quota[f] < found["Booked"][f]]:
+        yield (
+            f"Stack {stack} is over its quota of {' and '.join(over)}. "
+            "Its tasks keep running, but it cannot grow."
+        )
+    if names := ", ".join(found["Unlimited"]):
+        yield (
+            f"These services have no CPU or memory limit, so they can use more than they book: {names}. "
+            "To set one: swarmd service update --limit-cpu … --limit-memory … SERVICE"
+        )

@@ -1,0 +1,329 @@
+"""What the services of a stack take of its quota, and which tasks must wait for room in it.
+
+A service *books* room for the tasks that it should have.  Writes and the autoscaler keep the sum of
+the bookings within the quota.  The scheduler guards what they cannot know: a task that no booking
+covers gets only room that nobody has booked, and a task that is stopping keeps its room until it ends.
+
+A slot counts once while its task is replaced.  So an update needs no spare room.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from swarmd.dispatcher.control.restart import may_run
+from swarmd.dispatcher.control.step import update_config
+from swarmd.dispatcher.control.versions import way_back
+from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.lib.golang import size_text
+from swarmd.model.autoscale import policy_of, scaled
+from swarmd.model.cluster import Quota
+from swarmd.model.ids import TaskID
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.schedule import overlaps_runs
+from swarmd.model.service import Service, UpdateState
+from swarmd.model.spec import FailureAction, Limits, ServiceSpec
+from swarmd.model.task import UNPLACED_STATES, Task
+from swarmd.store.usage import reservations
+from swarmd.store.view import View
+
+#: A slot, and of a job its run: overlapping runs do not share room.
+_Key = tuple[str, int | None]
+_NO_ROOM = "waiting for room"
+
+
+class Amount(NamedTuple):
+    """So much of each resource that a quota bounds."""
+
+    nano_cpus: int = 0
+    memory_bytes: int = 0
+    tasks: int = 0
+
+    @classmethod
+    def allowed_by(cls, quota: Quota) -> "Amount":
+        """The bounds of a quota; 0 where it has none."""
+        return cls(quota.nano_cpus, quota.memory_bytes, quota.tasks)
+
+    @classmethod
+    def default_of(cls, quota: Quota) -> "Amount":
+        """The limits of a task whose service sets none; 0 where the quota has no default."""
+        return cls(quota.default_nano_cpus, quota.default_memory_bytes)
+
+    def times(self, count: int) -> "Amount":
+        """The amount of `count` such tasks."""
+        return Amount(*(count * part for part in self))
+
+    def text(self, resource: int) -> str:
+        """One of its parts, by position: "8 CPUs", "16GiB of memory" or "100 tasks"."""
+        if resource == MEMORY:
+            return f"{size_text(self.memory_bytes)} of memory"
+        number, unit = (self.nano_cpus / 1e9, "CPU") if resource == CPUS else (self.tasks, "task")
+        return f"{number:.12g} {unit}{'' if number == 1 else 's'}"
+
+
+CPUS, MEMORY, TASKS = RESOURCES = range(3)
+
+
+def total(amounts: Iterable[Amount]) -> Amount:
+    """The sum of each resource."""
+    return Amount(*map(sum, zip(*amounts, strict=True)))
+
+
+def _larger(*amounts: Amount) -> Amount:
+    return Amount(*map(max, zip(*amounts, strict=True)))
+
+
+def exceeded(quota: Quota, growth: Amount, after: Amount) -> list[int]:
+    """The resources that grow, and end above their bound."""
+    bounds = Amount.allowed_by(quota)
+    return [one for one in RESOURCES if growth[one] > 0 and 0 < bounds[one] < after[one]]
+
+
+def stack_of(spec: ServiceSpec) -> str:
+    """The stack that a spec names; empty if none."""
+    return spec.labels.get(NAMESPACE_LABEL, "")
+
+
+def quota_of(view: View, stack: str) -> Quota | None:
+    """The stack's quota, if it has one."""
+    return view.cluster.quotas.get(stack) if view.cluster else None
+
+
+def limits_of(spec: ServiceSpec) -> Limits:
+    """What the engine lets one task of the spec use."""
+    resources = spec.task_template.resources
+    return (resources and resources.limits) or Limits()
+
+
+def size_of(spec: ServiceSpec) -> Amount:
+    """What one task counts: its limit, or its reservation if that is higher."""
+    limits, reserved = limits_of(spec), reservations(spec)
+    return Amount(
+        max(limits.nano_cpus, reserved.nano_cpus),
+        max(limits.memory_bytes, reserved.memory_bytes),
+        tasks=1,
+    )
+
+
+def unlimited(quota: Quota, spec: ServiceSpec) -> list[int]:
+    """The resources that the quota bounds, and of which a task of the spec could use any amount."""
+    limits, bounds = limits_of(spec), Amount.allowed_by(quota)
+    has = {CPUS: limits.nano_cpus, MEMORY: limits.memory_bytes}
+    return [one for one, limit in has.items() if bounds[one] and not limit]
+
+
+# ---- bookings
+
+
+def planned_tasks(view: View, spec: ServiceSpec) -> int:
+    """How many tasks a spec asks for at once.  An autoscaled service keeps room to wake up."""
+    if spec.slots is None:
+        return sum(matches(spec.constraints, node) for node in view.nodes().values())
+    if job := spec.mode.replicated_job:
+        return min(job.max_concurrent or 0, spec.slots)
+    return max(spec.slots, policy_of(spec) is not None)
+
+
+def booked(view: View, stack: str) -> Amount:
+    """The room that the stack's services have booked."""
+    return total(booking(view, service) for service in view.services_in(stack))
+
+
+def booking(view: View, service: Service) -> Amount:
+    """The room that one service has booked."""
+    return _Booking(view, service, counts_nodes=True).amount
+
+
+class Room(NamedTuple):
+    """How far an autoscaled service may grow, and the bound that ends it."""
+
+    replicas: int
+    bound: str
+
+
+def room_for(view: View, service: Service) -> Room | None:
+    """The room of an autoscaled service, never less than it has; None if no quota bounds it."""
+    stack = stack_of(view.spec(service))
+    if (quota := quota_of(view, stack)) is None:
+        return None
+    size = _larger(*map(size_of, _possible_specs(view, service)))
+    bounds, taken = Amount.allowed_by(quota), booked(view, stack)
+    more = [((bounds[r] - taken[r]) // size[r], r) for r in RESOURCES if bounds[r] and size[r]]
+    if not more:
+        return None
+    count, resource = min(more)
+    has = planned_tasks(view, view.scaled_spec(service))
+    return Room(has + max(0, count), _bound(stack, quota, resource))
+
+
+def _bound(stack: str, quota: Quota, resource: int) -> str:
+    return f"the quota of stack {stack} is {Amount.allowed_by(quota).text(resource)}"
+
+
+def _possible_specs(view: View, service: Service) -> list[ServiceSpec]:
+    """The current spec, and the one to which the leader may yet roll back."""
+    spec, status = view.spec(service), service.update_status
+    is_open = status is not None and (status.state is UpdateState.UPDATING or status.is_held)
+    if status is None or status.state is UpdateState.COMPLETED:
+        is_open = view.current(service).is_untried
+    goes_back = update_config(spec, is_rollback=False).failure_action is FailureAction.ROLLBACK
+    back = way_back(view, service) if is_open and goes_back and not service.job else None
+    return [spec, back.spec] if back else [spec]
+
+
+def _key(task: Task) -> _Key:
+    return task.slot_key, task.job_iteration
+
+
+def _holders(view: View, service: Service) -> list[Task]:
+    """The wanted tasks that were given room, or that follow one which was."""
+    tasks, status = view.tasks_of(service.id).values(), service.update_status
+    is_going_back = status is not None and status.state is UpdateState.ROLLBACK_STARTED
+    failed = {_key(task) for task in tasks if task.has_failed} if is_going_back else ()
+    return [
+        task
+        for task in tasks
+        if task.is_wanted
+        if task.state not in UNPLACED_STATES
+        or task.not_before
+        or task.replaces
+        or _key(task) in failed
+    ]
+
+
+class _Booking:
+    """The booking of one service.
+
+    Without `counts_nodes`, a global service books only the slots that it has been given: a node
+    may have joined since the last write, and nobody has checked that its task fits.
+    """
+
+    def __init__(self, view: View, service: Service, *, counts_nodes: bool) -> None:
+        specs = [scaled(service, spec) for spec in _possible_specs(view, service)]
+        self._size = size_of(specs[0])
+        #: a slot keeps the room of an old task until that is replaced
+        self._held: dict[_Key, Amount] = {}
+        for task in _holders(view, service):
+            size = size_of(view.spec_of(task))
+            self._held[_key(task)] = _larger(size, self._held.get(_key(task), size))
+        counts = [
+            planned_tasks(view, spec) if counts_nodes or spec.slots is not None else len(self._held)
+            for spec in specs
+        ]
+        if overlaps_runs(specs[0].labels) and service.job:
+            counts = [max(counts[0], len(self._held))]
+        self._vacant = counts[0] - len(self._held)
+        now, back = ((size_of(specs[i]), counts[i]) for i in (0, -1))
+        self.amount = Amount(*(self._part(resource, now, back) for resource in RESOURCES))
+
+    def _part(self, resource: int, now: tuple[Amount, int], back: tuple[Amount, int]) -> int:
+        """The most that the slots can take: on the way to one size and count, or back to another."""
+        held = sorted((one[resource] for one in self._held.values()), reverse=True)
+        (size, count), (old_size, old_count) = ((one[resource], n) for one, n in (now, back))
+        both = min(count, old_count)
+        returning = _filled(held, max(size, old_size), both)
+        returning += _filled(held[both:], old_size, old_count - both)
+        return max(_filled(held, size, count), returning)
+
+    def takes(self, key: _Key, size: Amount) -> bool:
+        """Whether it covers a task of that slot.  If so, the slot is no longer vacant."""
+        room = _larger(self._size, self._held.get(key, self._size))
+        if _larger(room, size) != room or (key not in self._held and self._vacant <= 0):
+            return False
+        self._vacant -= key not in self._held
+        self._held.setdefault(key, size)
+        return True
+
+
+def _filled(held: Sequence[int], size: int, count: int) -> int:
+    """The sum of `count` slots of at least `size`, of which the first ones hold more."""
+    return size * count + sum(max(0, one - size) for one in held[:count])
+
+
+# ---- tasks on nodes
+
+
+def _placed(view: View, tasks: Iterable[Task]) -> defaultdict[_Key, list[Amount]]:
+    slots: defaultdict[_Key, list[Amount]] = defaultdict(list)
+    for task in tasks:
+        if may_run(view, task):
+            slots[_key(task)].append(size_of(view.spec_of(task)))
+    return slots
+
+
+def _weight(sizes: Sequence[Amount]) -> Amount:
+    """What the tasks of one slot count.  Of several, the smallest is free."""
+    if len(sizes) == 1:
+        return sizes[0]
+    return Amount(*(sum(part) - min(part) for part in zip(*sizes, strict=True)))
+
+
+def _use(view: View, tasks: Iterable[Task]) -> Amount:
+    return total(map(_weight, _placed(view, tasks).values()))
+
+
+def _left_behind(view: View, stack: str) -> list[Amount]:
+    """The use of each removed service of the stack whose tasks are still stopping."""
+    return [
+        _use(view, (t for t in tasks.values() if stack_of(view.spec_of(t)) == stack))
+        for service_id, tasks in view.services_with_tasks().items()
+        if view.service(service_id) is None
+    ]
+
+
+def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> dict[TaskID, str]:
+    """The pending tasks for which the stack's quota has no room now, each with the reason."""
+    stack = stack_of(view.spec(service))
+    if not pending or (quota := quota_of(view, stack)) is None:
+        return {}
+    others = [one for one in view.services_in(stack) if one.id != service.id]
+    books = [_Booking(view, one, counts_nodes=False).amount for one in others]
+    uses = [_use(view, view.tasks_of(one.id).values()) for one in others]
+    gone = _left_behind(view, stack)
+    their_use, their_share = total([*uses, *gone]), total([*map(_larger, uses, books), *gone])
+    own = _Booking(view, service, counts_nodes=False)
+    slots = _placed(view, view.tasks_of(service.id).values())
+    use, book = total(map(_weight, slots.values())), own.amount
+    # What was accepted stays accepted when the quota is lowered.
+    accepted = total([*books, book])
+    found: dict[TaskID, str] = {}
+    for task in sorted(pending, key=lambda one: (one.created_at, one.slot, one.id)):
+        size, slot = size_of(view.spec_of(task)), slots[_key(task)]
+        growth = total([_weight([*slot, size]), _weight(slot).times(-1)])
+        new_use, new_book = total([use, growth]), book
+        if own.takes(_key(task), size):
+            why, after = "waiting for other tasks to stop", total([their_use, new_use])
+            short = [one for one in exceeded(quota, growth, after) if after[one] > accepted[one]]
+        else:
+            why, new_book = _NO_ROOM, total([book, size])
+            short = exceeded(quota, size, total([their_share, _larger(new_use, new_book)]))
+        if short:
+            found[task.id] = f"{why}: {_bound(stack, quota, short[0])}"
+        else:
+            use, book = new_use, new_book
+            slot.append(size)
+    return found
+
+
+def is_shut_out(task: Task) -> bool:
+    """Whether the task waits for room that nobody has booked for it, and that may never come."""
+    return task.state in UNPLACED_STATES and task.status.err.startswith(_NO_ROOM)
+
+
+def summary(view: View, stack: str) -> str:
+    """Such as "stack shop has booked 6 of 8 CPUs, 12 of 100 tasks"; empty without a bound."""
+    bounds = Amount.allowed_by(quota_of(view, stack) or Quota())
+    if not any(bounds):
+        return ""
+    taken = booked(view, stack)
+    parts = (f"{taken.text(r).split()[0]} of {bounds.text(r)}" for r in RESOURCES if bounds[r])
+    return f"stack {stack} has booked {', '.join(parts)}"
+
+
+def quota_text(quota: Quota) -> str:
+    """Such as "8 CPUs, 100 tasks, by default 0.5 CPUs a task"."""
+    bounds, defaults = Amount.allowed_by(quota), Amount.default_of(quota)
+    parts = [bounds.text(one) for one in RESOURCES if bounds[one]]
+    if each := " and ".join(defaults.text(one) for one in RESOURCES if defaults[one]):
+        parts.append(f"by default {each} a task")
+    return ", ".join(parts)
