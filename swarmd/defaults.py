@@ -27,3 +27,5 @@ STOP_GRACE = 10 * 10**9
 RESTART_DELAY = 5 * 10**9
 UPDATE_MONITOR = 5 * 10**9
 UPDATE_PARALLELISM = 1
+#: By this header, a client of the socket asks with a user's rights instead of root's.
+AS_HEADER = "x-swarmd-as"

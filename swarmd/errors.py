@@ -13,6 +13,7 @@
     │   └── SequenceError         read the object again, then retry
     ├── PreconditionError         change the cluster first (Docker's FailedPrecondition)
     ├── NotPermittedError         ask with another identity
+    │   ├── NotAuthenticatedError ask with a valid token
     │   └── WrongKeyError         ask with another key
     ├── UnsupportedError          this version cannot do it (Docker's Unimplemented)
     ├── UnavailableError          try again later, or elsewhere
@@ -103,6 +104,10 @@ class PreconditionError(SwarmError):
 
 class NotPermittedError(SwarmError):
     """The caller's identity does not allow it."""
+
+
+class NotAuthenticatedError(NotPermittedError):
+    """The token is unknown, revoked or expired."""
 
 
 class WrongKeyError(NotPermittedError):

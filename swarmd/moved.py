@@ -141,6 +141,7 @@ OLD_NAMES = {
     "cli.template": "cli.format.template",
     "cli.user": "cli.commands.user",
     "cli.whatif": "cli.commands.whatif",
+    "console.sessions:Attempts": "lib.attempts:Attempts",
     "console.sessions:client_of": "lib.clients:network_of",
     "daemon.addresses": "peers.addresses",
     "daemon.anew": "manager.recovery",

@@ -1,4 +1,4 @@
-"""Names the clients of the requests that can reveal secrets, in the log and in the history.
+"""Names the clients of the requests that can reveal secrets, and of refused ones, in the log and in the history.
 
 The log always gets its line.  The history needs a leader, and a backup or an `exec` must work
 without one.  So a failure to record is logged, and the request goes on.
@@ -14,7 +14,8 @@ from urllib.parse import unquote
 import msgspec
 
 from swarmd.api.dispatch import RequestRouter
-from swarmd.api.message import Request
+from swarmd.api.message import Request, Response
+from swarmd.defaults import USER_HEADER
 from swarmd.model.reason import Cause
 from swarmd.ports import Seconds
 
@@ -24,7 +25,7 @@ log = logging.getLogger(__name__)
 _ROUTES = {
     "backup": "a client took a backup",
     "swarm_unlock_key": "a client read the unlock key",
-    "user_list": "a client read the console's users and their password hashes",
+    "user_list": "a client read the users and their password hashes",
 }
 #: The console reads the users every few seconds.
 _POLLED = "user_list"
@@ -32,7 +33,12 @@ _POLLED = "user_list"
 _OF_CONTAINER = re.compile(r"/containers/(.+)/(archive|attach|attach/ws|exec|export)", re.DOTALL)
 #: A client that repeats itself is recorded once in this time, so that it evicts no other events.
 _REPEAT_S: Seconds = 3600.0
+#: The same for the commands of a token, which is a person's or a job's.
+_REPEAT_OF_TOKEN_S: Seconds = 10.0
+#: Of one caller's different refusals, the history gets this many in `_REPEAT_S`.
+_MOST_REFUSALS = 20
 _MOST_KNOWN = 4096
+_TEXT_CHARS = 1000
 _RECORD_S: Seconds = 1.0
 
 
@@ -66,20 +72,36 @@ class Trace:
             await self._record(request, Cause.BACKUP, self._own_id())
 
     async def reached(self, request: Request, task_id: str) -> None:
-        """Note a request for a container.  `task_id` names a task on another node, or is empty."""
+        """Note a request for a container.  `task_id` is empty unless a manager knows it as a task."""
         container, call = container_access(request.path)
         client = _client(request)
         extra = {"client": client, "container": container, "request": f"{request.method} {call}"}
         if path := request.query.get("path"):
             extra["path"] = path
         log.info("a client reaches into a container", extra=extra)
-        is_new = task_id and call == "exec" and not self._is_repeated(client, task_id)
+        within = _REPEAT_OF_TOKEN_S if request.caller else _REPEAT_S
+        is_new = task_id and call == "exec" and not self._is_repeated(client, task_id, within)
         if is_new and await self._record(request, Cause.EXEC, task_id):
             self._remember(client, task_id)
 
-    def _is_repeated(self, client: str, what: str) -> bool:
+    async def refused(self, request: Request, response: Response) -> None:
+        """Note a response, if it refuses a caller for its rights."""
+        if request.caller is None or response.status != HTTPStatus.FORBIDDEN:
+            return
+        assert isinstance(response.body, bytes)
+        name, text = (
+            request.caller.name,
+            msgspec.json.decode(response.body)["message"][:_TEXT_CHARS],
+        )
+        log.warning("a request was refused", extra={"client": _client(request), "reason": text})
+        recent = sum(self._is_repeated(*key) for key in self._recorded if key[0] == name)
+        if recent < _MOST_REFUSALS and not self._is_repeated(name, text):
+            self._remember(name, text)
+            await self._record(request, Cause.REFUSAL, self._own_id(), text)
+
+    def _is_repeated(self, client: str, what: str, within: Seconds = _REPEAT_S) -> bool:
         last = self._recorded.get((client, what))
-        return last is not None and self._now() - last < _REPEAT_S
+        return last is not None and self._now() - last < within
 
     def _remember(self, client: str, what: str) -> None:
         self._recorded.pop((client, what), None)
@@ -87,14 +109,16 @@ class Trace:
         if len(self._recorded) > _MOST_KNOWN:
             del self._recorded[next(iter(self._recorded))]
 
-    async def _record(self, request: Request, cause: Cause, object_id: str) -> bool:
+    async def _record(self, request: Request, cause: Cause, object_id: str, text: str = "") -> bool:
         asked = msgspec.structs.replace(
             request,
             method="POST",
             target=f"/swarmd/history/{cause.value}/{object_id}",
             params={"id": object_id},
             query={},
-            body=b"",
+            headers={key: value for key, value in request.headers.items() if key == USER_HEADER},
+            body=text.encode(),
+            caller=None,
         )
         try:
             async with asyncio.timeout(_RECORD_S):

@@ -10,6 +10,7 @@ from urllib.parse import unquote
 
 import msgspec
 
+from swarmd.api.access.writes import check_changes
 from swarmd.api.message import Request, Response
 from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import check_quotas
@@ -22,6 +23,7 @@ from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.ids import NodeID, RequestID, Version
 from swarmd.model.stack import AtomicState
 from swarmd.model.task import Task
+from swarmd.model.user import Rights
 from swarmd.ports import CertificateFacts, Timestamp
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change
@@ -140,6 +142,15 @@ class Call:
         """Committed state, as of now."""
         return self.cluster.view()
 
+    @property
+    def rights(self) -> Rights:
+        """What the caller may do and see."""
+        return self.request.rights
+
+    def permitted(self, view: View, changes: Sequence[Change], now: Timestamp) -> Sequence[Change]:
+        """The changes, if the caller may make them.  Raises NotPermittedError."""
+        return check_changes(view, changes, now, self.request.caller)
+
     async def write(self, decide: Decide) -> None:
         """Commit the changes from `decide`.  Only once per call: the request id identifies them."""
         assert not self.index, "a request is one write"
@@ -147,7 +158,7 @@ class Call:
         def with_revisions(view: View, now: Timestamp) -> Sequence[Change]:
             if self.author.message or self.author.atomic:
                 check_level(view, DEPLOYMENTS_LEVEL, "atomic deployments and messages")
-            changes = decide(view, now)
+            changes = self.permitted(view, decide(view, now), now)
             check_quotas(view, changes, now)
             return recorded(view, changes, now, self.author)
 

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Mapping
 
 from swarmd.api import respond, routes
-from swarmd.api.access.roles import check_role
+from swarmd.api.access.roles import check_role, shown
 from swarmd.api.message import Handler, Request, Response
 from swarmd.errors import SwarmError
 
@@ -31,7 +31,7 @@ class RequestRouter:
         """Run the handler called `name`, and turn its errors into Docker's error responses."""
         try:
             check_role(name, request)
-            return await self._handlers[name](request.with_user())
+            return await shown(name, request, await self._handlers[name](request.with_user()))
         except SwarmError as error:
             return respond.refusal(error)
         except Exception:

@@ -1,6 +1,6 @@
 """Bundles the handlers for all kinds of cluster objects, for the daemon's routes."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from swarmd.api.cluster import CallHandler, Cluster
 from swarmd.api.docker import logs, networks, nodes, services, swarm, tasks
@@ -18,12 +18,13 @@ from swarmd.api.extensions import (
     rebalance,
     stacks,
     state_index,
+    tokens,
     users,
     whatif,
 )
 from swarmd.api.extensions.plan import Planning
 from swarmd.api.extensions.saved_plans import SavedPlans
-from swarmd.api.leader import Forwarder, Leadership
+from swarmd.api.leader import ALONE, Forwarder, Leadership
 from swarmd.api.message import Handler
 from swarmd.ports import Crypto
 from swarmd.store.entry import Kind
@@ -40,6 +41,7 @@ _ROUTED: Mapping[str, CallHandler] = {
     **history.HANDLERS,
     **state_index.HANDLERS,
     **users.HANDLERS,
+    **tokens.HANDLERS,
     **stacks.HANDLERS,
     **quotas.HANDLERS,
 }
@@ -76,6 +78,11 @@ class ClusterHandlers:
         self._versions = nodes.versions(cluster)
         self.networks = ForwardedNetworks(self.forwarder, cluster.networks_here)
         self.events = EventLog()
+
+    @property
+    def forwarded(self) -> Collection[str]:
+        """The routes that only the leader answers."""
+        return self._routed.keys() - ALONE
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers for `RequestRouter` by route name, for routes of the kind OURS."""

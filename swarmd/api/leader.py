@@ -17,6 +17,8 @@ from typing import Protocol
 
 import msgspec
 
+from swarmd.api.access.credentials import Credentials
+from swarmd.api.access.ownership import scoped
 from swarmd.api.cluster import Answered, Call, CallHandler, Cluster
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
@@ -176,6 +178,7 @@ class Forwarder:
         self._cluster, self._leadership = cluster, leadership
         #: by name
         self._parts = parts
+        self._credentials = Credentials()
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by name, each wrapped so that it runs on the leader."""
@@ -196,7 +199,7 @@ class Forwarder:
         try:
             return await self._by_leader(name, request)
         except UnavailableError:
-            if name not in ALONE:
+            if name not in ALONE or request.caller is not None:
                 raise
             return await self._parts[name](Call(self._cluster, request, RequestID("")))
 
@@ -267,6 +270,10 @@ class Forwarder:
             _is_write(name, request) or (witness and self._leadership.is_confirmed_by(witness))
         ):
             await self._cluster.write(_READ)
+        if request.caller is not None:
+            view = self._cluster.view()
+            self._credentials.verify(view.cluster, request.caller, view.time)
+            request = scoped(view, name, request)
         call = Call(self._cluster, request, request_id)
         response = await self._parts[name](call)
         return Answered(response=response, index=call.index)

@@ -115,6 +115,7 @@ _OURS = """
     GET    /swarmd/history/state                   history_state        read        swarm
     POST   /swarmd/history/exec/{id}               history_exec         administer  swarm
     POST   /swarmd/history/backup/{id}             history_backup       administer  swarm
+    POST   /swarmd/history/refusal/{id}            history_refusal      administer  swarm
     GET    /swarmd/whatif                          whatif               operate     swarm
     POST   /swarmd/services/{id}/run               service_run          operate     service
     GET    /swarmd/services/{id}/versions          service_versions     read        service
@@ -146,6 +147,12 @@ _OURS = """
     POST   /swarmd/users/create                    user_create          administer  swarm
     POST   /swarmd/users/{id}/update               user_update          administer  swarm
     DELETE /swarmd/users/{id}                      user_remove          administer  swarm
+    GET    /swarmd/tokens                          token_list           administer  swarm
+    POST   /swarmd/tokens/create                   token_create         administer  swarm
+    POST   /swarmd/tokens/{id}/update              token_update         administer  swarm
+    POST   /swarmd/tokens/{id}/used                token_used           administer  swarm
+    DELETE /swarmd/tokens/{id}                     token_remove         administer  swarm
+    GET    /swarmd/caller                          caller               discover    own
     POST   /swarmd/backup                          backup               administer  swarm
     POST   /swarmd/restore                         restore              administer  swarm
 """
@@ -180,7 +187,6 @@ _HIJACKED = """
 _PASSED = """
     GET    /containers/{id}/logs                   container_logs       read        container
     GET    /containers/{id}/stats                  container_stats      read        container
-    GET    /containers/{id}/top                    container_top        deploy      container
     POST   /containers/{id}/exec                   exec_create          deploy      container
     POST   /exec/{id}/resize                       exec_resize          deploy      exec
     GET    /exec/{id}/json                         exec_inspect         deploy      exec

@@ -9,18 +9,20 @@ import asyncio
 import contextlib
 import logging
 import socket
-import struct
 import sys
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from http import HTTPStatus
-from pathlib import Path
-from typing import Any, NamedTuple, Self, cast
+from typing import Any, NamedTuple, Self
 
 from aiohttp import HttpVersion11, web
-from aiohttp.http import StreamWriter
+from msgspec.structs import replace
 
 from swarmd.api import listen, respond, routes
+from swarmd.api.access.containers import STREAMS, CallerContainers
+from swarmd.api.access.gate import Gate
+from swarmd.api.access.roles import check_role
 from swarmd.api.audit import Trace, container_access
+from swarmd.api.connections import Client, Protocols, client_of, foreign
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.message import Request, Response
 from swarmd.api.proxy.hijack import Spent, cut, splice
@@ -30,8 +32,10 @@ from swarmd.api.proxy.secret_guard import SecretGuard
 from swarmd.api.proxy.upstream import Upstream, end_to_end
 from swarmd.api.socket_activation import Inherited
 from swarmd.api.versions import agreed, for_handler, split_version
+from swarmd.defaults import AS_HEADER
 from swarmd.engine.version import ApiVersion
-from swarmd.errors import BadRequestError, StateError, SwarmError
+from swarmd.errors import BadRequestError, NotPermittedError, SwarmError
+from swarmd.model.user import Caller
 
 log = logging.getLogger(__name__)
 
@@ -48,18 +52,19 @@ _GLANCE_S = 1.0
 _SILENCE_S = 30.0
 #: How long requests of ours may go on after the daemon is told to stop.
 _GRACE_S = 2.0
+_CREDENTIALS = ("authorization", AS_HEADER)
 #: The file of a unix socket is not the loop's to remove: `listen.release` does, or systemd keeps it.
 _KEEP_FILE: Mapping[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
-#: struct ucred: pid, uid, gid
-_UCRED = struct.Struct("3i")
 
 
 class Guards(NamedTuple):
-    """What watches the requests that can reveal secrets."""
+    """What decides who gets in, and watches the requests that can reveal secrets."""
 
     trace: Trace
     #: None: `--allow-secret-copies`
     copies: SecretGuard | None
+    gate: Gate
+    containers: CallerContainers
 
 
 class Server:
@@ -90,19 +95,21 @@ class Server:
         #: tasks that stream, which do not
         self._long: set[asyncio.Task[object]] = set()
         self._cleanup = contextlib.AsyncExitStack()
+        #: makes the HTTP protocol of a connection; the remote API uses it too
+        self.protocols = Protocols(
+            self._serve,
+            handler_cancellation=True,
+            access_log=None,
+            auto_decompress=False,
+            max_line_size=_MAX_LINE_BYTES,
+            max_field_size=_MAX_LINE_BYTES,
+            read_bufsize=_CHUNK_BYTES,
+        )
 
     async def __aenter__(self) -> Self:
         """Bind all, then serve all.  Raises StateError, and then nothing is left bound."""
         async with contextlib.AsyncExitStack() as stack:
-            protocols = _Protocols(
-                self._serve,
-                handler_cancellation=True,
-                access_log=None,
-                auto_decompress=False,
-                max_line_size=_MAX_LINE_BYTES,
-                max_field_size=_MAX_LINE_BYTES,
-                read_bufsize=_CHUNK_BYTES,
-            )
+            protocols = self.protocols
             stack.push_async_callback(self._finish, protocols)
             sockets = [one.listener for one in self._held]
             for host in self._hosts:
@@ -131,16 +138,33 @@ class Server:
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answer one request of one connection."""
         try:
-            if reason := _foreign(request):
+            if reason := foreign(request):
                 return await self._send(request, respond.error(403, reason))
-            return await self._lead(request)
+            caller = self._caller(request)
+            if isinstance(caller, Response):
+                return await self._send(request, caller, is_last=True)
+            return await self._lead(request, caller)
         except SwarmError as error:
             return await self._send(request, respond.refusal(error))
         except ConnectionError:
             # The client went away while it was being answered: nobody to tell.
             return Spent()
 
-    async def _lead(self, request: web.BaseRequest) -> web.StreamResponse:
+    def _caller(self, request: web.BaseRequest) -> Caller | Response | None:
+        """Who asks, or the refusal; None for the owner of a socket."""
+        remote, gate = client_of(request).remote, self._guards.gate
+        if remote is None:
+            return gate.user(request.headers[AS_HEADER]) if AS_HEADER in request.headers else None
+        if AS_HEADER in request.headers:
+            return respond.error(403, "X-Swarmd-As works only on the unix socket")
+        authorization = request.headers.get("Authorization", "")
+        certificate = None if authorization else remote.tls.getpeercert(binary_form=True)
+        caller = gate.remote(authorization, certificate, remote.host)
+        if isinstance(caller, Caller) and not remote.belongs_to(caller):
+            return respond.error(429, f"{caller.name} has too many connections: close some")
+        return caller
+
+    async def _lead(self, request: web.BaseRequest, caller: Caller | None) -> web.StreamResponse:
         """To whom it is for."""
         if "#" in request.raw_path:  # the engine would get what precedes it, past the routes
             return await self._send(
@@ -157,33 +181,84 @@ class Server:
         if is_news or (match.kind is not routes.Kind.OURS and not facts.server):
             await self._upstream.refresh(_GLANCE_S)
         version = agreed(asked, self._upstream.facts)
+        call = _request(request, caller, version, path + mark + query, match.params)
+        if caller is not None and (refusal := await self._refusal(match.name, call)):
+            return await self._send(request, refusal)
+        if match.kind is routes.Kind.OURS or not (call.rights.is_root or _is_of_engine(match)):
+            return await self._answer(request, match.name, _for(match, asked, call))
+        if not call.rights.is_root:
+            return await self._in_task(request, match, call)
+        return await self._as_root(_without_credentials(request, caller), match, asked, call)
+
+    async def _refusal(self, route: str, call: Request) -> Response | None:
+        try:
+            check_role(route, call)
+        except NotPermittedError as error:
+            await self._guards.trace.refused(call, refusal := respond.refusal(error))
+            return refusal
+        return await self._guards.gate.refusal_of_leader(route, call)
+
+    async def _in_task(
+        self, request: web.BaseRequest, match: routes.Match, call: Request
+    ) -> web.StreamResponse:
+        """A call of the engine by a caller who is not root.  Few of its headers go on."""
+        containers = self._guards.containers
+        if match.name in STREAMS:
+            there = await containers.destination(match.name, call)
+            names = (
+                ("content-type", "host", "upgrade") if match.kind is routes.Kind.HIJACKED else ()
+            )
+            kept = {name: value for name, value in request.headers.items() if name.lower() in names}
+            if match.kind is not routes.Kind.HIJACKED and request.body_exists:
+                raise BadRequestError("this request takes no body")
+            return await self._pass(
+                request.clone(headers=kept), match.kind, there.path, there.upstream
+            )
+        with _counted(self._short):
+            call = replace(call, body=await _whole_body(request, MAX_BODY_BYTES))
+            try:
+                response = await containers.answer(match.name, call)
+            except NotPermittedError as error:
+                await self._guards.trace.refused(call, response := respond.refusal(error))
+            return await self._send(request, response)
+
+    async def _as_root(
+        self, request: web.BaseRequest, match: routes.Match, asked: ApiVersion | None, call: Request
+    ) -> web.StreamResponse:
+        """A request that may be for the engine, here or on another node."""
+        version, (path, mark, query) = call.version, call.target.partition("?")
         there = await self._elsewhere.find(path)
         if there is not None:
             path, match = there.path, routes.find(request.method, there.path)
-        container, call = container_access(path)
+        container, access = container_access(path)
         if container and request.method != "HEAD":
-            asked_of = _request(request, version, path, {}, b"")
-            await self._guards.trace.reached(asked_of, there.task_id if there else "")
+            task_id = there.task_id if there else ""
+            if access == "exec" and not task_id:
+                task_id = self._elsewhere.local_task(container)
+            await self._guards.trace.reached(replace(call, target=path), task_id)
         if there is not None and there.upstream is not None:
             return await self._ask_there(request, match.kind, version, there, mark + query)
-        if (request.method, call) == ("GET", "archive") and self._guards.copies:
+        if (request.method, access) == ("GET", "archive") and self._guards.copies:
             mark, query = "?", await self._guards.copies.checked(container, query)
-        if match.kind in (routes.Kind.OURS, routes.Kind.MERGED):
-            version = for_handler(match.name, asked, version)
-            return await self._answer(request, match, version, path + mark + query)
+        if match.kind is routes.Kind.MERGED:
+            call = replace(call, target=path + mark + query, params=match.params)
+            return await self._answer(request, match.name, _for(match, asked, call))
         target = f"/v{version}{path}{mark}{query}"
         return await self._pass(request, match.kind, target, self._upstream)
 
     async def _answer(
-        self, request: web.BaseRequest, match: routes.Match, version: ApiVersion, target: str
+        self, request: web.BaseRequest, route: str, call: Request
     ) -> web.StreamResponse:
         """A request that a handler of ours answers."""
         with _counted(self._short):
-            body = await _whole_body(request, _MOST_BYTES.get(match.name, MAX_BODY_BYTES))
-            asked = _request(request, version, target, match.params, body)
-            response = await self._front.answer(match.name, asked)
+            if request.body_exists:
+                body = await _whole_body(request, _MOST_BYTES.get(route, MAX_BODY_BYTES))
+                call = replace(call, body=body)
+            response = await self._front.answer(route, call)
             if response.status == HTTPStatus.OK:
-                await self._guards.trace.answered(match.name, asked)
+                await self._guards.trace.answered(route, call)
+            elif not call.rights.is_root:
+                await self._guards.trace.refused(call, response)
             if isinstance(response.body, bytes):
                 return await self._send(request, response)
         with _counted(self._long):
@@ -224,10 +299,14 @@ class Server:
                 request, upstream, path, {"Api-Version": str(self._upstream.facts.offered)}
             )
 
-    async def _send(self, request: web.BaseRequest, response: Response) -> web.StreamResponse:
+    async def _send(
+        self, request: web.BaseRequest, response: Response, *, is_last: bool = False
+    ) -> web.StreamResponse:
         """Write an answer of ours that is whole."""
         headers = {**self._upstream.facts.headers, **response.headers}
         whole = web.Response(status=response.status, headers=headers, body=response.body)
+        if is_last:
+            whole.force_close()
         await whole.prepare(request)
         await whole.write_eof()
         return whole
@@ -261,96 +340,6 @@ async def _served(bound: socket.socket, protocols: web.Server) -> asyncio.Server
     return await loop.create_server(protocols, sock=bound, backlog=listen.BACKLOG)
 
 
-class _Client(NamedTuple):
-    """Who is at the other end of a connection."""
-
-    #: the uid, if the socket tells it
-    principal: str
-    #: unix, or the address
-    origin: str
-    #: the client connected through a unix socket
-    is_beside: bool
-
-
-def _client(transport: asyncio.BaseTransport) -> _Client:
-    peer = transport.get_extra_info("socket")
-    if peer is None or peer.family != socket.AF_UNIX:
-        name = transport.get_extra_info("peername")
-        return _Client("", str(name[0]) if name else "", is_beside=False)
-    credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
-    _, uid, _ = _UCRED.unpack(credentials)
-    return _Client(_principal(uid), "unix", is_beside=True)
-
-
-def _principal(uid: int) -> str:
-    """`ops(uid=1000)`.  Only the local file is read: a directory server could block the loop."""
-    with contextlib.suppress(OSError):
-        for line in Path("/etc/passwd").read_text(errors="replace").splitlines() if uid else ():
-            if (fields := line.split(":"))[2:3] == [str(uid)]:
-                return f"{fields[0]}(uid={uid})"
-    return f"uid={uid}"
-
-
-class _Protocol(web.RequestHandler):
-    """A connection.  What cannot be read as HTTP is answered in Docker's form, and is no event here."""
-
-    __slots__ = ("client",)
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The client stays the same for all requests."""
-        self.client = _client(transport)
-        super().connection_made(transport)
-
-    def handle_error(
-        self,
-        request: web.BaseRequest,
-        status: int = 500,
-        exc: BaseException | None = None,
-        message: str | None = None,
-    ) -> web.StreamResponse:
-        """The answer to a request that did not get as far as a handler, or that tripped one."""
-        if status >= 500:
-            log.error("could not answer a request", extra={"path": request.path}, exc_info=exc)
-        if request.writer.output_size > 0:
-            raise ConnectionError("the response has already started")
-        words = " ".join((message or "").split()) or "swarmd failed to answer; its log says why"
-        refused = respond.error(status, words)
-        answer = web.Response(status=status, headers=refused.headers, body=refused.body)
-        answer.force_close()
-        return answer
-
-
-def _client_of(request: web.BaseRequest) -> _Client:
-    return cast("_Protocol", request.protocol).client
-
-
-def check_aiohttp() -> None:
-    """Raise StateError unless aiohttp has the private attributes that the server and `api.proxy.hijack` use."""
-
-    async def unused(_: web.BaseRequest) -> web.StreamResponse:
-        return web.Response()
-
-    server = web.Server(unused)
-    used = (
-        (server, "_loop"),
-        (server, "_kwargs"),
-        (server(), "_message_tail"),
-        (StreamWriter, "output_size"),
-    )
-    if missing := [name for owner, name in used if not hasattr(owner, name)]:
-        raise StateError(
-            f"the installed aiohttp has no {', '.join(missing)}. Install the version that "
-            "requirements.lock names, or use swarmd's package"
-        )
-
-
-class _Protocols(web.Server):
-    """Makes a `_Protocol` of each connection."""
-
-    def __call__(self) -> web.RequestHandler:
-        return _Protocol(self, loop=self._loop, **self._kwargs)
-
-
 @contextlib.contextmanager
 def _counted(tasks: set[asyncio.Task[object]]) -> Iterator[None]:
     """Keep the running task in `tasks` meanwhile."""
@@ -365,45 +354,56 @@ def _counted(tasks: set[asyncio.Task[object]]) -> Iterator[None]:
 
 def _request(
     request: web.BaseRequest,
+    caller: Caller | None,
     version: ApiVersion,
     target: str,
     params: Mapping[str, str],
-    body: bytes,
 ) -> Request:
-    client = _client_of(request)
+    """Without the body, which is read only if the caller may use the route."""
+    client = client_of(request)
     return Request(
         method=request.method,
         target=target,
         params=params,
         version=version,
         query={key: request.query[key] for key in request.query},
-        headers=_headers(request),
-        body=body,
-        principal=client.principal,
+        headers=_headers(request, caller),
+        principal=_principal(client, caller),
         origin=client.origin,
+        caller=caller,
     )
 
 
-def _headers(request: web.BaseRequest) -> dict[str, str]:
+def _principal(client: Client, caller: Caller | None) -> str:
+    if caller is None:
+        return client.principal
+    return caller.name if client.remote else f"{caller.name} via {client.principal}"
+
+
+def _for(match: routes.Match, asked: ApiVersion | None, call: Request) -> Request:
+    """The request with the version that its handler is to speak."""
+    version = for_handler(match.name, asked, call.version)
+    return call if version == call.version else replace(call, version=version)
+
+
+def _is_of_engine(match: routes.Match) -> bool:
+    return match.kind is not routes.Kind.MERGED or match.name == "container_inspect"
+
+
+def _without_credentials(request: web.BaseRequest, caller: Caller | None) -> web.BaseRequest:
+    """A token must not reach an engine's log, or another node."""
+    if caller is None:
+        return request
+    kept = [pair for pair in request.headers.items() if pair[0].lower() not in _CREDENTIALS]
+    return request.clone(headers=kept)
+
+
+def _headers(request: web.BaseRequest, caller: Caller | None) -> dict[str, str]:
     """Without `Accept`: handlers read what the engine says, and read plain JSON."""
     lowered = {key.lower(): request.headers[key] for key in request.headers}
-    lowered.pop("accept", None)
+    for name in ("accept", *(_CREDENTIALS if caller else ())):
+        lowered.pop(name, None)
     return lowered
-
-
-def _foreign(request: web.BaseRequest) -> str:
-    """Why a request over TCP is not of a client of this machine; empty if it may be.
-
-    A web page that somebody looks at here reaches loopback ports, also by a name of its own that was
-    pointed to this machine.
-    """
-    if _client_of(request).is_beside:
-        return ""
-    # Pictures and scripts are asked for without an origin; `none` is what a person has typed.
-    if "Origin" in request.headers or request.headers.get("Sec-Fetch-Site", "none") != "none":
-        return "web pages may not use this API"
-    host = request.headers.get("Host", "localhost")
-    return "" if listen.is_inside(host) else f"{host} is not this machine: ask localhost"
 
 
 async def _whole_body(request: web.BaseRequest, most: int) -> bytes:

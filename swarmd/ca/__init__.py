@@ -9,6 +9,7 @@
     renew       when a certificate is to be renewed (pure); `node.certificate_renewal` does it
     cfssl       requests to an external CA, and its responses (pure)
     own_root    validates a user's root certificate (pure)
+    api_certificates  those of the remote API's servers and clients
     crypto      the Crypto port: keys, certificates, encryption
 
 The CA's key is stored only in the encrypted replicated state.

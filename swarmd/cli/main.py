@@ -28,7 +28,8 @@ _GROUPS = {
     "network": ("swarmd.cli.main:network", "Manage networks"),
     "volume": ("swarmd.cli.main:volume", "Move, back up and restore volumes"),
     "task": ("swarmd.cli.main:task", "Examine Swarm tasks"),
-    "user": ("swarmd.cli.main:user", "Manage users of the web console"),
+    "user": ("swarmd.cli.main:user", "Manage users"),
+    "token": ("swarmd.cli.main:token", "Manage tokens of the remote API"),
     "console": ("swarmd.cli.commands.console:console", "Show the swarm in a web browser"),
     "exec": ("swarmd.cli.commands.docker_cli:exec_", "Run a command in a task on any node"),
     "cp": ("swarmd.cli.commands.docker_cli:cp", "Copy files from or to a task"),
@@ -284,14 +285,31 @@ volume = LazyGroup(
 user = LazyGroup(
     "user",
     {
-        "create": ("swarmd.cli.commands.user:create", "Create a user of the web console"),
+        "context": (
+            "swarmd.cli.commands.user_context:context",
+            "Print a docker context for a user",
+        ),
+        "create": ("swarmd.cli.commands.user:create", "Create a user"),
         "list": ("swarmd.cli.commands.user:ls", ""),
-        "ls": ("swarmd.cli.commands.user:ls", "List the users of the web console"),
+        "ls": ("swarmd.cli.commands.user:ls", "List the users"),
         "remove": ("swarmd.cli.commands.user:rm", ""),
         "rm": ("swarmd.cli.commands.user:rm", "Remove a user"),
-        "update": ("swarmd.cli.commands.user:update", "Change a user's role or password"),
+        "update": ("swarmd.cli.commands.user:update", "Change a user's rights or password"),
     },
-    "Manage users of the web console",
+    "Manage users",
+)
+
+token = LazyGroup(
+    "token",
+    {
+        "create": ("swarmd.cli.commands.token:create", "Create a token"),
+        "list": ("swarmd.cli.commands.token:ls", ""),
+        "ls": ("swarmd.cli.commands.token:ls", "List the tokens and client certificates"),
+        "remove": ("swarmd.cli.commands.token:rm", ""),
+        "rm": ("swarmd.cli.commands.token:rm", "Revoke tokens or client certificates"),
+        "update": ("swarmd.cli.commands.token:update", "Change a token's rights"),
+    },
+    "Manage tokens of the remote API",
 )
 
 front = LazyGroup(
@@ -327,7 +345,7 @@ root = LazyGroup(
             envvar="SWARMD_HOST",
             default=API_HOST,
             show_default=True,
-            help="Daemon socket to connect to, or ssh://USER@HOST (also SWARMD_HOST)",
+            help="Daemon socket to connect to, ssh://USER@HOST or https://HOST (also SWARMD_HOST)",
         ),
         click.Option(
             ["-v", "--version"],

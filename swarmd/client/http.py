@@ -1,4 +1,4 @@
-"""A blocking client of Docker's API: HTTP/1.1 over a unix or TCP socket, one call each.
+"""A blocking client of Docker's API: HTTP/1.1 over a unix, TCP or TLS socket, one call each.
 
 `http.client` would do, and would cost a fifth of a command's start-up, mostly for parsing mail
 headers.  What the daemon sends is known well: a status line, headers, and a body that is chunked,
@@ -169,7 +169,13 @@ class Client:
         data = _encoded(body)
         if PUBLISH_ON.encode() in data:
             self._check_port_addresses()
-        connection = _connected(self.host, self._patience_s)
+        if self.host.startswith("https://"):
+            from swarmd.client import https  # noqa: PLC0415 - slow to import
+
+            connection = https.connected(self.host, self._patience_s)
+            headers = {**(headers or {}), "Authorization": f"Bearer {https.token()}"}
+        else:
+            connection = _connected(self.host, self._patience_s)
         try:
             connection.sendall(_head(method, path, query, headers, data) + data)
             reader = connection.makefile("rb")
@@ -233,6 +239,10 @@ def _encoded(body: object) -> bytes:
 
 def local_host(host: str) -> str:
     """The address by which this process reaches the daemon.  Raises SwarmError."""
+    if host.startswith("https://"):
+        raise InvalidArgumentError(
+            "this command does not work with a token: run it on a manager, or use ssh://USER@HOST"
+        )
     if not host.startswith("ssh://"):
         return host
     from swarmd.client.ssh import forwarded  # noqa: PLC0415 - slow to import
@@ -261,7 +271,7 @@ def _connected(host: str, patience_s: float | None) -> socket.socket:
             f"Cannot connect to the swarmd daemon at {host}. Is the swarmd daemon running?"
         ) from error
     raise InvalidArgumentError(
-        f"unable to parse docker host `{host}`: use unix://, tcp:// or ssh://"
+        f"unable to parse docker host `{host}`: use unix://, tcp://, ssh:// or https://"
     )
 
 

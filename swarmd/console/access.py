@@ -11,7 +11,8 @@ from collections.abc import Callable
 
 from swarmd.console import passwords
 from swarmd.console.client import Client, HttpError
-from swarmd.console.sessions import LINK_S, SESSION_S, Attempts, Tokens
+from swarmd.console.sessions import LINK_S, SESSION_S, Tokens
+from swarmd.lib.attempts import Attempts
 from swarmd.model.user import User, UserRole
 
 log = logging.getLogger(__name__)

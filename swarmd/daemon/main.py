@@ -16,7 +16,10 @@ import uvloop
 
 import swarmd
 from swarmd.agent.description import NodeFacts
+from swarmd.api.access.containers import CallerContainers
+from swarmd.api.access.gate import Gate
 from swarmd.api.audit import Trace
+from swarmd.api.connections import check_aiohttp
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.extensions.doctor import Doctor
@@ -31,7 +34,8 @@ from swarmd.api.proxy.remote_containers import RemoteContainers
 from swarmd.api.proxy.secret_guard import SecretGuard
 from swarmd.api.proxy.system import Merged
 from swarmd.api.proxy.upstream import Upstream
-from swarmd.api.server import Guards, Server, check_aiohttp
+from swarmd.api.remote import RemoteApi
+from swarmd.api.server import Guards, Server
 from swarmd.api.socket_activation import FRONT, Inherited, take, turn_away
 from swarmd.ca.crypto import X509Crypto
 from swarmd.config import AgentConfig, DaemonConfig
@@ -47,7 +51,7 @@ from swarmd.dns.standby import Standby
 from swarmd.doctor.limits import limits
 from swarmd.engine.client import DockerEngine
 from swarmd.errors import InvalidArgumentError, StateError, SwarmError
-from swarmd.lib.tasks import leaves
+from swarmd.lib.tasks import leaves, supervise
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.core_dumps import dump_no_core
 from swarmd.linux.disk import FileDisk
@@ -218,22 +222,32 @@ async def _serve(
     elsewhere = RemoteContainers(upstream, daemon, visits.socket_of)
     copies = SecretGuard(upstream, str(root_for(config.state_dir)), daemon.may_have_secrets)
     trace = Trace(front, daemon.own_id, SystemClock().monotonic)
-    guards = Guards(trace, None if config.allow_secret_copies else copies)
+    gate = Gate(daemon, front, daemon.nouns.forwarded)
+    containers = CallerContainers(daemon, elsewhere, front, trace)
+    guards = Guards(trace, None if config.allow_secret_copies else copies, gate, containers)
+    server = Server(config.hosts, front, upstream, elsewhere, guards, held=held)
+    remote = RemoteApi(daemon, gate, server.protocols, X509Crypto(), TLSNetwork().addresses)
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
         stack.callback(visits.close)
         stack.push_async_callback(elsewhere.close)
         if config.metrics_addr:
             await stack.enter_async_context(exporting(daemon, config.metrics_addr))
         # The node touches its files and the machine only when all sockets are bound.
-        async with Server(config.hosts, front, upstream, elsewhere, guards, held=held):
+        async with server:
             asked = group.create_task(serve_tasks(daemon, front, upstream, config.state_dir))
             running = group.create_task(daemon.run())
+            listening = group.create_task(
+                supervise(
+                    "remote API", lambda: remote.run(front), SystemRandom().uniform, daemon.crashes
+                )
+            )
             calm_collector()
             systemd.tell("READY=1")  # what a unit with `Type=notify` waits for
             log.info("serving", extra={"hosts": ",".join(config.hosts), "engine": config.engine})
             await stop.wait()
             log.info("stopping")
             await daemon.prepare_stop()
+            listening.cancel()
         asked.cancel()
         running.cancel()
 

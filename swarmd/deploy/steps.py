@@ -240,7 +240,12 @@ class _Deployer:
         image = spec["TaskTemplate"]["ContainerSpec"]["Image"]
         if "@" in image or is_scheduled(spec):
             return False
-        local = self._client.find(path("images", image, "json"))
+        try:
+            local = self._client.find(path("images", image, "json"))
+        except ApiError as error:
+            if error.status == 403:  # a limited caller builds nothing on a manager
+                return False
+            raise
         versions = local and self._client.find(path("swarmd", "services", service_id, "versions"))
         if not (local and versions and versions["Current"]["Image"] == image):
             return False

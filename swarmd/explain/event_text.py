@@ -84,12 +84,14 @@ REASONS: Mapping[Cause, str] = {
     Cause.EXEC: "a client ran a command in {0}",
     Cause.BACKUP: "a client took a backup on {0}",
     Cause.VOLUME: "an operation worked on the data of {0}",
+    Cause.REFUSAL: "a request was refused: {0}",
 }
 #: The texts of events that change nothing, with the object's name and its node's.
 _ACCESSES = {
     Cause.TERMINAL: "terminal opened in {0} on {1}",
     Cause.EXEC: "command run in {0} on {1}",
     Cause.BACKUP: "backup taken",
+    Cause.REFUSAL: "refused: {0}",
 }
 
 
@@ -113,7 +115,7 @@ class ShownEvent(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     service_id: str
     node_id: str
     hostname: str
-    #: create | update | remove | terminal | exec | backup | volume
+    #: create | update | remove | terminal | exec | backup | volume | refusal
     action: str
     text: str
     fields: tuple[FieldChange, ...]
@@ -273,6 +275,10 @@ def _cluster(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
     if before.begun_at != after.begun_at:
         yield "recovered or restored"
     yield from _quotas(before.quotas, after.quotas)
+    yield from _accounts(before, after)
+
+
+def _accounts(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
     yield from (f"user {name} removed" for name in before.users if name not in after.users)
     for name, (role, mark) in after.users.items():
         old_role, old_mark = before.users.get(name, ("", mark))
@@ -280,6 +286,10 @@ def _cluster(before: ClusterSummary, after: ClusterSummary) -> Iterator[str]:
             yield f"user {name} {'given' if old_role else 'created with'} the role {role}"
         if mark != old_mark:
             yield f"password of user {name} changed"
+    yield from (f"token {name} revoked" for name in before.tokens if name not in after.tokens)
+    for name, rights in after.tokens.items():
+        if rights != before.tokens.get(name):
+            yield f"token {name} {'given' if name in before.tokens else 'created with'} {rights}"
 
 
 def _quotas(before: Mapping[str, Quota], after: Mapping[str, Quota]) -> Iterator[str]:

@@ -3,7 +3,7 @@
 Both read chunk by chunk and yield in between, so that the caller can let other work run.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
 import msgspec
@@ -35,6 +35,8 @@ class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
     until: Timestamp | None = None
     #: only events with a lower number
     before: int | None = None
+    #: whether the caller may see an event; None: all
+    is_seen: Callable[[Event], bool] | None = None
 
     def matches(self, event: Event) -> bool:
         """Whether the event is selected."""
@@ -42,6 +44,7 @@ class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
             self.selects(event.subject)
             and event.time >= self.since
             and not self.is_too_new(event.time, event.number)
+            and (self.is_seen is None or self.is_seen(event))
         )
 
     def is_too_new(self, time: Timestamp, number: int) -> bool:
@@ -85,7 +88,7 @@ def search(view: View, query: EventQuery, limit: int) -> Iterator[list[Event]]:
     """Yield selected events in batches, in no order; the newest `limit` are among them."""
     if query.kinds != {Kind.TASK}:
         yield from _search(view.object_history, query, limit)
-    if not query.kinds or Kind.TASK in query.kinds:
+    if not query.kinds or not query.kinds.isdisjoint((Kind.TASK, Kind.NODE)):
         yield from _search(view.task_history, query, limit)
 
 
@@ -116,15 +119,18 @@ def rewind(view: View, at: Timestamp, objects: Objects) -> Iterator[None]:
                 yield
     yield from _undo(view.object_history, at, objects)
     if has_tasks:
-        yield from _undo(view.task_history, at, objects)
+        yield from _undo(view.task_history, at, objects, of_tasks=True)
 
 
-def _undo(log: History, at: Timestamp, objects: Objects) -> Iterator[None]:
+def _undo(
+    log: History, at: Timestamp, objects: Objects, *, of_tasks: bool = False
+) -> Iterator[None]:
     for chunk in reversed(log.chunks()):
         for event in chunk.events():
             if event.time <= at:
                 return
-            if event.is_access:
+            is_overflow = of_tasks and event.subject.kind == Kind.NODE
+            if event.is_access or is_overflow:
                 continue
             subject, before = event.subject, event.before
             if before is None or (isinstance(before, TaskSummary) and before.state.is_terminal):

@@ -9,6 +9,8 @@ reading      reads a body that arrives in chunks
 redact       hides secret fields in a record's repr
 printable    makes untrusted text safe to print
 clients      what limits count as one client
+attempts     limits the failed logins of a client
+api_tokens   the text of a token of the remote API
 http_log     keeps malformed requests out of the log
 repairs      records a node's recent repairs and unrepaired faults
 memo         caches results computed from immutable objects

@@ -73,9 +73,11 @@ class ClusterSummary(_Stored, frozen=True, tag="c"):
     root_hash: str
     lock_number: int
     begun_at: Timestamp
-    #: of the console: name → role, and a short hash of the salted password hash
+    #: name → rights, and a short hash of the salted password hash
     users: dict[str, tuple[str, str]] = {}
     quotas: dict[str, Quota] = {}
+    #: name → rights, or the user who has them
+    tokens: dict[str, str] = {}
 
 
 class OperationSummary(_Stored, frozen=True, tag="o"):

@@ -72,11 +72,12 @@ class Cause(StrEnum):
     EXEC = "exec"
     BACKUP = "backup"
     VOLUME = "volume"
+    REFUSAL = "refusal"
 
     @property
     def is_access(self) -> bool:
-        """Whether somebody reached into an object or its data, and changed no record of it."""
-        return self in (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP, Cause.VOLUME)
+        """Whether somebody reached for an object or its data, and changed no record of it."""
+        return self in (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP, Cause.VOLUME, Cause.REFUSAL)
 
 
 class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -167,6 +167,26 @@ def _location(label: str, text: str) -> str:
     return text.rstrip("/")
 
 
+def _listen_address(label: str, text: str) -> tuple[str, int]:
+    found = re.fullmatch(r"([0-9.]*|\[[0-9a-fA-F:.]+\]):([1-9][0-9]{0,4})", text)
+    refusal = _refusal(label, text, ":PORT for all addresses of each manager, or IP:PORT")
+    if found is None or int(found[2]) > _LAST_PORT:
+        raise refusal
+    from ipaddress import ip_address  # noqa: PLC0415 - slow to import
+
+    try:
+        return found[1] and str(ip_address(found[1].strip("[]"))), int(found[2])
+    except ValueError:
+        raise refusal from None
+
+
+def _host_names(label: str, text: str) -> tuple[str, ...]:
+    names = tuple(text.replace(",", " ").split())
+    if not all(re.fullmatch(r"(\*\.)?[A-Za-z0-9:][A-Za-z0-9_.:-]{0,252}", name) for name in names):
+        raise _refusal(label, text, "host names in ASCII, or addresses")
+    return names
+
+
 _YES_OR_NO = one_of("yes", "no")
 YES_NO = ValueType(lambda label, text: _YES_OR_NO.parse(label, text) == "yes", "switch")
 #: In nanoseconds.
@@ -183,6 +203,9 @@ KEEP = ValueType(_keep)
 COMMAND = ValueType(_command)
 #: Of restic's repositories.
 LOCATION = ValueType(_location)
+#: (host, port); the host is empty for all addresses
+LISTEN_ADDRESS = ValueType(_listen_address)
+HOST_NAMES = ValueType(_host_names, "list", ",")
 #: These are checked by the modules that read them, which need the rest of the spec.
 TEXT = ValueType(lambda _label, text: text)
 COUNT = TEXT._replace(flag="uint")

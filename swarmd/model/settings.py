@@ -15,7 +15,9 @@ from swarmd.model.setting_types import (
     COUNT,
     DURATION,
     GRACE,
+    HOST_NAMES,
     KEEP,
+    LISTEN_ADDRESS,
     LOCATION,
     MANAGER_COUNT,
     PORT_PAIRS,
@@ -283,6 +285,21 @@ BACKUP_SECRET = _row(
     "swarmd.backup-secret",
     TEXT,
     "The secret with their password and the credentials of S3",
+    of="swarm",
+)
+API_LISTEN = _row(
+    "swarmd.api-listen",
+    LISTEN_ADDRESS,
+    'Where managers serve the API over TLS (":2376")',
+    of="swarm",
+)
+API_NAMES = _row(
+    "swarmd.api-name", HOST_NAMES, "More host names for the API's certificate", of="swarm"
+)
+API_CERTIFICATE = _row(
+    "swarmd.api-certificate",
+    TEXT,
+    "The secret with your own certificate and key for it",
     of="swarm",
 )
 

@@ -38,6 +38,11 @@ class Rights(Record, frozen=True, kw_only=True):
         """Whether nothing is checked."""
         return self.role is UserRole.ADMINISTER
 
+    @property
+    def sees_specs(self) -> bool:
+        """Whether variables, commands and mounts are shown."""
+        return self.role.includes(UserRole.OPERATE)
+
     def sees(self, stack: str) -> bool:
         """Whether the objects of a stack are shown.  An empty name stands for those of no stack."""
         return not self.stacks or stack in self.stacks

@@ -57,6 +57,27 @@ def web_context(credentials: Credentials) -> ssl.SSLContext:
     return context
 
 
+def api_context(default: Credentials, named: Mapping[str, Credentials]) -> ssl.SSLContext:
+    """A server's context that shows one of `named` to a client that asks for it by name.
+
+    `trusted` are the clients' own certificates.  A client without one is accepted too.
+    """
+
+    def made(credentials: Credentials) -> ssl.SSLContext:
+        context = server_context.__wrapped__(credentials)
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        return context
+
+    context, others = made(default), {name: made(one) for name, one in named.items()}
+
+    def choose(connection: ssl.SSLObject | ssl.SSLSocket, name: str | None, _: object) -> None:
+        if name in others:
+            connection.context = others[name]
+
+    context.sni_callback = choose
+    return context
+
+
 def peer_of(connection: ssl.SSLObject | None, host: str) -> Peer:
     """Who is at the other end; only `host` is known if its certificate was not verified."""
     found = connection.getpeercert() if connection is not None else None

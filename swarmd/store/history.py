@@ -26,6 +26,8 @@ CHUNK_BYTES = 64 << 10
 CHUNK_AGE = 24 * 3600 * SECOND
 #: Of one chunk, for the changes of one node's name and status.
 NODE_STATUS_BYTES = 16 << 10
+#: Beyond this size of the open chunk, they go into the log of tasks.  So they close no chunk.
+ALL_NODES_STATUS_BYTES = 48 << 10
 #: The longest header of a msgpack array.
 _ARRAY_HEAD_BYTES = 5
 
@@ -121,6 +123,11 @@ class History(msgspec.Struct, frozen=True, gc=False):
                 if earlier.subject.id == event.subject.id and _is_node_status(earlier):
                     used += len(data)
         return used >= NODE_STATUS_BYTES
+
+    def is_crowded_by(self, event: Event) -> bool:
+        """Whether this is a status event of a node, and the open chunk has no room left for those."""
+        is_full = self.tail_size >= ALL_NODES_STATUS_BYTES and not self._must_close(event.time)
+        return is_full and _is_node_status(event)
 
     def expired(self, now: Timestamp) -> "History":
         """The log without the chunks that are too old, even if no event has followed them."""

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from swarmd.model.cluster import Cluster
-from swarmd.model.features import HISTORY_LEVEL
+from swarmd.model.features import HISTORY_LEVEL, RIGHTS_LEVEL
 from swarmd.model.history import (
     ClusterSummary,
     Event,
@@ -79,7 +79,7 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
         return
     reason, is_task = reason_of(change), kind is Kind.TASK
     if reason and reason.cause.is_access:
-        _record_access(tables, entry, kind, old, reason.cause)
+        _record_access(tables, entry, kind, old, reason)
         return
     has_ended = is_task and old is not None and old.is_terminal
     if has_ended and not (reason and reason.cause is Cause.RESTART_FORBIDDEN):
@@ -96,14 +96,18 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     event = Event(number, tables.time, entry.principal, subject, before, after, reason)
     if is_task:
         tables.task_history = tables.task_history.appended(event)
-    elif not tables.object_history.is_over_quota(event):
+    elif tables.object_history.is_over_quota(event):
+        return
+    elif entry.feature_level >= RIGHTS_LEVEL and tables.object_history.is_crowded_by(event):
+        tables.task_history = tables.task_history.appended(event)
+    else:
         tables.object_history = tables.object_history.appended(event)
 
 
-def _record_access(tables: Tables, entry: Entry, kind: Kind, record: Any, cause: Cause) -> None:
+def _record_access(tables: Tables, entry: Entry, kind: Kind, record: Any, given: Reason) -> None:
     """That to a task belongs to the service, because restarts soon evict the events of tasks."""
     subject, summary = subject_of(tables, kind, record), SUMMARIES[kind](tables, record)
-    number, reason = _next_number(tables), Reason(cause, subject.name)
+    number, reason = _next_number(tables), Reason(given.cause, given.subject or subject.name)
     if kind is Kind.TASK:
         name, node_id = subject.name.rpartition(".")[0], subject.node_id
         subject = Subject(Kind.SERVICE, record.service_id, name, "", node_id, subject.hostname)
@@ -173,10 +177,21 @@ def _node(_view: View, node: Node) -> Summary:
 def _cluster(_view: View, cluster: Cluster) -> Summary:
     texts = (cluster.join_secrets.worker, cluster.join_secrets.manager, cluster.signing_root[0])
     worker, manager, root = map(_short_hash, texts)
-    users = {one.name: (one.role.value, _short_hash(one.password_hash)) for one in cluster.users}
-    quotas = dict(cluster.quotas)
+    users = {one.name: (str(one.rights), _short_hash(one.password_hash)) for one in cluster.users}
+    tokens = {
+        one.name: f"the role {one.rights}" if one.rights else f"the rights of user {one.user}"
+        for one in cluster.tokens
+    }
     return ClusterSummary(
-        cluster.spec, worker, manager, root, cluster.lock.number, cluster.begun_at, users, quotas
+        cluster.spec,
+        worker,
+        manager,
+        root,
+        cluster.lock.number,
+        cluster.begun_at,
+        users,
+        dict(cluster.quotas),
+        tokens,
     )
 
 

@@ -6,7 +6,7 @@ Large outer mappings are not copied whole (`lib/layered.py`).
 """
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping
 from typing import NamedTuple, TypeVar, cast
 
 from swarmd.model.autoscale import scaled
@@ -191,6 +191,10 @@ class View:
     def services_in(self, stack: str) -> list[Service]:
         """The services that carry a stack's label."""
         return [self._services[identity] for identity in self._in_stack.get(stack, ())]
+
+    def stacks_with_services(self) -> Iterable[str]:
+        """The stacks whose label a service carries."""
+        return self._in_stack.keys()
 
     def stack_objects(self, stack: str) -> Mapping[str, StackObject]:
         """The object versions in all revisions of a stack, by id."""

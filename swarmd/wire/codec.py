@@ -5,7 +5,7 @@ are ignored.  Invalid values, such as an unknown role, get Docker's error messag
 in the defaults that Docker shows and records omit.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
 from functools import lru_cache
 from typing import Any, NamedTuple, TypeVar
@@ -117,6 +117,33 @@ def convert(value: Any, kind: type[R]) -> R:
 def canonical(value: Any, kind: type[msgspec.Struct]) -> Any:
     """`value` with keys spelled as in the record `kind`, and Go's zero values for missing ones."""
     return _shape(kind).read(value)
+
+
+def unknown_keys(value: Any, kind: type[msgspec.Struct], path: str = "") -> Iterator[str]:
+    """The paths of the keys with a value that `decode` would ignore."""
+    fields = _types_by_key(kind)
+    for key, part in value.items() if isinstance(value, dict) else ():
+        below = f"{path}.{key}".removeprefix(".")
+        if key.lower() not in fields:
+            yield from [below] if part else ()
+        elif inner := fields[key.lower()]:
+            for item in part if isinstance(part, list) else [part]:
+                yield from unknown_keys(item, inner, below)
+
+
+@lru_cache(maxsize=256)
+def _types_by_key(kind: type[msgspec.Struct]) -> Mapping[str, type[msgspec.Struct] | None]:
+    """Lower-case key → the record that it holds, alone or in a list; None for anything else."""
+    described = inspect.type_info(kind)
+    assert isinstance(described, inspect.StructType)
+    found = {}
+    for field in described.fields:
+        inner = _bare(field.type)
+        inner = inner.item_type if isinstance(inner, inspect.VarTupleType) else inner
+        found[field.encode_name.lower()] = (
+            inner.cls if isinstance(inner, inspect.StructType) else None
+        )
+    return found
 
 
 def to_docker(value: Any) -> Any:

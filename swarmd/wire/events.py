@@ -39,6 +39,8 @@ class Event(msgspec.Struct, frozen=True, kw_only=True):
     attributes: Labels
     #: cluster time
     time: Timestamp
+    #: that of the object; clients do not get it
+    stack: str = ""
 
 
 class _Actor(msgspec.Struct, frozen=True):

@@ -29,21 +29,21 @@ WORLD = {
 #: Package → its modules that import one of them.
 IO = {
     "agent": "executor homes logs loop node_local observe pulls session waiting",
-    "api": "audit leader listen listing server socket_activation",
-    "api.access": "discovery pacing task_socket",
+    "api": "audit connections leader listen listing remote server socket_activation",
+    "api.access": "discovery gate pacing task_socket",
     "api.extensions": "history leadership plan rebalance saved_plans volumes whatif",
     "api.proxy": "events hijack remote_containers upstream",
     "autoscale": "loop",
     "cli": "main registry wait",
     "cli.commands": (
         "background backup completion console_run docker_cli doctor front importing pipe rebuild "
-        "stats user volume_operations"
+        "stats token user user_context volume_operations"
     ),
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files manage wait",
     "cli.commands.swarm": "ca flags",
     "cli.plan": "backup_client run",
-    "client": "files http operations planned ssh",
+    "client": "files http https operations planned ssh",
     "console": "access assets client feed main planner server stacks terminal volumes",
     "daemon": "daemon main metrics_server node_runner preflight systemd task_api",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",

@@ -1,7 +1,16 @@
 """Who may do what through the API, and what they see.
 
-roles      which routes a role may use
-redaction  the fields that the roles `discover` and `read` see
+gate credentials   who makes a request
+listener_settings  where the remote API listens
+roles              which routes a role may use
+ownership          which stacks' objects a caller sees
+redaction          the fields that the roles `discover` and `read` see
+writes             checks the changes of a write
+admission          what a spec needs beyond its own stack
+known_fields       the fields that `admission` has judged
+placement          keeps tasks off the managers
+grants             what a caller was given
+containers         calls of the engine, for tasks only
 
 The socket for tasks:
 

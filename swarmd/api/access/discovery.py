@@ -129,8 +129,7 @@ class Discovery:
                 return await self._here(question)
 
     async def _here(self, question: Question) -> Response:
-        response = await self._front.answer(question.route, question.request())
-        return await redacted(question.route, response, with_labels=True)
+        return await self._front.answer(question.route, question.request())
 
     async def _network_list(self, question: Question) -> Response:
         filters = parse_filters(question.query.get("filters", ""))

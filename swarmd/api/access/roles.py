@@ -1,9 +1,13 @@
-"""Which routes a caller may use, by the table of routes.  Pure."""
+"""Which routes a caller may use, by the table of routes, and how much of their answers it sees."""
 
-from swarmd.api.message import Request
+from swarmd.api.access.redaction import redacted
+from swarmd.api.message import Request, Response
 from swarmd.api.routes import BY_NAME, Scope
 from swarmd.errors import NotPermittedError
 from swarmd.model.user import UserRole
+
+#: The engine's documents describe the host, and containers that are not the swarm's.
+_OF_THE_HOST = frozenset({"info", "events", "container_list", "container_inspect"})
 
 
 def check_role(name: str, request: Request) -> None:
@@ -23,3 +27,11 @@ def check_role(name: str, request: Request) -> None:
             f"{request.method} {request.path} concerns the whole swarm, and {caller.name} is "
             f"limited to {', '.join(rights.stacks)}"
         )
+
+
+async def shown(name: str, request: Request, response: Response) -> Response:
+    """The response without what the caller's role may not see."""
+    rights = request.rights
+    if rights.is_root or (rights.sees_specs and name not in _OF_THE_HOST):
+        return response
+    return await redacted(name, response, with_labels=rights.role is not UserRole.READ)

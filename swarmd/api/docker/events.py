@@ -13,6 +13,7 @@ from typing import Protocol, TypeAlias
 
 import msgspec
 
+from swarmd.api.access.ownership import stack_of
 from swarmd.model.base import NO_LABELS, Labels
 from swarmd.model.payload import Payload
 from swarmd.model.spec import ModeKind
@@ -40,6 +41,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     revision: int = 0
     #: ids of the revisions that this one supersedes
     older: tuple[str, ...] = ()
+    stack: str = ""
 
 
 class Followed(Protocol):
@@ -147,7 +149,14 @@ def _event(
     else:
         action = "update"
         attributes |= _differences(before.changing, after.changing)
-    return Event(kind=kind.value, action=action, id=identity, attributes=attributes, time=now)
+    return Event(
+        kind=kind.value,
+        action=action,
+        id=identity,
+        attributes=attributes,
+        time=now,
+        stack=facts.stack,
+    )
 
 
 def _lives_on(view: View, kind: Kind, gone: Facts) -> bool:
@@ -192,7 +201,7 @@ def _of_service(view: View, identity: str) -> Facts | None:
         changing["replicas"] = str(spec.replicas)
     if service.update_status is not None:
         changing["updatestate"] = service.update_status.state.value
-    return Facts(name=service.name, changing=changing, seen=service.meta)
+    return Facts(name=service.name, changing=changing, seen=service.meta, stack=stack_of(spec))
 
 
 def _of_network(view: View, identity: str) -> Facts | None:
@@ -201,7 +210,7 @@ def _of_network(view: View, identity: str) -> Facts | None:
     if network is None:
         return None
     seen = (network.meta.spec_version, network.vni, network.subnets)
-    return Facts(name=network.spec.name, seen=seen)
+    return Facts(name=network.spec.name, seen=seen, stack=stack_of(network.spec))
 
 
 def _of_payload(view: View, payload: Payload | None) -> Facts | None:
@@ -209,7 +218,13 @@ def _of_payload(view: View, payload: Payload | None) -> Facts | None:
     if payload is None or view.newest(payload).id != payload.id:
         return None
     older = tuple(identity for identity in view.revisions(payload) if identity != payload.id)
-    return Facts(name=payload.spec.name, seen=payload.meta, revision=payload.revision, older=older)
+    return Facts(
+        name=payload.spec.name,
+        seen=payload.meta,
+        revision=payload.revision,
+        older=older,
+        stack=stack_of(payload.spec),
+    )
 
 
 _FACTS: Mapping[Kind, Callable[[View, str], Facts | None]] = {

@@ -13,8 +13,10 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequenc
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.access.ownership import sees_task, visible_id
 from swarmd.api.cluster import Call, CallHandler, SelectTasks
 from swarmd.api.message import Request, Response
+from swarmd.api.routes import Scope
 from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError, UnclassifiedError
 from swarmd.lib import golang
 from swarmd.model.assignment import LogBatch, LogMessage, LogOptions
@@ -24,6 +26,7 @@ from swarmd.model.node import NodeState
 from swarmd.model.service import Service
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.task import Task
+from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.find import find_named_task, find_service, find_task
 from swarmd.store.view import View
@@ -104,7 +107,7 @@ async def any_logs(call: Call) -> Response:
         follows = asked.options.follow and end > await call.time()
         options = msgspec.structs.replace(asked.options, follow=follows)
         asked = msgspec.structs.replace(asked, options=options, until=end)
-    reading = _Reading(call, asked, _source(call.view, query))
+    reading = _Reading(call, asked, _source(call.view, call.rights, query))
     return respond.stream(reading.pieces(is_tty=False), wire.MULTIPLEXED)
 
 
@@ -115,8 +118,11 @@ HANDLERS: Mapping[str, CallHandler] = {
 }
 
 
-def _source(view: View, query: Mapping[str, str]) -> _Source:
-    match [(key, query[key]) for key in ("service", "task", "stack") if query.get(key)]:
+def _source(view: View, rights: Rights, query: Mapping[str, str]) -> _Source:
+    named = [(key, query[key]) for key in ("service", "task", "stack") if query.get(key)]
+    for key, name in named if rights.stacks else ():
+        visible_id(view, rights, Scope(key), name)
+    match named:
         case [("service", name)]:
             return _of_service(find_service(view, name))
         case [("task", name)] if name.count(".") == 1:
@@ -175,10 +181,14 @@ class _Reading:
 
     def __init__(self, call: Call, asked: Asked, source: _Source) -> None:
         self._call, self._cluster, self._asked = call, call.cluster, asked
+
+        def select(view: View) -> Iterable[Task]:
+            return (task for task in source.select(view) if sees_task(view, call.rights, task))
+
         # A reader that does not follow must wait for exactly the tasks whose nodes were asked.
         is_one = source.may_grow is None
-        at_first = [task for task in source.select(call.view) if is_one or _had_container(task)]
-        self._select: SelectTasks = source.select if asked.options.follow else lambda _: at_first
+        at_first = [task for task in select(call.view) if is_one or _had_container(task)]
+        self._select: SelectTasks = select if asked.options.follow else lambda _: at_first
         self._may_grow = source.may_grow
         self._ended: set[TaskID] = set()
         #: why something is missing, in the order in which it was found out

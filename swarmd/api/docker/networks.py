@@ -6,6 +6,7 @@ from typing import Any
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.access.ownership import sees, stack_of
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.docker.network_members import members
 from swarmd.api.leader import Forwarder
@@ -28,7 +29,9 @@ async def list_(call: Call) -> Response:
     engine's predefined networks, which every node has.
     """
     version = call.request.version
-    networks = call.view.networks().values()
+    networks = (
+        one for one in call.view.networks().values() if sees(call.rights, "network", one.spec)
+    )
     found = (encode(network, version, _members(call, network)) for network in networks)
     cluster = call.view.cluster
     if cluster is None or call.request.query.get("scope") != "swarm":
@@ -43,7 +46,11 @@ def _members(call: Call, network: Network) -> Mapping[str, Any]:
     reference = call.request.params.get("id", "")
     if not reference or not (network.spec.name == reference or network.id.startswith(reference)):
         return {}
-    return members(call.view, network.id, is_verbose=call.request.flag("verbose"))
+    if not call.rights.sees(stack_of(network.spec)):  # it is shared with other stacks
+        return {}
+    return members(
+        call.view, network.id, is_verbose=call.request.flag("verbose") and not call.rights.stacks
+    )
 
 
 async def create(call: Call) -> Response:
@@ -88,7 +95,7 @@ class ForwardedNetworks:
             answer = await self._forwarder.run("cluster_network_list", _without_body(request))
         except NotManagerError:
             here = self._here()
-            if not here:
+            if not here or request.rights.stacks:
                 raise
             return [encode(as_told(network), request.version) for network in here]
         assert isinstance(answer.body, bytes)

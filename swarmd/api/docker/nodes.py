@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from swarmd.api import respond
+from swarmd.api.access.ownership import seen_node
 from swarmd.api.cluster import Call, CallHandler, Cluster
 from swarmd.api.extensions.leadership import await_managers
 from swarmd.api.listing import encoded_list
@@ -27,7 +28,8 @@ async def list_(call: Call) -> Response:
 
 def _matching(call: Call, filters: Filters) -> Iterator[bytes | None]:
     managers, root = call.cluster.manager_statuses(), _root(call)
-    for node in call.view.nodes().values():
+    view = call.view
+    for node in (seen_node(view, call.rights, one) for one in view.nodes().values()):
         yield encode(node, managers.get(node.id), root) if node_matches(node, filters) else None
 
 
@@ -37,7 +39,7 @@ def _root(call: Call) -> str:
 
 async def inspect(call: Call) -> Response:
     """One node, by id, host name or prefix of an id."""
-    node = find_node(call.view, call.request.params["id"])
+    node = seen_node(call.view, call.rights, find_node(call.view, call.request.params["id"]))
     manager = call.cluster.manager_statuses().get(node.id)
     return respond.encoded(encode(node, manager, _root(call)))
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from swarmd.api import respond
+from swarmd.api.access.ownership import sees
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Response
@@ -11,6 +12,7 @@ from swarmd.api.writes import payload as decide_payload
 from swarmd.errors import BadRequestError
 from swarmd.model.ids import ConfigID, SecretID
 from swarmd.model.payload import KEY_BYTES, Config, Payload, PayloadSpec, Secret, seal
+from swarmd.model.user import Rights
 from swarmd.ports import Crypto
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_payload
@@ -40,14 +42,14 @@ class Payloads:
     async def _list(self, call: Call) -> Response:
         """All names that match, each with its newest revision."""
         filters = read_filters(call.request, PAYLOAD_KEYS)
-        return await encoded_list(self._matching(call.view, filters))
+        return await encoded_list(self._matching(call.view, call.rights, filters))
 
-    def _matching(self, view: View, filters: Filters) -> Iterator[bytes | None]:
+    def _matching(self, view: View, rights: Rights, filters: Filters) -> Iterator[bytes | None]:
         payloads: Mapping[SecretID, Secret] | Mapping[ConfigID, Config]
         payloads = view.secrets() if self._kind is Kind.SECRET else view.configs()
         for payload in payloads.values():
             is_shown = payload_matches(payload, filters) and view.newest(payload).id == payload.id
-            yield encode(payload) if is_shown else None
+            yield encode(payload) if is_shown and sees(rights, self._kind, payload.spec) else None
 
     async def _create(self, call: Call) -> Response:
         """201 with the id, which follows from the request."""

@@ -5,6 +5,10 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.access.grants import MANAGERS
+from swarmd.api.access.ownership import sees
+from swarmd.api.access.placement import ON_WORKERS
+from swarmd.api.access.writes import as_written
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
@@ -15,7 +19,7 @@ from swarmd.api.writes.quota import with_default_limits
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.control.versions import last_good, previous
-from swarmd.errors import InvalidArgumentError, UnclassifiedError
+from swarmd.errors import InvalidArgumentError, NotPermittedError, UnclassifiedError
 from swarmd.model.autoscale import policy_of
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.node import NodeState
@@ -32,6 +36,7 @@ from swarmd.model.validate import check_service, normalised
 from swarmd.store.find import find_service
 from swarmd.store.view import View
 from swarmd.volumes.repository import NO_REPOSITORY, location_of
+from swarmd.wire.codec import parse, unknown_keys
 from swarmd.wire.container import check_templates
 from swarmd.wire.filters import SERVICE_KEYS, service_matches
 from swarmd.wire.service import ServiceCounts, decode_spec, encode, with_defaults
@@ -40,7 +45,8 @@ from swarmd.wire.service import ServiceCounts, decode_spec, encode, with_default
 async def create(call: Call) -> Response:
     """Create a service (201).  Its id derives from the request id, so a retry is safe."""
     request = call.request
-    spec = with_default_limits(call.view, _read_spec(request))
+    sent = with_default_limits(call.view, _read_spec(request))
+    spec = _as_written(call, sent)
     # Checked with a name, though the one that it gets is chosen where the others are known.
     invented = invented_name(call.request_id, 0)
     _check(msgspec.structs.replace(spec, name=spec.name or invented))
@@ -48,7 +54,22 @@ async def create(call: Call) -> Response:
     identity = decide_service.service_id(call.request_id)
     warnings = [*pitfalls(spec), *_first_run(call, identity), *_backups(call.view, None, spec)]
     warnings += _sockets(call, None, spec)
+    if spec is not sent:
+        warnings.append(
+            f"without the grant {MANAGERS}, the service gets the constraint {ON_WORKERS}"
+        )
     return respond.json({"ID": identity, "Warnings": warnings or None}, status=201)
+
+
+def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
+    caller = call.request.caller
+    if caller is None or caller.rights.is_root:
+        return spec
+    if unknown := next(unknown_keys(parse(call.request.body or b"{}"), ServiceSpec), ""):
+        raise NotPermittedError(
+            f"{caller.name} may not set {unknown}, which swarmd does not know: leave it out"
+        )
+    return as_written(call.view, spec, caller)
 
 
 def _sockets(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
@@ -102,12 +123,14 @@ async def list_(call: Call) -> Response:
     """List the services that match the filters, with task counts if requested."""
     filters = read_filters(call.request, SERVICE_KEYS)
     with_status = call.request.flag("status") and call.request.version >= (1, 41)
-    return await encoded_list(_matching(call.view, filters, with_status=with_status))
+    return await encoded_list(_matching(call, filters, with_status=with_status))
 
 
-def _matching(view: View, filters: Filters, *, with_status: bool) -> Iterator[bytes | None]:
+def _matching(call: Call, filters: Filters, *, with_status: bool) -> Iterator[bytes | None]:
+    view, rights = call.view, call.rights
     for service in view.services().values():
-        if service_matches(service, view.spec(service), filters):
+        spec = view.spec(service)
+        if sees(rights, "service", spec) and service_matches(service, spec, filters):
             counts = counted(view, service) if with_status else None
             yield _encode(view, service, counts=counts)
         else:
@@ -118,13 +141,15 @@ async def update(call: Call) -> Response:
     """Update a service's spec, unless it has changed since the client read it."""
     request = call.request
     version = read_object_version(request, "service")
-    spec = with_default_limits(call.view, _read_spec(request))
+    spec = _as_written(call, with_default_limits(call.view, _read_spec(request)))
     is_rollback = _is_rollback(request)
     auth_from = request.query.get("registryAuthFrom", "") or "spec"
     if auth_from not in ("spec", "previous-spec"):
         raise UnclassifiedError("unsupported registryAuthFrom value")
     view = call.view
     service = view.service_named(spec.name)
+    if service and not sees(call.rights, "service", view.spec(service)):
+        service = None  # the write refuses the other name
     stored = view.spec(service) if service else None
     if not is_rollback:
         _check(spec, stored)

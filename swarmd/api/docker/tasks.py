@@ -3,10 +3,12 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from swarmd.api import respond
+from swarmd.api.access.ownership import sees, visible_id
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Response
 from swarmd.api.read import Filters, read_filters
+from swarmd.api.routes import Scope
 from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.errors import ConflictError
@@ -14,9 +16,10 @@ from swarmd.model.features import TERMINALS_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.task import Task, TaskState
+from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask
-from swarmd.store.find import find_node, find_service, find_task
+from swarmd.store.find import find_node, find_task
 from swarmd.store.view import View
 from swarmd.wire.filters import TASK_KEYS, check_task_filters, task_matches, wants_up_to_date
 from swarmd.wire.task import TaskEncoder
@@ -33,7 +36,7 @@ async def list_(call: Call) -> Response:
     """List the tasks that match the filters, including those of removed services."""
     filters = read_filters(call.request, TASK_KEYS)
     check_task_filters(filters)
-    return await encoded_list(_matching(call.view, filters))
+    return await encoded_list(_matching(call.view, call.rights, filters))
 
 
 async def record_terminal(call: Call) -> Response:
@@ -57,20 +60,21 @@ HANDLERS: Mapping[str, CallHandler] = {
 }
 
 
-def _matching(view: View, filters: Filters) -> Iterator[bytes | None]:
+def _matching(view: View, rights: Rights, filters: Filters) -> Iterator[bytes | None]:
     encoder = TaskEncoder(view.networks())
     clean = _Clean(view) if wants_up_to_date(filters) else None
-    for task in _candidates(view, filters):
+    for task in _candidates(view, rights, filters):
         spec = view.spec_of(task)
-        if task_matches(task, spec, filters) and (clean is None or clean.shows(task)):
+        is_shown = sees(rights, "service", spec) and task_matches(task, spec, filters)
+        if is_shown and (clean is None or clean.shows(task)):
             yield encoder.encode(task, spec)
         else:
             yield None
 
 
-def _candidates(view: View, filters: Filters) -> Iterator[Task]:
+def _candidates(view: View, rights: Rights, filters: Filters) -> Iterator[Task]:
     """Tasks of the named services and nodes; raises NotFoundError if one of them is unknown."""
-    services = [find_service(view, reference).id for reference in filters.get("service", ())]
+    services = [visible_id(view, rights, Scope.SERVICE, one) for one in filters.get("service", ())]
     nodes = {find_node(view, reference).id for reference in filters.get("node", ())}
     pools: Iterable[Iterable[Task]]
     if services:

@@ -13,7 +13,7 @@ volumes        the volumes of all nodes, and their backups
 operations     moves, backups and restores of volumes
 usage metrics  what nodes and services use, as JSON and for Prometheus
 state_index    tells pollers whether anything has changed
-users          accounts of the web console
+users tokens   accounts, and the credentials of the remote API
 doctor         diagnoses hosts, also outside a swarm
 vacate         stops this node's tasks before its engine or host stops
 leadership     transfers leadership

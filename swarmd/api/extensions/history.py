@@ -5,15 +5,17 @@ import heapq
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.access.ownership import sees_event
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Request, Response
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError
-from swarmd.explain.event_text import shown
+from swarmd.explain.event_text import ShownEvent, shown
 from swarmd.explain.history import EventQuery, Objects, rewind, search
 from swarmd.model.features import ACCESS_LEVEL, HISTORY_LEVEL
 from swarmd.model.history import (
@@ -41,6 +43,7 @@ MAX_LIMIT = 1_000
 _EVENTS_PER_TURN = 25
 _OBJECTS_PER_TURN = 2_000
 _UNIX_TIME = re.compile(r"(-?\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)
+_REFUSAL_CHARS = 400
 _LATEST = (1 << 63) - 1
 
 
@@ -50,13 +53,23 @@ async def events(call: Call) -> Response:
     limit = _number(call.request, "limit") or DEFAULT_LIMIT
     if limit > MAX_LIMIT:
         raise BadRequestError(f"limit is at most {MAX_LIMIT}: use before to get older events")
-    found = await newest(view, _query(call.request), limit + 1)
+    query = _query(call.request)
+    if call.rights.stacks:
+        query = msgspec.structs.replace(query, is_seen=partial(sees_event, view, call.rights))
+    found = await newest(view, query, limit + 1)
     described = []
     for count, event in enumerate(found[-limit:], 1):
-        described.append(shown(view, event))
+        one = shown(view, event)
+        described.append(one if call.rights.sees_specs else _without_specs(one))
         if count % _EVENTS_PER_TURN == 0:
             await asyncio.sleep(0)
     return respond.json({"Events": described, "HasMore": len(found) > limit, **_reach(view)})
+
+
+def _without_specs(event: ShownEvent) -> ShownEvent:
+    """Changed fields are parts of specs, and a refusal quotes some."""
+    text = "refused" if event.action == Cause.REFUSAL else event.text
+    return msgspec.structs.replace(event, fields=(), text=text)
 
 
 async def newest(view: View, query: EventQuery, limit: int) -> list[Event]:
@@ -89,7 +102,7 @@ async def state(call: Call) -> Response:
             msgspec.structs.replace(subject, node_id="", hostname="") if is_unplaced else subject
         )
         if subject.kind in rows and query.selects(placed):
-            details = _details(placed, summary, running)
+            details = _details(placed, summary, running, with_labels=call.rights.sees_specs)
             rows[subject.kind].append({"ID": subject.id, "Name": subject.name, **details})
         if count % _OBJECTS_PER_TURN == 0:
             await asyncio.sleep(0)
@@ -108,7 +121,9 @@ def _running(objects: Objects) -> Counter[str]:
     )
 
 
-def _details(subject: Subject, summary: Summary, running: Counter[str] | None) -> dict[str, object]:
+def _details(
+    subject: Subject, summary: Summary, running: Counter[str] | None, *, with_labels: bool
+) -> dict[str, object]:
     match summary:
         case TaskSummary():
             return {
@@ -132,7 +147,7 @@ def _details(subject: Subject, summary: Summary, running: Counter[str] | None) -
                 "State": summary.state,
                 "Availability": node.availability,
                 "Role": node.role,
-                "Labels": node.labels,
+                "Labels": node.labels if with_labels else {},
             }
         case NetworkSummary():
             return {"Driver": summary.spec.driver}
@@ -152,6 +167,15 @@ async def record_exec(call: Call) -> Response:
 async def record_backup(call: Call) -> Response:
     """Record that the caller takes a backup on a node (204)."""
     reference, reason = call.request.params["id"], Reason(Cause.BACKUP)
+    return await _record(
+        call, lambda view: PutNode(record=find_node(view, reference), reason=reason)
+    )
+
+
+async def record_refusal(call: Call) -> Response:
+    """Record that a node has refused the caller; the body says what (204)."""
+    text = " ".join(call.request.body.decode(errors="replace").split())[:_REFUSAL_CHARS]
+    reference, reason = call.request.params["id"], Reason(Cause.REFUSAL, text)
     return await _record(
         call, lambda view: PutNode(record=find_node(view, reference), reason=reason)
     )
@@ -216,4 +240,5 @@ HANDLERS: Mapping[str, CallHandler] = {
     "history_state": state,
     "history_exec": record_exec,
     "history_backup": record_backup,
+    "history_refusal": record_refusal,
 }

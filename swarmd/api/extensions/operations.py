@@ -1,10 +1,12 @@
 """`/swarmd/operations`: lists, queues and cancels moves, backups and restores."""
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.access.ownership import check_slot, sees_named
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
@@ -13,8 +15,9 @@ from swarmd.errors import BadRequestError, NotFoundError, PreconditionError
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.operation import Action, Mode, Operation
+from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PutOperation
+from swarmd.store.entry import Change, Kind, PutOperation
 from swarmd.store.view import View
 from swarmd.volumes.phases import failed
 from swarmd.volumes.requests import Request, backup_mode, left_behind, planned, requested
@@ -25,6 +28,7 @@ from swarmd.volumes.status import problems, shown
 async def list_operations(call: Call) -> Response:
     """Respond with each slot's latest operations, the homes, and what is wrong with the backups."""
     now, view = await call.time(), call.view
+    is_seen = partial(sees_named, view, call.rights, Kind.SERVICE)
     operations = sorted(view.operations().values(), key=lambda one: (one.queued_at, one.id))
     homes = [
         {
@@ -34,13 +38,14 @@ async def list_operations(call: Call) -> Response:
             "IsWanted": slot <= view.scaled_spec(service).replicas,
         }
         for service, slot, node in bound_slots(view)
+        if is_seen(service.name)
     ]
     return respond.json(
         {
-            "Operations": [shown(view, one) for one in operations],
+            "Operations": [shown(view, one) for one in operations if is_seen(one.service)],
             "Homes": homes,
             "Silent": call.cluster.silent_nodes(),
-            "Problems": [text for _, text in problems(view, now)],
+            "Problems": [text for one, text in problems(view, now) if is_seen(one.service)],
         }
     )
 
@@ -51,6 +56,7 @@ async def create(call: Call) -> Response:
     if request is None:
         raise BadRequestError("the request has no body: name an Action and a Slot")
     run = id_from("operation", call.request_id)
+    check_slot(call.view, call.rights, request.slot)
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         return [PutOperation(record=_requested(view, request, run, now))]
@@ -60,6 +66,7 @@ async def create(call: Call) -> Response:
         return respond.json({"ID": run})
     now, view = await call.time(), call.view
     operation = _requested(view, request, run, now)
+    call.permitted(view, [PutOperation(record=operation)], now)
     plan = shown(view, _as_planned(view, operation))
     return respond.json({"Operation": plan, "Warnings": _warnings(view, operation)})
 
@@ -89,7 +96,7 @@ async def cancel(call: Call) -> Response:
     """End an operation.  Its slot goes on with the data that it had."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        operation = _find(view, call.request.params["id"])
+        operation = _find(view, call.rights, call.request.params["id"])
         node = view.node(operation.node_id)
         if operation.must_finish and node and (absence(node) or not operation.problem):
             raise PreconditionError(
@@ -103,9 +110,9 @@ async def cancel(call: Call) -> Response:
     return respond.empty()
 
 
-def _find(view: View, run: str) -> Operation:
+def _find(view: View, rights: Rights, run: str) -> Operation:
     found = next((one for one in view.operations().values() if one.run == run), None)
-    if found is None:
+    if found is None or not sees_named(view, rights, Kind.SERVICE, found.service):
         raise NotFoundError("operation", run)
     return found
 

@@ -10,6 +10,8 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarmd.api import respond, routes
+from swarmd.api.access.ownership import scoped, sees_named
+from swarmd.api.access.roles import check_role
 from swarmd.api.cluster import Call, CallHandler, Cluster, Decide
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
@@ -20,6 +22,7 @@ from swarmd.explain.differences import Difference, beyond, differences
 from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast
 from swarmd.model.ids import RequestID, id_from
+from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 from swarmd.store.view import View
@@ -80,7 +83,7 @@ class _PlannedCall(Call):
     async def write(self, decide: Decide) -> None:
         """Into the fork."""
         view, now = self.view, self._forecast.now
-        changes = decide(view, now)
+        changes = self.permitted(view, decide(view, now), now)
         check_quotas(view, changes, now)
         self._forecast.change(*releasing_ports(view, changes))
         self.index = self.view.index
@@ -112,7 +115,8 @@ class Planning:
         if not is_whole:
             return respond.json(Planned(answers=answers))
         found, is_exact = await _outcome(before, now, forecast)
-        return respond.json(Planned(answers=answers, differences=found, is_exact=is_exact))
+        seen = seen_differences(before, call.rights, found)
+        return respond.json(Planned(answers=answers, differences=seen, is_exact=is_exact))
 
     async def apply_requests(self, call: Call, forecast: Forecast) -> None:
         """Carry out the call's requests on the copy.  Raises the error of the first that fails."""
@@ -136,7 +140,7 @@ class Planning:
         return Answer(status=response.status, body=body)
 
     def route(self, around: Request, asked: Asked) -> tuple[CallHandler, Request]:
-        """The handler and the request for one part of a plan.  Raises BadRequestError."""
+        """The handler and the request for one part of a plan.  Raises SwarmError."""
         match = routes.find(asked.method, asked.path)
         if match.name not in self._parts:
             raise BadRequestError(f"{asked.method} {asked.path} cannot be planned")
@@ -152,7 +156,13 @@ class Planning:
             },
             body=bytes(asked.body),
         )
-        return self._parts[match.name], request
+        check_role(match.name, request)
+
+        async def handler(call: Call) -> Response:
+            call.request = scoped(call.view, match.name, call.request)
+            return await self._parts[match.name](call)
+
+        return handler, request
 
 
 def planned_id(seed: str, number: int) -> RequestID:
@@ -173,6 +183,11 @@ async def forecast_of(
     for _ in forecast.decide():
         await asyncio.sleep(0)
     return await _outcome(view, now, forecast)
+
+
+def seen_differences(view: View, rights: Rights, found: Sequence[Difference]) -> list[Difference]:
+    """Without the consequences for stacks that the caller does not see."""
+    return [one for one in found if one.action or sees_named(view, rights, one.kind, one.name)]
 
 
 def _decode(body: bytes) -> _Body:

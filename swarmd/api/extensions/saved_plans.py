@@ -11,8 +11,9 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.api import respond
+from swarmd.api.access.writes import check_changes
 from swarmd.api.cluster import Call, CallHandler, Decide
-from swarmd.api.extensions.plan import Asked, Planning, forecast_of, planned_id
+from swarmd.api.extensions.plan import Asked, Planning, forecast_of, planned_id, seen_differences
 from swarmd.api.extensions.stacks import check_files, written
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
@@ -25,6 +26,7 @@ from swarmd.model.ids import RequestID, id_from
 from swarmd.model.payload import KEY_BYTES, NONCE, seal
 from swarmd.model.spec import SECOND
 from swarmd.model.stack import AtomicState, SavedPlan, StackFile
+from swarmd.model.user import Caller
 from swarmd.ports import Crypto, Timestamp
 from swarmd.stacks.basis import Basis, basis_of, changed_since
 from swarmd.stacks.content import forked
@@ -55,6 +57,8 @@ class _Sealed(msgspec.Struct, frozen=True, kw_only=True):
     basis: Basis
     #: service → its tasks that the plan showed without a node
     waiting: Mapping[str, int]
+    #: of a limited author.  Its limits hold whoever applies the plan.
+    author: Caller | None = None
 
 
 class _CollectedCall(Call):
@@ -90,8 +94,10 @@ class SavedPlans:
             raise BadRequestError("a saved plan needs a Seed: send a random text")
         now, view = await call.time(), call.view
         check_level(view, STACKS_LEVEL, "saved plans")
-        changes = (await self._as_one_write(call, body, version))(view, now)
+        author = None if call.rights.is_root else call.request.caller
+        changes = (await self._as_one_write(call, body, version, author))(view, now)
         found, is_exact = await forecast_of(view, now, changes)
+        found = seen_differences(view, call.rights, found)
         answer = {"ID": "", "Differences": found, "IsExact": is_exact}
         if not any(one.action for one in found):
             return respond.json(answer)
@@ -101,6 +107,7 @@ class SavedPlans:
             version=(version.major, version.minor),
             basis=basis_of(view, forked(view, changes, now), stack, hosts),
             waiting={one.name: one.waiting for one in found if one.waiting},
+            author=author and replace(author, digest=""),
         )
         key = call.cluster.token(KEY_BYTES)
         plan = SavedPlan(
@@ -125,7 +132,8 @@ class SavedPlans:
         )
         _refuse(plan, changed_since(view, plan.stack, content.basis))
         body = _rebased(_decode(bytes(content.body)), view)
-        write = await self._as_one_write(call, body, ApiVersion(*content.version))
+        author = content.author or call.request.caller
+        write = await self._as_one_write(call, body, ApiVersion(*content.version), author)
         found, _ = await forecast_of(view, now, write(view, now))
         unfit = [
             one for one in found if one.action and one.waiting > content.waiting.get(one.name, 0)
@@ -146,12 +154,15 @@ class SavedPlans:
         await call.write(decide)
         return written(call)
 
-    async def _as_one_write(self, call: Call, body: _Body, version: ApiVersion) -> Decide:
+    async def _as_one_write(
+        self, call: Call, body: _Body, version: ApiVersion, author: Caller | None
+    ) -> Decide:
         """Run the requests' handlers, and combine their writes."""
         stack = call.request.params["id"]
         writes: list[Decide] = []
+        around = replace(call.request, version=version, caller=author)
         for number, asked in enumerate(body.requests):
-            handler, request = self._planning.route(replace(call.request, version=version), asked)
+            handler, request = self._planning.route(around, asked)
             await handler(_CollectedCall(call, request, planned_id(body.seed, number), writes))
             await asyncio.sleep(0)  # the leader has a cluster to lead
 
@@ -163,7 +174,7 @@ class SavedPlans:
                 if changes and all(name != stack for name, _ in touched):
                     raise BadRequestError(f"this plan can change only objects of stack {stack}")
                 transaction.add(changes)
-            return transaction.changes
+            return check_changes(view, transaction.changes, now, author)
 
         return decide
 

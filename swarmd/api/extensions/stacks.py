@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
-from swarmd.api.extensions.plan import forecast_of
+from swarmd.api.extensions.plan import forecast_of, seen_differences
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.atomic import failed
@@ -53,7 +53,7 @@ async def list_(call: Call) -> Response:
     """The stacks, also removed ones whose revisions are kept."""
     view = call.view
     present = {one.stack for _, one in everything(view)} - {""}
-    names = sorted({*present, *view.stacks()})
+    names = sorted(filter(call.rights.sees, {*present, *view.stacks()}))
     return respond.json([{"Name": name, "IsRemoved": name not in present} for name in names])
 
 
@@ -61,7 +61,13 @@ async def history(call: Call) -> Response:
     """The kept revisions of a stack, oldest first."""
     stack = call.request.params["id"]
     view = _current(call.view, stack)
-    return respond.json([_summary(view, one) for one in revisions(view, stack)])
+    found = [_summary(view, one) for one in revisions(view, stack)]
+    if not call.rights.sees_specs:  # the cause of a failure may quote a spec
+        found = [
+            {**one, "Outcome": "failed"} if str(one["Outcome"]).startswith("failed") else one
+            for one in found
+        ]
+    return respond.json(found)
 
 
 async def inspect(call: Call) -> Response:
@@ -90,11 +96,11 @@ async def plan_rollback(call: Call) -> Response:
     """What a rollback would do, or its refusal.  Nothing is written."""
     now, view = await call.time(), call.view
     target, decision = _rollback(call, view, now)
-    found, is_exact = await forecast_of(view, now, decision.decide())
+    found, is_exact = await forecast_of(view, now, call.permitted(view, decision.decide(), now))
     return respond.json(
         {
             "To": target.number,
-            "Differences": found,
+            "Differences": seen_differences(view, call.rights, found),
             "IsExact": is_exact,
             "Images": sorted(set(decision.images)),
             "Warnings": decision.warnings,

@@ -9,6 +9,7 @@ from typing import Protocol
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.access.ownership import scoped
 from swarmd.api.message import Handler, Request, Response
 from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.usage import STEP_S, Current, Series
@@ -49,7 +50,7 @@ class UsageHandlers:
     async def of_service(self, request: Request) -> Response:
         """Respond with a service's load over the last day."""
         view = self._view()
-        service = find_service(view, request.params["id"])
+        service = find_service(view, scoped(view, "service_usage", request).params["id"])
         series, answered = await self._collecting().series(view, service.id)
         return respond.json(
             {

@@ -1,4 +1,4 @@
-"""`/swarmd/users`: the accounts of the web console, stored in the cluster's record."""
+"""`/swarmd/users`: the accounts of the API and the web console, stored in the cluster's record."""
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -6,19 +6,22 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.access.grants import parse_grant
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
-from swarmd.model.features import USER_VERSIONS_LEVEL, USERS_LEVEL
-from swarmd.model.user import User, UserRole
+from swarmd.model.features import RIGHTS_LEVEL, USER_VERSIONS_LEVEL, USERS_LEVEL
+from swarmd.model.names import dns_name_problem
+from swarmd.model.user import Rights, User, UserRole
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutCluster, level_of
 from swarmd.store.view import View
 
 #: Every change of the cluster's record writes all of them.
 MAX_USERS = 500
+_MOST_PARTS, _MOST_GRANT_CHARS = 100, 4096
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,63}")
 _HASH = re.compile(r"scrypt\$[0-9a-f]{32}\$[0-9a-f]{64}")
 
@@ -27,6 +30,8 @@ class _Body(msgspec.Struct, frozen=True, rename="pascal"):
     name: str = ""
     role: UserRole | None = None
     password_hash: str = ""
+    stacks: tuple[str, ...] | None = None
+    grants: tuple[str, ...] | None = None
 
 
 class _Listed(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
@@ -34,29 +39,32 @@ class _Listed(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
     role: UserRole
     password_hash: str
     version: int = 0
+    stacks: tuple[str, ...] = ()
+    grants: tuple[str, ...] = ()
 
 
 async def list_(call: Call) -> Response:
     """All users, by name."""
     users = _users(call.view).values()
     return respond.json(
-        [_Listed(one.name, one.role, one.password_hash, one.version) for one in users]
+        [
+            _Listed(one.name, one.role, one.password_hash, one.version, one.stacks, one.grants)
+            for one in users
+        ]
     )
 
 
 async def create(call: Call) -> Response:
     """Add a user (201)."""
     body = _read(call)
-    if not _NAME.fullmatch(body.name):
-        raise BadRequestError(
-            "a user name has 1 to 64 letters, digits or _.@- and starts with a letter or digit"
-        )
-    if body.role is None or not body.password_hash:
+    check_name("user", body.name)
+    if body.role is None or not (body.password_hash or call.request.flag("no-password")):
         raise BadRequestError("a new user needs a Role and a PasswordHash")
-    user = User(name=body.name, role=body.role, password_hash=body.password_hash)
+    user = _changed(User(name=body.name, role=body.role, password_hash=""), body)
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         check_level(view, USERS_LEVEL, "users")
+        _check_level(view, user)
         users = _users(view)
         if user.name in users:
             raise ConflictError(f"user {user.name} already exists")
@@ -69,14 +77,13 @@ async def create(call: Call) -> Response:
 
 
 async def update(call: Call) -> Response:
-    """Change a user's role, password or both."""
+    """Change a user's rights, password or both."""
     body = _read(call)
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         old, others = _split(view, call.request.params["id"])
-        new = msgspec.structs.replace(
-            old, role=body.role or old.role, password_hash=body.password_hash or old.password_hash
-        )
+        new = _changed(old, body)
+        _check_level(view, new)
         if new != old and level_of(view.cluster) >= USER_VERSIONS_LEVEL:
             new = msgspec.structs.replace(new, version=old.version + 1)
         return _stored(view, [*others, new])
@@ -86,7 +93,7 @@ async def update(call: Call) -> Response:
 
 
 async def remove(call: Call) -> Response:
-    """Remove a user (204)."""
+    """Remove a user and its tokens (204)."""
     await call.write(lambda view, _now: _stored(view, _split(view, call.request.params["id"])[1]))
     return respond.empty(204)
 
@@ -97,6 +104,52 @@ HANDLERS: Mapping[str, CallHandler] = {
     "user_update": update,
     "user_remove": remove,
 }
+
+
+def check_name(kind: str, name: str) -> None:
+    """Raises BadRequestError for an invalid name of a user or token."""
+    if not _NAME.fullmatch(name):
+        raise BadRequestError(
+            f"a {kind} name has 1 to 64 letters, digits or _.@- and starts with a letter or digit"
+        )
+
+
+def checked_rights(role: UserRole, stacks: Sequence[str], grants: Sequence[str]) -> Rights:
+    """The rights in normal form.  Raises BadRequestError."""
+    if len(stacks) + len(grants) > _MOST_PARTS or sum(map(len, grants)) > _MOST_GRANT_CHARS:
+        raise BadRequestError(
+            f"name at most {_MOST_PARTS} stacks and grants, with {_MOST_GRANT_CHARS} characters: a "
+            "grant may end with *, and a port may be a range"
+        )
+    for stack in stacks:
+        if problem := dns_name_problem(stack):
+            raise BadRequestError(f"invalid stack {stack[:80]!r}: {problem}")
+    if role is UserRole.ADMINISTER and (stacks or grants):
+        raise BadRequestError(
+            "the role administer is root on every node, so it has no stacks and no grants: use the "
+            "role deploy"
+        )
+    parsed = sorted(set(map(parse_grant, grants)))
+    return Rights(role=role, stacks=tuple(sorted(set(stacks))), grants=tuple(parsed))
+
+
+def _changed(user: User, body: _Body) -> User:
+    rights = checked_rights(
+        body.role or user.role,
+        user.stacks if body.stacks is None else body.stacks,
+        user.grants if body.grants is None else body.grants,
+    )
+    password_hash = body.password_hash or user.password_hash
+    return msgspec.structs.replace(
+        user, **msgspec.structs.asdict(rights), password_hash=password_hash
+    )
+
+
+def _check_level(view: View, user: User) -> None:
+    """An older manager cannot read the new roles, and its console would ignore the limits."""
+    is_new_role = user.role in (UserRole.DISCOVER, UserRole.DEPLOY)
+    if is_new_role or user.stacks or user.grants or not user.password_hash:
+        check_level(view, RIGHTS_LEVEL, "such a user")
 
 
 def _read(call: Call) -> _Body:
@@ -121,4 +174,6 @@ def _split(view: View, name: str) -> tuple[User, Iterable[User]]:
 def _stored(view: View, users: Iterable[User]) -> Sequence[Change]:
     assert view.cluster is not None
     ordered = tuple(sorted(users, key=lambda user: user.name))
-    return [PutCluster(record=msgspec.structs.replace(view.cluster, users=ordered))]
+    names = {"", *(user.name for user in ordered)}
+    tokens = tuple(token for token in view.cluster.tokens if token.user in names)
+    return [PutCluster(record=msgspec.structs.replace(view.cluster, users=ordered, tokens=tokens))]

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.access.ownership import check_slot
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
@@ -60,7 +61,9 @@ class VolumeHandlers:
 
     async def backups(self, request: Request) -> Response:
         """Respond with the backups of the service or slot in `of`; without it, of the swarm's state."""
-        service, found = await self._catalog.backups(self._view(), request.query.get("of", ""))
+        view, reference = self._view(), request.query.get("of", "")
+        check_slot(view, request.rights, reference)
+        service, found = await self._catalog.backups(view, reference)
         return respond.json([shown_backup(service, one) for one in found])
 
     async def create_repository(self, request: Request) -> Response:

@@ -13,6 +13,7 @@ from swarmd.api.proxy.network_names import KnownNetworks
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.read import filters_text, parse_filters
 from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.names import NAMESPACE_LABEL
 
 _BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
 
@@ -59,7 +60,9 @@ class MergedContainers:
             return answer
         listed = self._networks.containers(answered(answer, list[msgspec.Raw]))
         if is_task is False:
-            listed = [container for container in listed if not _is_task(container)]
+            listed = [container for container in listed if TASK_ID_LABEL not in _labels(container)]
+        if stacks := request.rights.stacks:
+            listed = [one for one in listed if _labels(one).get(NAMESPACE_LABEL) in stacks]
         return respond.json(listed[: int(count)] if count.isdecimal() and int(count) else listed)
 
 
@@ -69,6 +72,6 @@ def _only(asked: Sequence[str]) -> bool | None:
     return wanted.pop() if len(wanted) == 1 else None
 
 
-def _is_task(container: msgspec.Raw) -> bool:
+def _labels(container: msgspec.Raw) -> Mapping[str, str]:
     labelled = read(container, _Labelled)
-    return labelled is not None and TASK_ID_LABEL in (labelled.labels or {})
+    return (labelled and labelled.labels) or {}

@@ -99,12 +99,16 @@ class MergedEvents:
     async def _stream(
         self, request: Request, span: _Span, filters: Filters, past: bytes
     ) -> AsyncGenerator[bytes, None]:
-        inbox = _Inbox(lambda event: matches(event, filters))
+        def is_wanted(event: Event) -> bool:
+            is_seen = event.kind == "node" or request.rights.sees(event.stack)
+            return is_seen and matches(event, filters)
+
+        inbox = _Inbox(is_wanted)
         stop = self._events.listen(inbox.put)
         try:
             last = span.until or self._wall()
-            ours = [e for e in self._events.past(span.first, last) if matches(e, filters)]
-            shown = self._networks.events(past) if span.first <= span.now else b""
+            ours = [e for e in self._events.past(span.first, last) if is_wanted(e)]
+            shown = self._of_engine(request, past) if span.first <= span.now else b""
             lines = shown.splitlines(keepends=True)
             for line in heapq.merge(_dated(lines), ((e.time, encode(e)) for e in ours), key=_time):
                 yield line[1]
@@ -126,10 +130,14 @@ class MergedEvents:
                 raise EngineError(answer.status, "the engine ended its event stream")
             while (chunk := await inbox.interrupted(answer.content.readany)) != b"":
                 whole, end, rest = (rest + (chunk or b"")).rpartition(b"\n")
-                lines = self._networks.events(whole + end) + inbox.take()
+                lines = self._of_engine(request, whole + end) + inbox.take()
                 if lines:
                     yield lines
-        yield rest + inbox.take()
+        yield (b"" if request.rights.stacks else rest) + inbox.take()
+
+    def _of_engine(self, request: Request, lines: bytes) -> bytes:
+        """A caller that is limited to stacks sees no events of this host."""
+        return b"" if request.rights.stacks else self._networks.events(lines)
 
 
 class _Inbox:

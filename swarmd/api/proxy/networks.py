@@ -110,12 +110,14 @@ class MergedNetworks:
         local = [
             n
             for n in listed(answered(answer, list[msgspec.Raw]))
-            if not n.is_hidden and n.seen.id not in ids
+            if not (n.is_hidden or n.seen.id in ids or request.rights.stacks)
         ]
         return respond.json([network.document for network in (*cluster, *local)])
 
     async def inspect(self, request: Request) -> Response:
         """Inspect a network.  For a cluster network, add this engine's containers."""
+        if not request.rights.is_root and (found := await self._for_limited(request)):
+            return respond.json(found.document)
         scope = request.query.get("scope", "")
         local = [] if scope == "swarm" else await self._of_engine(request)
         in_scope = [n for n in local if scope in ("", n.seen.scope)]
@@ -147,6 +149,15 @@ class MergedNetworks:
             document = merged(document, IPAM=ipam, Options=here[0].get("Options"))
         return respond.json(merged(document, Containers=containers))
 
+    async def _for_limited(self, request: Request) -> Listed | None:
+        """The cluster's network; None if the caller may see one of the engine's with that name."""
+        reference = request.params["id"]
+        found = resolve(reference, listed(await self._cluster.list(request)))
+        may_be_local = request.method == "GET" and not request.rights.stacks
+        if found is None and not (may_be_local and resolve(reference, await self._local(request))):
+            raise NotFoundError("network", reference)
+        return found
+
     async def create(self, request: Request) -> Response:
         """Create a cluster or engine network, depending on scope and driver.
 
@@ -174,6 +185,10 @@ class MergedNetworks:
         if any(network.seen.name == spec.name for network in others):
             raise ConflictError(f"network with name {spec.name} already exists")
         if not is_cluster_s:
+            if not request.rights.is_root:
+                raise NotPermittedError(
+                    "a network of one node needs the role administer: use the driver overlay"
+                )
             return await self._upstream.forward(request)
         config = (spec.config_from or _From()).network
         if config and not any(network.seen.name == config for network in others):
@@ -187,7 +202,10 @@ class MergedNetworks:
 
     async def remove(self, request: Request) -> Response:
         """Remove a network from the cluster or the engine, whichever owns it."""
-        found = await self._find(request, await self._of_engine(request))
+        if request.rights.is_root:
+            found = await self._find(request, await self._of_engine(request))
+        else:
+            found = await self._for_limited(request)
         if found is None:
             return await self._upstream.forward(request)
         if found.is_hidden:

@@ -128,10 +128,24 @@ class RemoteContainers:
             return Target(path=path)
         command_at = found.node_id if asked[0] == "exec" else None
         task = find_container(view, reference) if command_at and found.is_task else None
-        node = view.nodes().get(found.node_id)
-        release = node.description.engine.engine_version if node and node.description else ""
-        upstream, task_id = await self._at(found.node_id, release), task.id if task else ""
+        upstream, task_id = await self.api_of(found.node_id), task.id if task else ""
         return Target(path=path, upstream=upstream, command_at=command_at, task_id=task_id)
+
+    async def api_of(self, node_id: NodeID | None) -> Upstream:
+        """What answers for the containers of a node; None stands for this one."""
+        if node_id is None or node_id == self._swarm.own_id():
+            return self._here
+        node = self._swarm.view().nodes().get(node_id)
+        release = node.description.engine.engine_version if node and node.description else ""
+        return await self._at(node_id, release)
+
+    def local_task(self, container: str) -> str:
+        """The id of the task of this node that a reference means; empty if a manager knows none."""
+        try:
+            task = find_container(self._swarm.view(), container)
+        except SwarmError:
+            return ""
+        return task.id if task and task.node_id == self._swarm.own_id() else ""
 
     async def _resolve(self, view: View, reference: str) -> lookup.Match | None:
         if lookup.is_task_name(view, reference):

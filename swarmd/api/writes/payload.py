@@ -23,7 +23,7 @@ from swarmd.model.ids import RequestID, id_from
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
 from swarmd.model.payload import Payload, PayloadSpec, Secret, has_data, has_same_data
-from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
+from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, BACKUP_SECRET, BACKUP_TO
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutConfig, PutSecret
 from swarmd.store.find import check_new, find_payload
@@ -158,6 +158,11 @@ def remove(kind: Kind, reference: str) -> Decide:
             raise InvalidArgumentError(
                 f"secret '{payload.spec.name}' opens the swarm's backups: first name another one "
                 "with `swarmd swarm update --backup-secret`"
+            )
+        if labels.get(API_LISTEN) and labels.get(API_CERTIFICATE) == payload.spec.name:
+            raise InvalidArgumentError(
+                f"secret '{payload.spec.name}' has the API's certificate: first name another one "
+                "with `swarmd swarm update --api-certificate`"
             )
         return [Delete(kind=kind, id=identity) for identity in view.revisions(payload)]
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from swarmd.api.access.listener_settings import operators_certificate, wanted
 from swarmd.api.cluster import Decide
 from swarmd.api.writes.levels import check_level, check_nodes
 from swarmd.ca.locks import next_lock
@@ -18,7 +19,7 @@ from swarmd.errors import (
 )
 from swarmd.lib.redact import redacted
 from swarmd.model.cluster import HOUR, Cluster, ClusterSpec, JoinSecrets
-from swarmd.model.features import LOCK_LEVEL, OPERATIONS_LEVEL, ROTATION_LEVEL
+from swarmd.model.features import LOCK_LEVEL, OPERATIONS_LEVEL, RIGHTS_LEVEL, ROTATION_LEVEL
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, check_swarm_settings
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.entry import Change, PutCluster
@@ -103,7 +104,12 @@ def update(
         if lock is not cluster.lock:
             check_level(view, LOCK_LEVEL, "locking managers")
         changed = msgspec.structs.replace(cluster, spec=spec, join_secrets=secrets, lock=lock)
-        return [PutCluster(record=_with_root(view, changed, wish, crypto, now))]
+        changed = _with_root(view, changed, wish, crypto, now)
+        if api := wanted(view, changed):
+            check_level(view, RIGHTS_LEVEL, "the remote API")
+            if api.secret:
+                operators_certificate(crypto, api.secret)
+        return [PutCluster(record=changed)]
 
     return decide
 

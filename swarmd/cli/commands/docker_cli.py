@@ -3,16 +3,21 @@
 So they take containers of all nodes: `swarmd exec web.2 sh`.
 """
 
+import json
 import os
 import shutil
 import signal
+import ssl
 import subprocess
+import tempfile
+from pathlib import Path
 from typing import Any
 
 import click
 
 from swarmd.cli.command import Session
 from swarmd.cli.commands.stats import is_available, show
+from swarmd.client import https
 from swarmd.client.http import local_host
 from swarmd.errors import PreconditionError
 
@@ -37,15 +42,33 @@ class Passed(click.Command):
                 "or docker.io before Debian 13)"
             )
         flags = ["-it"] if self.name == "exec" and _wants_terminal(ctx.args) else []
+        command = [str(self.name), *flags, *ctx.args]
+        if session.host.startswith("https://"):
+            with tempfile.TemporaryDirectory() as folder:
+                argv = ["docker", *_remote_flags(session.host, Path(folder)), *command]
+                return _waited_for(subprocess.Popen(argv, executable=program))
         host = local_host(session.host)
-        argv = ["docker", "--host", host, str(self.name), *flags, *ctx.args]
+        argv = ["docker", "--host", host, *command]
         if host != session.host:
             return _waited_for(subprocess.Popen(argv, executable=program))
         return os.execv(program, argv)
 
 
+def _remote_flags(host: str, folder: Path) -> list[str]:
+    """The flags by which docker verifies the server and sends the token; their files go in `folder`."""
+    server = https.server_at(host)
+    headers = {"Authorization": f"Bearer {https.token()}"}
+    (folder / "config.json").write_text(json.dumps({"HttpHeaders": headers}))
+    roots = folder / "ca.pem"
+    roots.write_text(server.root)
+    trusted = str(roots) if server.root else ssl.get_default_verify_paths().cafile or ""
+    name, port = server.address
+    address = f"tcp://[{name}]:{port}" if ":" in name else f"tcp://{name}:{port}"
+    return ["--config", str(folder), "--host", address, "--tlsverify", "--tlscacert", trusted]
+
+
 def _waited_for(docker: "subprocess.Popen[bytes]") -> int:
-    """Its status, as a shell tells it.  This process only keeps the tunnel open meanwhile."""
+    """Its status, as a shell tells it.  This process only keeps the tunnel or the files meanwhile."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal sends it to docker, too
     signal.signal(signal.SIGTERM, lambda *_: docker.terminate())
     status = docker.wait()

@@ -86,6 +86,10 @@ def context(session: Session, args: list[str]) -> None:
             "there is no docker command here: install docker.io or docker-ce-cli"
         )
     host, user = session.client.host, _name_of_user()
+    if host.startswith("https://"):
+        raise PreconditionError(
+            "a docker context cannot hold a token: ask for the archive of `swarmd user context`"
+        )
     _check_way(session.client, user)
     if re.fullmatch("ssh://[^/]+/?", host):
         # Without a path, docker would reach the engine there.

@@ -1,59 +1,84 @@
-"""`swarmd user`: the accounts of the web console.  Only a password's hash leaves this process."""
+"""`swarmd user`: the accounts of the API and the web console.  Only a password's hash leaves this process."""
 
 import contextlib
 import os
 import sys
+from typing import Any
 
 import click
 
 from swarmd.cli.command import Session, command, switch
-from swarmd.client.http import path
+from swarmd.cli.flags import rights
+from swarmd.cli.format.tables import Json, table
+from swarmd.client.http import Client, path, required
 from swarmd.console import passwords
 from swarmd.errors import InvalidArgumentError
 
-_ROLES = click.Choice(("read", "operate", "administer"))
+_USERS = "/swarmd/users"
 _from_stdin = switch("--password-stdin", text="Take the password from stdin")
 
 
 @command("create", "NAME", count=(1, 1))
-@click.option("--role", type=_ROLES, default="read", help='What the user may do (default "read")')
+@rights.new_rights_flags
 @_from_stdin
-def create(session: Session, args: list[str], *, role: str, password_stdin: bool) -> None:
-    """Create a user of the web console."""
-    body = {"Name": args[0], "Role": role, "PasswordHash": _new_hash(from_stdin=password_stdin)}
-    session.client.post("/swarmd/users/create", body)
+@switch("--no-password", text="No login to the console, only certificates and tokens")
+def create(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Create a user of the API and the web console."""
+    body, query = {"Name": args[0], **rights.new_rights(flags)}, {}
+    if flags["no_password"] and not flags["password_stdin"]:
+        query = {"no-password": "1"}
+    else:
+        body["PasswordHash"] = _new_hash(from_stdin=flags["password_stdin"])
+    _check_understood(session.client, body)
+    session.client.post(f"{_USERS}/create", body, query)
     click.echo(args[0])
 
 
 @command("update", "NAME", count=(1, 1))
-@click.option("--role", type=_ROLES, help="What the user may do")
+@rights.changed_rights_flags
 @switch("--password", text="Ask for a new password")
 @_from_stdin
-def update(
-    session: Session, args: list[str], *, role: str | None, password: bool, password_stdin: bool
-) -> None:
-    """Change a user's role or password, which ends the user's sessions."""
-    body = {"Role": role} if role else {}
-    if password or password_stdin:
-        body["PasswordHash"] = _new_hash(from_stdin=password_stdin)
+def update(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Change a user's rights or password, which ends the user's sessions."""
+    present: Json = {"Name": args[0]}
+    if any(flags[f"{kind}_{verb}"] for kind in ("stack", "grant") for verb in ("add", "rm")):
+        found = next((one for one in session.client.list(_USERS) if one["Name"] == args[0]), None)
+        present = required("user", args[0], found)
+    body = rights.changed_rights(flags, present)
+    if flags["password"] or flags["password_stdin"]:
+        body["PasswordHash"] = _new_hash(from_stdin=flags["password_stdin"])
     if not body:
         raise InvalidArgumentError("name a change: --role, --password or --password-stdin")
+    _check_understood(session.client, body)
     session.client.post(path("swarmd", "users", args[0], "update"), body)
     click.echo(args[0])
 
 
+def _check_understood(client: Client, body: Json) -> None:
+    """An older leader would ignore the stacks, and give the user all of them."""
+    if body.get("Stacks") or body.get("Grants"):
+        client.get("/swarmd/caller")
+
+
 @command("ls")
 def ls(session: Session, _args: list[str]) -> None:
-    """List the users of the web console."""
-    rows = [{"Name": "NAME", "Role": "ROLE"}, *session.client.list("/swarmd/users")]
-    width = max(len(row["Name"]) for row in rows)
-    for row in rows:
-        click.echo(f"{row['Name']:{width}}   {row['Role']}")
+    """List the users."""
+    users = session.client.list(_USERS)
+    rows = [
+        ("NAME", "ROLE", "STACKS", "GRANTS"),
+        *((one["Name"], *rights.rights_cells(one)) for one in users),
+    ]
+    if any(one.get("Stacks") or one.get("Grants") for one in users):
+        click.echo(table(rows).rstrip("\n"))
+        return
+    width = max(len(row[0]) for row in rows)
+    for name, role, *_ in rows:
+        click.echo(f"{name:{width}}   {role}")
 
 
 @command("rm", "NAME", count=(1, 1))
 def rm(session: Session, args: list[str]) -> None:
-    """Remove a user, which ends the user's sessions."""
+    """Remove a user with its tokens and certificates, which ends the user's sessions."""
     session.client.delete(path("swarmd", "users", args[0]))
     click.echo(args[0])
 

@@ -4,5 +4,6 @@ parse   numbers, sizes, times, pairs and references
 mounts  `--mount`, `--network`, `--secret` and `--config`
 ports   `--publish`
 ipam    the addresses of a new network
+rights   those of the rights of users and tokens
 settings the flags of the `swarmd.*` settings
 """

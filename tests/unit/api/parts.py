@@ -2,10 +2,13 @@
 
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
+from types import SimpleNamespace
 
 import msgspec
 
 from swarmd.api import respond, routes
+from swarmd.api.access.containers import CallerContainers
+from swarmd.api.access.gate import Gate
 from swarmd.api.audit import Trace
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.docker.events import EventLog
@@ -135,7 +138,10 @@ async def serving(
         try:
             copies = SecretGuard(upstream, FILES, lambda task_id: task_id not in swarm.secretless)
             trace = Trace(front, swarm.own_id, lambda: swarm.now / 1e9)
-            guards = Guards(trace, None if swarm.allows_copies else copies)
+            records = SimpleNamespace(view=swarm.view, now=lambda: swarm.now)
+            containers = CallerContainers(records, elsewhere, front, trace)
+            gate = Gate(records, front, ())
+            guards = Guards(trace, None if swarm.allows_copies else copies, gate, containers)
             async with Server(hosts, front, upstream, elsewhere, guards, held=held):
                 yield upstream
         finally:

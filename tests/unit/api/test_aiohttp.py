@@ -3,7 +3,7 @@
 import pytest
 from aiohttp import web
 
-from swarmd.api.server import check_aiohttp
+from swarmd.api.connections import check_aiohttp
 from swarmd.errors import StateError
 
 

@@ -24,7 +24,7 @@ from swarmd.api.routes import Kind, Match
         ("POST /exec/e1/start", Match(Kind.HIJACKED, "exec_start", {"id": "e1"})),
         ("POST /session", Match(Kind.HIJACKED, "session")),
         ("GET /containers/c1/json", Match(Kind.MERGED, "container_inspect", {"id": "c1"})),
-        ("GET /containers/c1/top", Match(Kind.PASSED, "container_top", {"id": "c1"})),
+        ("GET /containers/c1/logs", Match(Kind.PASSED, "container_logs", {"id": "c1"})),
         ("GET /containers/c1/changes", Match(Kind.PASSED)),
         ("GET /distribution/a/b:1/json", Match(Kind.PASSED, "distribution", {"id": "a/b:1"})),
         ("GET /distribution", Match(Kind.PASSED)),

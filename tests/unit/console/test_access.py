@@ -11,9 +11,10 @@ from swarmd.api import respond
 from swarmd.console import passwords, server
 from swarmd.console.feed import Feed
 from swarmd.console.server import Console
-from swarmd.console.sessions import ATTEMPTS_S, LINK_S, MAX_ATTEMPTS, SESSION_S, Attempts
+from swarmd.console.sessions import LINK_S, SESSION_S
 from swarmd.console.volumes import Volumes
 from swarmd.defaults import DEPLOYMENT_HEADER
+from swarmd.lib.attempts import ATTEMPTS_S, MAX_ATTEMPTS, Attempts
 from swarmd.store.entry import PutCluster
 from swarmd.wire.swarm import Standing
 from tests.unit.api.fake_cluster import service

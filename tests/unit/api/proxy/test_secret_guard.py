@@ -161,7 +161,7 @@ async def test_the_log_names_the_client_of_each_way_to_secrets(
         "POST exec",
         "a client took a backup",
         "a client read the unlock key",
-        "a client read the console's users and their password hashes",
+        "a client read the users and their password hashes",
     ]
     assert all(line["client"].startswith("uid=") for line in lines)
     assert "hush" not in str(lines)

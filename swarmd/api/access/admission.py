@@ -1,0 +1,288 @@
+"""What a spec needs beyond the caller's own stacks: each such field, with its grant.  Pure.
+
+This module knows nothing of the grants that the caller has.  `writes` compares them.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from swarmd.api.access import grants
+from swarmd.api.access.known_fields import unknown_fields
+from swarmd.api.access.ownership import Spec, known_stacks, stack_of, stack_of_name
+from swarmd.model import container_options as options
+from swarmd.model import settings
+from swarmd.model.capabilities import capabilities
+from swarmd.model.dependencies import dependencies
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.network import ENCRYPTED, MTU_OPTION, NetworkSpec
+from swarmd.model.payload import payload_references
+from swarmd.model.spec import (
+    BindOptions,
+    ContainerSpec,
+    Mount,
+    Privileges,
+    SELinuxContext,
+    ServiceSpec,
+    VolumeOptions,
+)
+from swarmd.model.user import Rights
+from swarmd.stacks.content import live
+from swarmd.store.entry import Kind
+from swarmd.store.usage import reservations
+from swarmd.store.view import View
+
+_CONTAINER = "TaskTemplate.ContainerSpec"
+#: The engine gives these to every container, so a spec may drop all and add some back.
+_USUAL_CAPABILITIES = capabilities(
+    "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP "  # noqa: SIM905
+    "SETGID SETPCAP SETUID SYS_CHROOT".split()
+)
+_USUAL_ULIMITS = ("core", "nofile", "nproc", "stack")
+_USUAL_SYSCTLS = ("net.core.somaxconn", "net.ipv4.ip_unprivileged_port_start")
+_LOCAL_LOGS = ("", "json-file", "local", "none")
+#: The settings that touch nothing but their own service.  Any other `swarmd.*` label needs a grant.
+OWN_SETTINGS = frozenset(
+    f"swarmd.{name}"
+    for name in """
+        autoscale backup backup-command backup-keep backup-mode backup-trial catch-up concurrency
+        depends-on ipv6 max min min-running move-after one-shot ordered port-map pre-pull prefer
+        progress-deadline publish-on rebalance restart-max-delay restore-command scale-down-window
+        scale-tolerance scale-up-window schedule sticky strategy time-limit time-zone timetable
+    """.split()  # noqa: SIM905
+)
+#: `_options` and `_references` judge these by their values.
+_JUDGED_OPTIONS = frozenset(
+    f"swarmd.{name}"
+    for name in "api cpuset devices gpu-capabilities gpu-driver gpus network-of privileged volumes-from".split()  # noqa: SIM905
+)
+_SLOT = "-{{.Task.Slot}}"
+
+
+class Need(NamedTuple):
+    """A field of a spec that a limited caller may not set by itself."""
+
+    #: its path in Docker's JSON
+    field: str
+    #: empty if no grant allows it
+    grant: str
+
+
+def object_needs(view: View, rights: Rights, kind: Kind, spec: Spec) -> Iterator[Need]:
+    """What the name of a new object needs: it must begin with its stack's."""
+    if live(view, (kind, spec.name)) is None and not _is_own(view, rights, spec, spec.name):
+        yield Need(f"Name (it does not begin with {stack_of(spec)}_)", f"{kind}={spec.name}")
+
+
+def payload_needs(spec: Spec) -> Iterator[Need]:
+    """What a secret or config needs."""
+    yield from (Need(field, "") for field in unknown_fields(spec))
+    yield from _labels("Labels", spec.labels, stack_of(spec))
+
+
+def network_needs(spec: NetworkSpec) -> Iterator[Need]:
+    """What a network needs.  A chosen subnet could cover the addresses of the hosts' own network."""
+    yield from payload_needs(spec)
+    if spec.ingress:
+        yield Need("Ingress", "")
+    chosen = {
+        "Driver": spec.is_node_local,
+        "Options": spec.options.keys() - {ENCRYPTED, MTU_OPTION},
+        "IPAM": spec.ipam_configs or spec.ipam_options,
+        "ConfigFrom": spec.config_from,
+    }
+    yield from (Need(field, "network-options") for field, value in chosen.items() if value)
+
+
+def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+    """What a stored spec needs, but for its name and its nodes."""
+    template = spec.task_template
+    container = template.container_spec or ContainerSpec()
+    yield from (Need(field, "") for field in unknown_fields(spec))
+    if template.runtime not in ("", "container"):
+        yield Need("TaskTemplate.Runtime", "")
+    yield from _labels("Labels", spec.labels, stack_of(spec), OWN_SETTINGS)
+    yield from _labels(f"{_CONTAINER}.Labels", container.labels, stack_of(spec), _JUDGED_OPTIONS)
+    yield from _options(spec)
+    yield from _kernel(container)
+    if template.log_driver and template.log_driver.name not in _LOCAL_LOGS:
+        yield Need("TaskTemplate.LogDriver", f"log-driver={template.log_driver.name}")
+    if template.log_driver and not template.log_driver.name and template.log_driver.options:
+        yield Need("TaskTemplate.LogDriver.Options (name the driver)", "")
+    if reservations(spec).generic_resources:
+        yield Need("TaskTemplate.Resources.Reservations.GenericResources", "gpus")
+    for index, port in enumerate(spec.ports):
+        if port.published_port:
+            yield Need(f"EndpointSpec.Ports[{index}]", f"port={port.published_port}")
+    for index, mount in enumerate(container.mounts):
+        yield from _mount(view, rights, spec, mount, f"{_CONTAINER}.Mounts[{index}]")
+    yield from _references(view, rights, spec)
+    yield from _networks(view, rights, spec)
+
+
+def _labels(
+    field: str, labels: Mapping[str, str], stack: str, free: frozenset[str] = frozenset()
+) -> Iterator[Need]:
+    if labels.get(NAMESPACE_LABEL, stack) != stack:
+        yield Need(f"{field}.{NAMESPACE_LABEL} (it names another stack)", "")
+    for label, value in labels.items():
+        if value and label.startswith("swarmd.") and label not in free:
+            yield Need(f"{field}.{label}", f"label={label}")
+
+
+def _options(spec: ServiceSpec) -> Iterator[Need]:
+    found, field = options.options_of(spec), f"{_CONTAINER}.Labels."
+    if found.privileged:
+        yield Need(field + options.PRIVILEGED, "privileged")
+    if found.gpus or found.gpu_driver or found.gpu_capabilities:
+        yield Need(field + options.GPUS, "gpus")
+    if found.api:  # its answers have the labels of all stacks
+        yield Need(field + options.API, "discover")
+    for device in found.devices:
+        yield Need(field + options.DEVICES, f"device={device.source}")
+
+
+def _kernel(container: ContainerSpec) -> Iterator[Need]:
+    for name in capabilities(container.capability_add):
+        if name not in _USUAL_CAPABILITIES:
+            yield Need(f"{_CONTAINER}.CapabilityAdd", f"capability={name}")
+    for name in container.sysctls:
+        if name not in _USUAL_SYSCTLS:
+            yield Need(f"{_CONTAINER}.Sysctls", f"sysctl={name}")
+    for ulimit in container.ulimits:
+        if ulimit.name not in _USUAL_ULIMITS:
+            yield Need(f"{_CONTAINER}.Ulimits", f"ulimit={ulimit.name}")
+    if container.oom_score_adj < 0:
+        yield Need(f"{_CONTAINER}.OomScoreAdj", "privileged")
+    if container.isolation not in ("", "default"):
+        yield Need(f"{_CONTAINER}.Isolation", "")
+    given = container.privileges or Privileges()
+    loosened = {
+        "Seccomp": given.seccomp and given.seccomp.mode not in ("", "default"),
+        "AppArmor": given.apparmor and given.apparmor.mode not in ("", "default"),
+        "SELinuxContext": given.selinux_context not in (None, SELinuxContext()),
+    }
+    for name in filter(loosened.get, loosened):
+        yield Need(f"{_CONTAINER}.Privileges.{name}", "unconfined")
+
+
+def _mount(
+    view: View, rights: Rights, spec: ServiceSpec, mount: Mount, field: str
+) -> Iterator[Need]:
+    if mount.type == "bind":
+        given = mount.bind_options or BindOptions()
+        is_read_only = mount.read_only and not given.read_only_non_recursive
+        # The text of a grant must not pass for a path.
+        is_plain = "{{" not in mount.source and not mount.source.endswith(":ro")
+        yield Need(field, grants.bind(mount.source, is_read_only=is_read_only) * is_plain)
+        if given.propagation in ("shared", "rshared"):
+            yield Need(f"{field}.BindOptions.Propagation", "privileged")
+    elif mount.type == "volume":
+        volume = mount.volume_options or VolumeOptions()
+        driver = volume.driver_config
+        if driver and (driver.options or driver.name not in ("", "local")):
+            name = driver.name or "local"
+            yield Need(f"{field}.VolumeOptions.DriverConfig", f"volume-driver={name}")
+        yield from _labels(f"{field}.VolumeOptions.Labels", volume.labels, stack_of(spec))
+        if mount.source and not _is_own_volume(view, rights, spec, mount.source):
+            yield Need(f"{field}.Source", f"volume={mount.source}")
+    elif mount.type != "tmpfs":
+        yield Need(f"{field}.Type", "")
+
+
+def _is_own(view: View, rights: Rights, spec: Spec, name: str) -> bool:
+    """Whether a name, and whatever a template in it may expand to, is one of the caller's stacks."""
+    fixed, is_template, _ = name.replace("{{.Service.Name}}", spec.name).partition("{{")
+    if not rights.owns(stack_of_name(view, fixed, (stack_of(spec), *rights.stacks))):
+        return False
+    longer = (one for one in known_stacks(view) if f"{one}_".startswith(fixed))
+    return not is_template or all(map(rights.owns, longer))
+
+
+def _is_own_volume(view: View, rights: Rights, spec: ServiceSpec, source: str) -> bool:
+    """The volume `eu_data` of the stack `shop` has a name that the stack `shop_eu` could use, too."""
+    if not _is_own(view, rights, spec, source):
+        return False
+    stack = stack_of_name(view, source.replace("{{.Service.Name}}", spec.name), (stack_of(spec),))
+    shorter = (stack[:at] for at, letter in enumerate(stack) if letter == "_")
+    theirs = (
+        mount.source.replace("{{.Service.Name}}", service.name)
+        for other in shorter
+        if not rights.owns(other)
+        for service in view.services_in(other)
+        for mount in (view.spec(service).task_template.container_spec or ContainerSpec()).mounts
+    )
+    return not any(name.startswith(f"{stack}_") for name in theirs)
+
+
+def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+    for one in payload_references(spec.task_template.container_spec):
+        found = live(view, (one.kind, one.name))
+        if not (found and rights.owns(found.stack)):
+            yield Need(f"{_CONTAINER}.{one.kind.capitalize()}s", f"{one.kind}={one.name}")
+    named = {
+        f"Labels.{settings.DEPENDS_ON}": dependencies(spec),
+        f"{_CONTAINER}.Labels.{options.NETWORK_OF} or {options.VOLUMES_FROM}": (
+            options.options_of(spec).shared
+        ),
+    }
+    for field, names in named.items():
+        for name in names:
+            found = live(view, (Kind.SERVICE, name))
+            if not (rights.owns(found.stack) if found else _is_own(view, rights, spec, name)):
+                yield Need(field, f"service={name}")
+
+
+def _networks(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+    hostname = (spec.task_template.container_spec or ContainerSpec()).hostname
+    for index, config in enumerate(spec.task_template.networks):
+        field, network = f"TaskTemplate.Networks[{index}]", view.network(config.target)
+        if config.target == "none":
+            continue
+        is_own = network is not None and rights.owns(stack_of(network.spec))
+        if not is_own:
+            yield Need(field, f"network={network.spec.name if network else config.target}")
+        if config.driver_opts:
+            yield Need(f"{field}.DriverOpts", "network-options")
+        if network is None:
+            continue
+        taken = _names_of_others(view, rights, network.id)
+        names = dict.fromkeys(config.aliases, f"{field}.Aliases")
+        if hostname and (taken or not is_own):
+            names[hostname] = f"{_CONTAINER}.Hostname"
+            if settings.is_stateful(spec.labels) and not hostname.endswith(_SLOT):
+                names |= {f"{hostname}.{alias}": names[hostname] for alias in config.aliases}
+        for name, where in names.items():
+            if not _may_answer_to(
+                view, rights, spec, name, None if is_own and not taken else taken
+            ):
+                yield Need(where, f"alias={name}")
+
+
+def _names_of_others(view: View, rights: Rights, network_id: str) -> set[str]:
+    """The lower-case names and aliases that the services of other stacks have in a network."""
+    specs = (view.spec(service) for service in view.services().values())
+    return {
+        name.lower()
+        for spec in specs
+        if not rights.owns(stack_of(spec))
+        for config in spec.task_template.networks
+        if config.target == network_id
+        for name in (spec.name, *config.aliases)
+    }
+
+
+def _may_answer_to(
+    view: View, rights: Rights, spec: ServiceSpec, name: str, taken: set[str] | None
+) -> bool:
+    """`taken` are the names of others in a shared network, and None in the stack's own.
+
+    In a shared network, a name with a dot would catch the others' calls to the internet.
+    """
+    lowered = name.lower().removeprefix("tasks.")
+    others = (one for one in known_stacks(view) if not rights.owns(one))
+    if _is_own(view, rights, spec, name):
+        return lowered not in (taken or ())
+    if any(lowered.startswith(f"{one.lower()}_") for one in others):
+        return False
+    plain = lowered.removesuffix(_SLOT.lower())
+    return taken is None or not (lowered in taken or "." in plain or "{{" in plain)

@@ -1,0 +1,145 @@
+"""Calls of the engine by callers who are not root: they reach tasks only, and only on their nodes.
+
+Nothing of the client's path goes on.  The task is looked up in the records, and the path is built
+from what they say.  So no name, link or node's lie leads to another container.
+"""
+
+from http import HTTPStatus
+from typing import NamedTuple
+from urllib.parse import quote
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.api.access.gate import Records
+from swarmd.api.access.ownership import sees_task
+from swarmd.api.access.roles import shown
+from swarmd.api.access.writes import check_exec
+from swarmd.api.audit import Trace
+from swarmd.api.dispatch import RequestRouter
+from swarmd.api.message import Request, Response
+from swarmd.api.proxy.documents import answered
+from swarmd.api.proxy.remote_containers import RemoteContainers
+from swarmd.api.proxy.upstream import Upstream
+from swarmd.api.read import read_json
+from swarmd.api.routes import BY_NAME, Scope
+from swarmd.errors import BadRequestError, EngineError, NotPermittedError
+from swarmd.model.ids import NodeID
+from swarmd.model.names import is_image
+from swarmd.model.task import Task
+from swarmd.model.user import Caller
+from swarmd.store.find import find_container
+
+#: The routes whose answers are passed on as they come.
+STREAMS = frozenset({"container_logs", "container_stats", "exec_start"})
+_MOST_COMMANDS = 4096
+_JSON = ("Content-Type", "application/json")
+
+
+class _Exec(msgspec.Struct, rename="pascal", forbid_unknown_fields=True, omit_defaults=True):
+    """The body of `POST /containers/{id}/exec`.  The engine gets it as it was understood here."""
+
+    cmd: list[str] | None = None
+    env: list[str] | None = None
+    user: str | None = None
+    working_dir: str | None = None
+    privileged: bool = False
+    tty: bool = False
+    console_size: list[int] | None = None
+    attach_stdin: bool = False
+    attach_stdout: bool = False
+    attach_stderr: bool = False
+    detach: bool = False
+    detach_keys: str | None = None
+    #: docker-py sends it, and the engine ignores it
+    container: str | None = None
+
+
+class _Made(msgspec.Struct):
+    id: str = msgspec.field(name="Id")
+
+
+class Destination(NamedTuple):
+    """The API that is to answer, and the path there with version and query."""
+
+    upstream: Upstream
+    path: str
+    task: Task | None = None
+
+
+class CallerContainers:
+    """Answers the routes of the scopes `container` and `exec`, and `/distribution`."""
+
+    def __init__(
+        self, records: Records, elsewhere: RemoteContainers, front: RequestRouter, trace: Trace
+    ) -> None:
+        self._records, self._elsewhere, self._front, self._trace = records, elsewhere, front, trace
+        #: caller and exec id → the node, oldest first
+        self._commands: dict[tuple[str, str], NodeID] = {}
+
+    async def destination(self, route: str, request: Request) -> Destination:
+        """Where the request goes.  Raises EngineError with status 404 for what the caller cannot see."""
+        assert request.caller is not None
+        row, reference, task = BY_NAME[route], request.params["id"], None
+        if row.scope is Scope.CONTAINER:
+            task = self._task(request.caller, reference)
+            assert task.status.container is not None
+            node_id, name = task.node_id, quote(task.status.container.container_id, safe="")
+        elif row.scope is Scope.EXEC:
+            if (request.caller.name, reference) not in self._commands:
+                raise EngineError(HTTPStatus.NOT_FOUND, f"No such exec instance: {reference}")
+            node_id, name = self._commands[request.caller.name, reference], quote(reference, "")
+        elif is_image(reference):
+            node_id, name = None, quote(reference, safe="/:@")
+        else:
+            raise BadRequestError(f"invalid reference format: {reference}")
+        upstream = await self._elsewhere.api_of(node_id)
+        _, mark, query = request.target.partition("?")
+        path = row.pattern.replace("{id}", name) + mark + query
+        return Destination(upstream, f"/v{upstream.facts.nearest(request.version)}{path}", task)
+
+    def _task(self, caller: Caller, reference: str) -> Task:
+        view = self._records.view()
+        task = find_container(view, reference)
+        if not (task and task.status.container and sees_task(view, caller.rights, task)):
+            raise EngineError(HTTPStatus.NOT_FOUND, f"No such container: {reference}")
+        return task
+
+    async def answer(self, route: str, request: Request) -> Response:
+        """Answer a route that is not in STREAMS."""
+        assert request.caller is not None
+        if route == "container_inspect" and self._is_standalone(request):
+            target = f"/containers/{request.params['id']}/json"
+            return await self._front.answer(route, replace(request, target=target))
+        there = await self.destination(route, request)
+        if route == "exec_create":
+            return await self._create(request, request.caller, there)
+        login = [(key, value) for key, value in request.headers.items() if key == "x-registry-auth"]
+        answer = await there.upstream.ask(request.method, there.path, headers=login)
+        return await shown(route, request, answer)
+
+    def _is_standalone(self, request: Request) -> bool:
+        """A caller that sees all stacks may inspect what `docker ps` lists on this node."""
+        reference = request.params["id"]
+        is_name = reference.replace("_", "").replace("-", "").replace(".", "").isalnum()
+        if request.rights.stacks or not (is_name and reference.isascii()):
+            return False
+        task = find_container(self._records.view(), reference)
+        return task is None
+
+    async def _create(self, request: Request, caller: Caller, there: Destination) -> Response:
+        assert there.task is not None
+        asked = read_json(request, msgspec.json.Decoder(_Exec).decode, _Exec())
+        if asked.privileged and "privileged" not in caller.rights.grants:
+            raise NotPermittedError(
+                f"{caller.name} lacks rights for this command: Privileged needs the grant privileged"
+            )
+        check_exec(self._records.view(), there.task, caller)
+        await self._trace.reached(request, there.task.id)
+        body = msgspec.json.encode(asked)
+        answer = await there.upstream.ask("POST", there.path, headers=[_JSON], body=body)
+        if answer.status == HTTPStatus.CREATED:
+            self._commands.setdefault((caller.name, answered(answer, _Made).id), there.task.node_id)
+            if len(self._commands) > _MOST_COMMANDS:
+                del self._commands[next(iter(self._commands))]
+        return answer

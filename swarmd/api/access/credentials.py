@@ -1,0 +1,58 @@
+"""Who a token or a user's name stands for, by the cluster's record.  Pure."""
+
+from collections.abc import Mapping
+
+from swarmd.errors import NotAuthenticatedError
+from swarmd.model.cluster import Cluster
+from swarmd.model.user import Caller, Token
+from swarmd.ports import Timestamp
+from swarmd.wire.times import rfc3339
+
+_UNKNOWN = "the token or certificate is not known to this swarm, or was revoked: ask for a new one"
+
+
+class Credentials:
+    """An index of the tokens in the record that it was last asked about."""
+
+    def __init__(self) -> None:
+        self._cluster: Cluster | None = None
+        self._by_digest: Mapping[str, tuple[Token, Caller]] = {}
+
+    def find(self, cluster: Cluster | None, digest: str, now: Timestamp) -> tuple[Token, Caller]:
+        """A valid token and its caller.  Raises NotAuthenticatedError."""
+        if cluster is not self._cluster:
+            self._cluster, self._by_digest = cluster, _indexed(cluster)
+        found = self._by_digest.get(digest)
+        if found is None:
+            raise NotAuthenticatedError(_UNKNOWN)
+        if found[0].expires_at <= now:
+            when = rfc3339(found[0].expires_at)[:19]
+            raise NotAuthenticatedError(
+                f"token {found[0].name} expired at {when}Z: ask for a new one"
+            )
+        return found
+
+    def verify(self, cluster: Cluster | None, caller: Caller, now: Timestamp) -> None:
+        """Raises NotAuthenticatedError if the caller's token is gone, or has other rights now."""
+        if caller.digest and self.find(cluster, caller.digest, now)[1] != caller:
+            raise NotAuthenticatedError(f"the rights of {caller.name} have changed: try again")
+
+
+def as_user(cluster: Cluster | None, name: str) -> Caller:
+    """A user in whose name the owner of the socket asks.  Raises NotAuthenticatedError."""
+    for user in cluster.users if cluster else ():
+        if user.name == name:
+            return Caller(name=name, rights=user.rights)
+    raise NotAuthenticatedError(f"there is no user {name}: see `swarmd user ls`")
+
+
+def _indexed(cluster: Cluster | None) -> Mapping[str, tuple[Token, Caller]]:
+    if cluster is None:
+        return {}
+    users = {user.name: user.rights for user in cluster.users}
+    found = {}
+    for token in cluster.tokens:
+        if rights := token.rights or users.get(token.user):
+            name = f"{token.user}(token={token.name})" if token.user else f"{token.name}(token)"
+            found[token.digest] = token, Caller(name=name, rights=rights, digest=token.digest)
+    return found

@@ -1,0 +1,82 @@
+"""A caller's grants: what its specs may ask for beyond its own stacks.  Pure.
+
+A grant is `KIND` or `KIND=VALUE`.  What a spec needs is written in the same way, so that a refusal
+can name the flag that would allow it.
+"""
+
+import posixpath
+import re
+from collections.abc import Iterable
+
+from swarmd.errors import BadRequestError
+from swarmd.model.capabilities import capabilities
+
+MANAGERS = "managers"
+_PLAIN = ("discover", "gpus", MANAGERS, "network-options", "privileged", "unconfined")
+#: A final `*` in their values stands for any text.
+_NAMED = (
+    *("alias", "capability", "config", "device", "label", "log-driver", "network", "secret"),
+    *("service", "sysctl", "ulimit", "volume", "volume-driver"),
+)
+_NAME = re.compile(r"[^\s*,]{1,255}\*?|\*")
+_PORTS = re.compile(r"([1-9][0-9]{0,4})(?:-([1-9][0-9]{0,4}))?")
+_LAST_PORT = 65535
+_READ_ONLY = ":ro"
+
+
+def parse_grant(text: str) -> str:
+    """A grant in normal form.  Raises BadRequestError."""
+    kind, is_pair, value = text.partition("=")
+    if not text.isprintable():
+        raise BadRequestError("a grant has only printable characters")
+    if kind in _PLAIN and not is_pair:
+        return kind
+    if kind == "port":
+        first, last = _range(value)
+        if not 0 < first <= last <= _LAST_PORT:
+            raise BadRequestError(f"grant {text}: write port=8080 or port=8000-8099")
+        return text
+    if kind == "bind":
+        path = value.removesuffix(_READ_ONLY)
+        if not path.startswith("/") or "*" in path or "{{" in path:
+            raise BadRequestError(
+                f"grant {text}: write bind=/PATH or bind=/PATH:ro, with the exact path"
+            )
+        return bind(path, is_read_only=path != value)
+    if kind in _NAMED and _NAME.fullmatch(value):
+        return (
+            f"{kind}={capabilities([value])[0]}" if kind == "capability" and value != "*" else text
+        )
+    raise BadRequestError(
+        f"unknown grant {text}: write one of {', '.join(_PLAIN)}, or KIND=VALUE with one of bind, "
+        f"port, {', '.join(_NAMED)}"
+    )
+
+
+def bind(path: str, *, is_read_only: bool) -> str:
+    """The grant for a bind mount.  A path with `..` stays as it is: a link may precede that."""
+    clean = path if ".." in path.split("/") else posixpath.normpath(path)
+    return f"bind={clean}{_READ_ONLY * is_read_only}"
+
+
+def covers(grants: Iterable[str], needed: str) -> bool:
+    """Whether one of the grants allows what `needed` stands for."""
+    return any(_covers(grant, needed) for grant in grants)
+
+
+def _covers(grant: str, needed: str) -> bool:
+    (kind, _, granted), (needed_kind, _, value) = grant.partition("="), needed.partition("=")
+    if kind != needed_kind:
+        return False
+    if kind == "port":
+        first, last = _range(granted)
+        return first <= int(value) <= last
+    if kind == "bind":
+        # Not the paths below it: a task could put a link to anywhere there, and mount that.
+        return value in (granted, granted + _READ_ONLY)
+    return value.startswith(granted[:-1]) if granted.endswith("*") else value == granted
+
+
+def _range(text: str) -> tuple[int, int]:
+    found = _PORTS.fullmatch(text)
+    return (int(found[1]), int(found[2] or found[1])) if found else (0, 0)

@@ -1,0 +1,46 @@
+"""Where the remote API listens and what it shows in a handshake, by the swarm's settings.  Pure."""
+
+from typing import NamedTuple
+
+from swarmd.ca.api_certificates import own_certificate
+from swarmd.errors import PreconditionError
+from swarmd.model.cluster import Cluster
+from swarmd.model.payload import Config, Secret, unseal
+from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, API_NAMES, value
+from swarmd.ports import Crypto
+from swarmd.store.entry import Kind
+from swarmd.store.find import find_newest
+from swarmd.store.view import View
+
+
+class Wanted(NamedTuple):
+    """The listener that the settings ask for."""
+
+    #: the host is empty for all addresses
+    address: tuple[str, int]
+    names: tuple[str, ...]
+    #: the operator's certificate and key
+    secret: Secret | None
+
+
+def wanted(view: View, cluster: Cluster) -> Wanted | None:
+    """None if the remote API is off.  Raises PreconditionError if it would have no certificate."""
+    labels = cluster.spec.labels
+    if not (address := value(labels, API_LISTEN)):
+        return None
+    name = labels.get(API_CERTIFICATE, "")
+    secret = find_newest(view, Kind.SECRET, name) if name else None
+    if name and secret is None:
+        raise PreconditionError(f"there is no secret {name} with the API's certificate: create it")
+    if not (name or cluster.signing_root[1]):
+        raise PreconditionError(
+            "the swarm's CA is external, so managers cannot sign a certificate for the API: name a "
+            "secret that has one with --api-certificate"
+        )
+    assert not isinstance(secret, Config)
+    return Wanted(address, value(labels, API_NAMES) or (), secret)
+
+
+def operators_certificate(crypto: Crypto, secret: Secret) -> tuple[str, str]:
+    """(chain, key).  Raises SwarmError."""
+    return own_certificate(unseal(crypto, secret), f"secret {secret.spec.name}")

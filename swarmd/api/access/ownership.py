@@ -1,0 +1,158 @@
+"""Which stack an object belongs to, and whether a caller sees it.  Pure.
+
+An object belongs to the stack of its label.  Volumes, aliases and what was removed have only a
+name, which belongs to the stack `S` if it begins with `S_`.  An object that a caller does not see
+does not exist for it.
+"""
+
+import contextlib
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from swarmd.api.access.grants import covers
+from swarmd.api.message import Request
+from swarmd.api.routes import BY_NAME, Scope
+from swarmd.errors import AmbiguousError, NotFoundError, SwarmError
+from swarmd.model.history import Event
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.network import NetworkSpec
+from swarmd.model.node import Node
+from swarmd.model.payload import PayloadSpec
+from swarmd.model.settings import home_service
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.task import Task
+from swarmd.model.user import Rights
+from swarmd.stacks.content import KINDS, live
+from swarmd.store.entry import Kind
+from swarmd.store.find import find_named_task, find_payload, find_service
+from swarmd.store.view import View
+from swarmd.volumes.slots import find_slot, split_slot
+
+Spec = ServiceSpec | NetworkSpec | PayloadSpec
+
+
+def stack_of(spec: Spec) -> str:
+    """Empty if it belongs to none."""
+    return spec.labels.get(NAMESPACE_LABEL, "")
+
+
+def stack_of_name(view: View, name: str, own: tuple[str, ...] = ()) -> str:
+    """Of the stacks `shop` and `shop_eu`, `shop_eu_data` is the latter's.  `own` count as known."""
+    prefixes = (name[:at] for at in range(min(len(name), 256) - 1, 0, -1) if name[at] == "_")
+    known = known_stacks(view).union(own)
+    return next((prefix for prefix in prefixes if prefix in known), "")
+
+
+def known_stacks(view: View) -> set[str]:
+    """Those that have revisions, and those that somebody is limited to."""
+    users, tokens = (view.cluster.users, view.cluster.tokens) if view.cluster else ((), ())
+    return {
+        *view.stacks(),
+        *view.stacks_with_services(),
+        *(stack for user in users for stack in user.stacks),
+        *(stack for token in tokens if token.rights for stack in token.rights.stacks),
+    }
+
+
+def sees(rights: Rights, kind: str, spec: Spec) -> bool:
+    """Whether the object is shown.  A grant shows a network, secret or config of another stack."""
+    if not rights.stacks or rights.sees(stack_of(spec)):
+        return True
+    return kind != Kind.SERVICE and covers(rights.grants, f"{kind}={spec.name}")
+
+
+def sees_named(view: View, rights: Rights, kind: str, name: str) -> bool:
+    """Like `sees`, for an object that may have been removed, or not be there yet."""
+    if not rights.stacks or kind == Kind.NODE:
+        return True
+    found = live(view, (kind, name)) if kind in KINDS else None
+    return rights.sees(found.stack if found else stack_of_name(view, name, rights.stacks))
+
+
+def sees_task(view: View, rights: Rights, task: Task) -> bool:
+    """Whether the task is shown, by the spec that it was made from."""
+    return not rights.stacks or rights.sees(stack_of(view.spec_of(task)))
+
+
+def sees_event(view: View, rights: Rights, event: Event) -> bool:
+    """Whether an event of the history concerns the caller's stacks, and no other."""
+    subject = event.subject
+    if subject.kind not in (Kind.TASK, *KINDS):
+        return False
+    specs = [spec for one in (event.before, event.after) if (spec := getattr(one, "spec", None))]
+    if specs:
+        return all(rights.sees(stack_of(spec)) for spec in specs)
+    service = view.service(subject.service_id or subject.id)
+    if service is None:
+        return rights.sees(stack_of_name(view, subject.name, rights.stacks))
+    return rights.sees(stack_of(view.spec(service)))
+
+
+def seen_node(view: View, rights: Rights, node: Node) -> Node:
+    """The node without the labels that name the slots of other stacks."""
+    if not rights.stacks:
+        return node
+    labels = {
+        label: value
+        for label, value in node.spec.labels.items()
+        if not (name := home_service(label)) or sees_named(view, rights, Kind.SERVICE, name)
+    }
+    return replace(node, spec=replace(node.spec, labels=labels))
+
+
+def check_slot(view: View, rights: Rights, reference: str) -> None:
+    """Raises NotFoundError if the slot, service or volume is one that the caller does not see."""
+    if not rights.stacks:
+        return
+    names = [split_slot(reference)[0]]
+    if view.service_named(names[0]) is None:
+        with contextlib.suppress(SwarmError):
+            names.append(find_slot(view, reference)[0].name)
+    if not all(sees_named(view, rights, Kind.SERVICE, name) for name in names):
+        raise NotFoundError(
+            "slot", reference, hint=f"you are limited to {', '.join(rights.stacks)}"
+        )
+
+
+def scoped(view: View, route: str, request: Request) -> Request:
+    """The request with the id of the object that it names.  Raises NotFoundError if that is hidden.
+
+    With the id, the handler finds the same object even if the name is given to another meanwhile.
+    """
+    rights = request.rights
+    scope = BY_NAME[route].scope if rights.stacks and route in BY_NAME else Scope.OWN
+    if scope in (Scope.OWN, Scope.SWARM):
+        return request
+    params: Mapping[str, str] = {
+        **request.params,
+        "id": visible_id(view, rights, scope, request.params["id"]),
+    }
+    return replace(request, params=params)
+
+
+def visible_id(view: View, rights: Rights, scope: Scope, reference: str) -> str:
+    """The id of a stack, service, task, secret or config.  Raises NotFoundError."""
+    try:
+        identity, is_seen = _found(view, rights, scope, reference)
+    except (NotFoundError, AmbiguousError):
+        if not rights.stacks:
+            raise
+        identity, is_seen = "", False
+    if not is_seen:
+        hint = f"you are limited to {', '.join(rights.stacks)}" if scope is Scope.STACK else ""
+        raise NotFoundError(scope.value, reference, hint=hint)
+    return identity
+
+
+def _found(view: View, rights: Rights, scope: Scope, reference: str) -> tuple[str, bool]:
+    if scope is Scope.STACK:
+        return reference, rights.sees(reference)
+    if scope is Scope.SERVICE:
+        service = find_service(view, reference)
+        return service.id, sees(rights, Kind.SERVICE, view.spec(service))
+    if scope is Scope.TASK:
+        task = find_named_task(view, reference)
+        return task.id, sees_task(view, rights, task)
+    payload = find_payload(view, Kind(scope.value), reference)
+    return payload.id, sees(rights, scope.value, view.newest(payload).spec)

@@ -1,0 +1,52 @@
+"""Keeps the tasks of limited callers off the managers, which hold the keys of the swarm.  Pure.
+
+Without the grant `managers`, a spec gets one more constraint as it is written.
+"""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarmd.api.access.admission import Need
+from swarmd.api.access.grants import MANAGERS
+from swarmd.model.constraints import parse
+from swarmd.model.node import Role
+from swarmd.model.spec import Placement, ServiceSpec
+from swarmd.store.view import View
+
+ON_WORKERS = "node.role!=manager"
+_FIELD = "TaskTemplate.Placement.Constraints"
+
+
+def is_confined(spec: ServiceSpec) -> bool:
+    """Whether no task of the spec can run on a manager."""
+    return not _terms(spec).isdisjoint(
+        {("node.role", "!=", "manager"), ("node.role", "==", "worker")}
+    )
+
+
+def confined(spec: ServiceSpec) -> ServiceSpec:
+    """The spec with a constraint that excludes managers."""
+    if is_confined(spec):
+        return spec
+    placement = spec.task_template.placement or Placement()
+    placement = replace(placement, constraints=(*placement.constraints, ON_WORKERS))
+    return replace(spec, task_template=replace(spec.task_template, placement=placement))
+
+
+def placement_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
+    """The grant `managers`, if the spec allows them, or if its tasks could run nowhere else."""
+    managers = [node for node in view.nodes().values() if node.spec.role is Role.MANAGER]
+    chosen = {("node.role", "==", "manager"), ("node.role", "!=", "worker")}
+    for node in managers:
+        chosen |= {("node.id", "==", node.id), ("node.hostname", "==", node.hostname.lower())}
+    if not is_confined(spec) or not chosen.isdisjoint(_terms(spec)):
+        yield Need(_FIELD, MANAGERS)
+    elif len(managers) == len(view.nodes()):
+        yield Need(f"{_FIELD} (the swarm has no workers)", MANAGERS)
+
+
+def _terms(spec: ServiceSpec) -> set[tuple[str, str, str]]:
+    """Those that must hold; not the alternatives of `||`."""
+    alone = (terms[0] for one in spec.constraints if len(terms := parse(one).terms) == 1)
+    return {(term.key.lower(), term.operator, term.value.lower()) for term in alone}

@@ -1,0 +1,284 @@
+"""Checks the changes of a caller's write, whichever request has decided them.  Pure.
+
+Updates, rollbacks, runs, plans and restores all end as changes, so none of them can miss the check.
+A kind of change that is not known here is refused.
+"""
+
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NoReturn
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.api.access import admission, placement
+from swarmd.api.access.admission import Need
+from swarmd.api.access.grants import MANAGERS, covers
+from swarmd.api.access.known_fields import without_empty
+from swarmd.api.access.ownership import Spec, stack_of
+from swarmd.errors import NotPermittedError
+from swarmd.model.container_options import options_of
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.network import Network
+from swarmd.model.node import Node, Role
+from swarmd.model.operation import Operation
+from swarmd.model.payload import Payload, payload_ids, with_ids
+from swarmd.model.sameness import in_one_order
+from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import BACKUP_COMMAND
+from swarmd.model.spec import EndpointSpec, Replicated, ServiceMode, ServiceSpec
+from swarmd.model.task import Task
+from swarmd.model.user import Caller, UserRole
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import KINDS, by_id, forked, live
+from swarmd.store import entry
+from swarmd.store.entry import Change, Kind
+from swarmd.store.rows import ROW_OF_PUT
+from swarmd.store.view import View
+from swarmd.volumes.scratch import scratch_id
+
+_MOST_NAMED = 12
+
+
+def check_changes(
+    view: View, changes: Sequence[Change], now: Timestamp, caller: Caller | None
+) -> Sequence[Change]:
+    """The changes, if the caller may make them all.  Raises NotPermittedError."""
+    if caller is not None and not caller.rights.is_root and changes:
+        _Check(view, forked(view, changes, now), caller).changes(changes)
+    return changes
+
+
+def check_exec(view: View, task: Task, caller: Caller) -> None:
+    """Raises NotPermittedError unless the caller could have deployed the task where it runs."""
+    _Check(view, view, caller).task(task)
+
+
+def as_written(view: View, spec: ServiceSpec, caller: Caller | None) -> ServiceSpec:
+    """The spec that a caller's request stores: off the managers, unless it only scales or restarts."""
+    rights = caller.rights if caller else None
+    if rights is None or rights.role is not UserRole.DEPLOY or covers(rights.grants, MANAGERS):
+        return spec
+    service = view.service_named(spec.name)
+    return spec if service and _is_routine(view.spec(service), spec) else placement.confined(spec)
+
+
+def _is_routine(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether only the replicas differ, or the tasks are to restart with the newest files."""
+    return old.mode.kind is new.mode.kind and _essence(old) == _essence(new)
+
+
+def _essence(spec: ServiceSpec) -> object:
+    spec = in_one_order(with_ids(spec, dict.fromkeys(payload_ids(spec), "")))
+    template, endpoint = spec.task_template, spec.endpoint_spec or EndpointSpec()
+    # A client's spec has only what the client knows of a network.
+    networks = tuple(replace(one, node_local=None, is_encrypted=False) for one in template.networks)
+    bare = replace(
+        spec,
+        mode=ServiceMode(replicated=Replicated()) if spec.mode.replicated else spec.mode,
+        task_template=replace(template, force_update=0, networks=networks),
+        endpoint_spec=replace(endpoint, mode=endpoint.mode or "vip"),
+    )
+    return without_empty(msgspec.to_builtins(bare))
+
+
+class _Check:
+    """One caller's write, between the state before it and the state after it."""
+
+    def __init__(self, before: View, after: View, caller: Caller) -> None:
+        self._before, self._after = before, after
+        self._name, self._rights = caller.name, caller.rights
+
+    def changes(self, changes: Sequence[Change]) -> None:
+        """Check each change."""
+        scratch = {scratch_id(one.record) for one in changes if isinstance(one, entry.PutOperation)}
+        for change in changes:
+            if not isinstance(change, entry.Delete):
+                self._put(change)
+            elif change.kind in KINDS:
+                if change.id not in scratch and (
+                    old := by_id(self._before, change.kind, change.id)
+                ):
+                    self._deploys(change.kind, old.spec)
+            elif change.kind not in (Kind.SPEC, Kind.PLAN):  # these only follow from other changes
+                self._refuse(f"remove a {change.kind}", UserRole.ADMINISTER)
+
+    def _put(self, change: Change) -> None:
+        match change:
+            case entry.PutSpec():
+                self._spec(change.record)
+            case entry.PutService():
+                self._service(change.record)
+            case entry.PutNetwork():
+                self._network(change.record)
+            case entry.PutSecret() | entry.PutConfig():
+                self._payload(ROW_OF_PUT[type(change)].kind, change.record)
+            case entry.PutNode():
+                self._node(change.record)
+            case entry.PutOperation():
+                self._operation(change.record)
+            case entry.PutStackRevision() | entry.PutPlan() if self._rights.owns(
+                change.record.stack
+            ):
+                pass
+            case entry.PatchTask(desired_state=None, status=None):
+                pass  # it only records an access
+            case _:
+                self._refuse("make this change", UserRole.ADMINISTER)
+
+    # ---- services
+
+    def _spec(self, stored: StoredSpec) -> None:
+        """A version that is written: a new one, or a known one with other replicas."""
+        spec, service = stored.spec, self._before.service(stored.service_id)
+        if service is not None:
+            known = self._before.stored_spec(service.id, stored.version)
+            old = known.spec if known else self._before.spec(service)
+            if _is_routine(old, spec):
+                return
+            self._deploys(Kind.SERVICE, old)
+        self._deploys(Kind.SERVICE, spec)
+        needs = [
+            *admission.object_needs(self._before, self._rights, Kind.SERVICE, spec),
+            *self._needs(spec),
+            *placement.placement_needs(self._after, spec),
+        ]
+        if service is not None and spec.labels.get(BACKUP_COMMAND):
+            # The command runs in the task that is there, which an update may never replace.
+            needs += self._needs_of_all(service)
+        self._require(f"service {spec.name}", needs)
+
+    def _service(self, service: Service) -> None:
+        """A rollback writes no spec.  It may not bring back what the current one has given up."""
+        old = self._before.service(service.id)
+        if old is None:
+            return
+        current = self._before.spec(old)
+        if not self._rights.sees(stack_of(current)):
+            self._refuse_stack(Kind.SERVICE, current)
+        earlier = self._before.stored_spec(service.id, service.spec_version)
+        is_limited = self._rights.stacks or self._rights.role is UserRole.DEPLOY
+        if earlier is None or earlier.spec is current or not is_limited:
+            return
+        if not self._rights.sees(stack_of(earlier.spec)):
+            self._refuse_stack(Kind.SERVICE, earlier.spec)
+        has = {need.grant for need in self._needs(current)}
+        needs = [need for need in self._needs(earlier.spec) if need.grant not in has - {""}]
+        if placement.is_confined(current) and not placement.is_confined(earlier.spec):
+            needs += placement.placement_needs(self._after, earlier.spec)
+        self._require(f"the earlier spec of service {service.name}", needs)
+
+    def _needs(self, spec: ServiceSpec) -> list[Need]:
+        """Its own, and those of the services whose mounts or network its containers share."""
+        needs, specs, met = [], [(spec, "")], {spec.name.lower()}
+        for one, prefix in specs:  # it grows
+            found = admission.service_needs(self._after, self._rights, one)
+            needs += [need._replace(field=prefix + need.field) for need in found]
+            for name in options_of(one).shared:
+                partner = self._after.service_named(name)
+                if partner is not None and name.lower() not in met:
+                    met.add(name.lower())
+                    specs += [(its, f"service {name}: ") for its in self._in_force(partner)]
+        return needs
+
+    def _in_force(self, service: Service) -> Iterable[ServiceSpec]:
+        view = self._after
+        tasks = view.tasks_of(service.id).values()
+        versions = {service.spec_version, *(t.spec_version for t in tasks if not t.is_terminal)}
+        return [view.specs_of(service.id)[version].spec for version in sorted(versions)]
+
+    def _needs_of_all(self, service: Service) -> Iterator[Need]:
+        """What it takes to run one's own code in the service's tasks."""
+        for spec in self._in_force(service):
+            yield from self._needs(spec)
+
+    def task(self, task: Task) -> None:
+        """Check a command in a task."""
+        spec = self._before.spec_of(task)
+        self._deploys(Kind.SERVICE, spec)
+        needs = [*self._needs(spec), *self._node_needs(task.node_id)]
+        self._require(f"a command in a task of {spec.name}", needs)
+
+    def _node_needs(self, node_id: str) -> Iterator[Need]:
+        node = self._before.node(node_id)
+        if node is not None and Role.MANAGER in (node.role, node.spec.role):
+            yield Need(f"node {node.hostname}", MANAGERS)
+
+    # ---- other objects
+
+    def _network(self, network: Network) -> None:
+        old = self._before.network(network.id)
+        if old is not None and old.spec == network.spec:
+            return  # the ingress network notes what was allocated last
+        self._deploys(Kind.NETWORK, network.spec)
+        named = admission.object_needs(self._before, self._rights, Kind.NETWORK, network.spec)
+        self._require(
+            f"network {network.spec.name}", [*named, *admission.network_needs(network.spec)]
+        )
+
+    def _payload(self, kind: Kind, payload: Payload) -> None:
+        """New data reaches the tasks of all services that use it, and may be a program."""
+        spec, view = payload.spec, self._after
+        if old := live(self._before, (kind, spec.name)):
+            self._deploys(kind, old.spec)
+        self._deploys(kind, spec)
+        needs = [
+            *admission.object_needs(self._before, self._rights, kind, spec),
+            *admission.payload_needs(spec),
+        ]
+        users = {key[0] for identity in view.revisions(payload) for key in view.users(identity)}
+        for service in filter(None, map(view.service, sorted(users))):
+            self._deploys(Kind.SERVICE, view.spec(service))
+            found = self._needs(view.spec(service))
+            needs += [
+                need._replace(field=f"service {service.name}: {need.field}") for need in found
+            ]
+        self._require(f"{kind} {spec.name}", needs)
+
+    def _node(self, node: Node) -> None:
+        old = self._before.node(node.id)
+        if old is None or replace(node.spec, availability=old.spec.availability) != old.spec:
+            self._refuse("change more of a node than its availability", UserRole.ADMINISTER)
+
+    def _operation(self, operation: Operation) -> None:
+        service = self._before.service_named(operation.service)
+        if service is None:
+            self._refuse(f"change the {operation.title}", UserRole.ADMINISTER)
+        self._deploys(Kind.SERVICE, self._before.spec(service))
+        if not operation.has_ended:
+            needs = [*self._needs_of_all(service), *self._node_needs(operation.node_id)]
+            self._require(f"the {operation.title}", needs)
+
+    # ---- refusals
+
+    def _deploys(self, kind: Kind, spec: Spec) -> None:
+        if not self._rights.role.includes(UserRole.DEPLOY):
+            self._refuse(f"do more than scale, restart or roll back {spec.name}", UserRole.DEPLOY)
+        if not self._rights.owns(stack_of(spec)):
+            self._refuse_stack(kind, spec)
+
+    def _refuse_stack(self, kind: Kind, spec: Spec) -> NoReturn:
+        stacks = self._rights.stacks
+        own = f"the stack {' or '.join(stacks)}" if stacks else "a stack"
+        raise NotPermittedError(
+            f"{self._name} may change only objects of {own}, and {kind} {spec.name} is none: use "
+            f"`stack deploy`, or set the label {NAMESPACE_LABEL}"
+        )
+
+    def _refuse(self, what: str, role: UserRole) -> NoReturn:
+        raise NotPermittedError(f"{self._name} may not {what}: that needs the role {role.value}")
+
+    def _require(self, what: str, needs: Iterable[Need]) -> None:
+        lacking = [need for need in needs if not covers(self._rights.grants, need.grant)]
+        lines = [
+            f"\n  {field} needs the grant {shlex.quote(grant)}"
+            if grant
+            else f"\n  {field} needs the role administer"
+            for field, grant in dict.fromkeys(lacking)
+        ]
+        if lines:
+            more = f"\n  and {len(lines) - _MOST_NAMED} more" * (len(lines) > _MOST_NAMED)
+            raise NotPermittedError(
+                f"{self._name} lacks rights for {what}:{''.join(lines[:_MOST_NAMED])}{more}\n"
+                "Change the spec, or ask an administrator to add the grant with --grant."
+            )

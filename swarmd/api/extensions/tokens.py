@@ -1,0 +1,195 @@
+"""`/swarmd/tokens`: the credentials of the remote API, stored in the cluster's record.
+
+The client makes the secret or the key, and sends only its digest or its certificate.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.extensions.users import check_name, checked_rights
+from swarmd.api.message import Response
+from swarmd.api.read import read_json
+from swarmd.api.writes.levels import check_level
+from swarmd.ca.api_certificates import client_digest
+from swarmd.errors import BadRequestError, ConflictError, NotFoundError
+from swarmd.model.cluster import HOUR
+from swarmd.model.features import RIGHTS_LEVEL
+from swarmd.model.spec import SECOND
+from swarmd.model.user import Rights, Token, UserRole
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutCluster
+from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
+
+#: Every change of the cluster's record writes all of them.
+MAX_TOKENS = 500
+LONGEST_LIFE = 3650 * 24 * HOUR
+
+
+class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    name: str = ""
+    digest: str = ""
+    certificate: str = ""
+    #: in nanoseconds
+    lifetime: int = 0
+    user: str = ""
+    role: UserRole | None = None
+    stacks: tuple[str, ...] = ()
+    grants: tuple[str, ...] = ()
+
+
+class _Change(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    role: UserRole | None = None
+    stacks: tuple[str, ...] | None = None
+    grants: tuple[str, ...] | None = None
+
+
+async def list_(call: Call) -> Response:
+    """All tokens by name, without their digests."""
+    now, cluster = await call.time(), call.view.cluster
+    assert cluster is not None
+    users = {user.name: user.rights for user in cluster.users}
+    return respond.json([_shown(one, one.rights or users[one.user], now) for one in cluster.tokens])
+
+
+def _shown(token: Token, rights: Rights, now: Timestamp) -> Mapping[str, object]:
+    return {
+        "Name": token.name,
+        "User": token.user,
+        **_of_rights(rights),
+        "IsCertificate": bool(token.certificate),
+        "CreatedAt": rfc3339(token.created_at),
+        "ExpiresAt": rfc3339(token.expires_at),
+        "HasExpired": token.expires_at <= now,
+        "UsedAt": rfc3339(token.used_at) if token.used_at else None,
+    }
+
+
+def _of_rights(rights: Rights) -> Mapping[str, object]:
+    return {"Role": rights.role, "Stacks": rights.stacks, "Grants": rights.grants}
+
+
+async def create(call: Call) -> Response:
+    """Add a token (201).  The response has the root certificate that its client is to trust."""
+    body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
+    check_name("token", body.name)
+    digest, rights = _digest(body), _own_rights(body)
+    if not SECOND <= body.lifetime <= LONGEST_LIFE:
+        raise BadRequestError("a token is valid for at least a second, and at most 3650 days")
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        check_level(view, RIGHTS_LEVEL, "tokens")
+        assert view.cluster is not None
+        tokens = view.cluster.tokens
+        if body.user and all(user.name != body.user for user in view.cluster.users):
+            raise NotFoundError("user", body.user)
+        if any(one.name == body.name or one.digest == digest for one in tokens):
+            raise ConflictError(f"token {body.name} already exists: remove it, or use another name")
+        if len(tokens) >= MAX_TOKENS:
+            raise ConflictError(f"a swarm has at most {MAX_TOKENS} tokens: remove one first")
+        token = Token(
+            name=body.name,
+            digest=digest,
+            rights=rights,
+            user=body.user,
+            certificate=body.certificate,
+            created_at=now,
+            expires_at=now + body.lifetime,
+        )
+        return _stored(view, [*tokens, token])
+
+    await call.write(decide)
+    assert call.view.cluster is not None
+    return respond.json({"Root": call.view.cluster.signing_root[0]}, status=201)
+
+
+def _digest(body: _Body) -> str:
+    if body.certificate and not body.digest:
+        return client_digest(body.certificate)
+    if body.certificate or not re.fullmatch("[0-9a-f]{64}", body.digest):
+        raise BadRequestError(
+            "a token needs either a Certificate, or its secret's SHA-256 as Digest"
+        )
+    return body.digest
+
+
+def _own_rights(body: _Body) -> Rights | None:
+    if body.user and not (body.role or body.stacks or body.grants):
+        return None
+    if body.user or body.role is None:
+        raise BadRequestError(
+            "a token has either a role, or the rights of a user: name one of them"
+        )
+    return checked_rights(body.role, body.stacks, body.grants)
+
+
+async def update(call: Call) -> Response:
+    """Change a token's rights.  Its open connections end."""
+    body = read_json(call.request, msgspec.json.Decoder(_Change).decode, _Change())
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        token, others = _split(view, call.request.params["id"])
+        if (old := token.rights) is None:
+            raise ConflictError(
+                f"token {token.name} has the rights of a user: run `swarmd user update {token.user}`"
+            )
+        rights = checked_rights(
+            body.role or old.role,
+            old.stacks if body.stacks is None else body.stacks,
+            old.grants if body.grants is None else body.grants,
+        )
+        return _stored(view, [*others, replace(token, rights=rights)])
+
+    await call.write(decide)
+    return respond.empty()
+
+
+async def note_use(call: Call) -> Response:
+    """Store that a token was used now (204)."""
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        token, others = _split(view, call.request.params["id"])
+        return _stored(view, [*others, replace(token, used_at=now)])
+
+    await call.write(decide)
+    return respond.empty(204)
+
+
+async def remove(call: Call) -> Response:
+    """Revoke a token (204)."""
+    await call.write(lambda view, _now: _stored(view, _split(view, call.request.params["id"])[1]))
+    return respond.empty(204)
+
+
+async def caller(call: Call) -> Response:
+    """Who the caller is, and its rights."""
+    return respond.json({"Name": call.request.principal, **_of_rights(call.request.rights)})
+
+
+HANDLERS: Mapping[str, CallHandler] = {
+    "token_list": list_,
+    "token_create": create,
+    "token_update": update,
+    "token_used": note_use,
+    "token_remove": remove,
+    "caller": caller,
+}
+
+
+def _split(view: View, name: str) -> tuple[Token, Iterable[Token]]:
+    """The named token, and all others."""
+    tokens = {token.name: token for token in view.cluster.tokens} if view.cluster else {}
+    if name not in tokens:
+        raise NotFoundError("token", name)
+    return tokens.pop(name), tokens.values()
+
+
+def _stored(view: View, tokens: Iterable[Token]) -> Sequence[Change]:
+    assert view.cluster is not None
+    ordered = tuple(sorted(tokens, key=lambda token: token.name))
+    return [PutCluster(record=replace(view.cluster, tokens=ordered))]

@@ -1,0 +1,220 @@
+"""The remote API: a manager's TLS listener, which follows the swarm's settings.
+
+The loop looks at the records four times a second.  It binds or closes the port, renews the
+certificates, and ends the connections whose token was revoked, has expired or has other rights.
+"""
+
+import asyncio
+import logging
+import platform
+import re
+import ssl
+from collections.abc import Callable, Collection
+from datetime import UTC, datetime
+from typing import Protocol
+
+from swarmd.api.access.gate import Gate, Records
+from swarmd.api.access.listener_settings import Wanted, operators_certificate, wanted
+from swarmd.api.dispatch import RequestRouter
+from swarmd.api.listen import BACKLOG
+from swarmd.api.message import Request
+from swarmd.ca.api_certificates import server_certificate
+from swarmd.engine.version import NEWEST_API
+from swarmd.errors import NotManagerError, SwarmError
+from swarmd.lib.api_tokens import SERVER_NAME
+from swarmd.model.cluster import Cluster
+from swarmd.model.features import RIGHTS_LEVEL
+from swarmd.model.spec import SECOND
+from swarmd.model.user import Caller
+from swarmd.net.connection_limits import Quota, QuotaEntry
+from swarmd.net.contexts import api_context
+from swarmd.net.tls import TLSProtocol
+from swarmd.ports import Credentials, Crypto, Seconds
+from swarmd.store.view import View
+from swarmd.wire.swarm import Standing
+
+log = logging.getLogger(__name__)
+
+LOOK_S: Seconds = 0.25
+#: A manager that hears no leader may miss a revocation.  An election is over long before this.
+LEADERLESS_S: Seconds = 10.0
+#: From the connection to the first request with a valid token.
+LOGIN_S: Seconds = 30.0
+STRANGERS, STRANGERS_OF_ADDRESS, OF_TOKEN = 512, 128, 256
+_HOST_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
+
+
+class Manager(Records, Protocol):
+    """What the listener needs from the daemon."""
+
+    def standing(self) -> Standing:
+        """This node's swarm status."""
+        ...
+
+
+class RemoteConnection(TLSProtocol):
+    """A client's connection.  It counts as a stranger's until a request has a valid token."""
+
+    def __init__(self, context: ssl.SSLContext, api: "RemoteApi") -> None:
+        super().__init__(
+            context, lambda: api.http(self), server_side=True, failed=self._note_failure
+        )
+        self._api, self._place = api, QuotaEntry(self.abort)
+        self.host = ""
+        self.since = asyncio.get_running_loop().time()
+        #: of the latest request
+        self.caller: Caller | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Begin the handshake.  At the limit, an older stranger makes room."""
+        self.host = str((transport.get_extra_info("peername") or ("",))[0])
+        self._place.take(self._api.strangers, self.host)
+        self._api.connections[self] = None
+        super().connection_made(transport)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Stop counting the connection."""
+        self._place.leave()
+        self._api.connections.pop(self, None)
+        super().connection_lost(exc)
+
+    def _note_failure(self, error: ConnectionError) -> None:
+        if "certificate is not accepted" in str(error):
+            self._api.gate.failed(self.host, str(error))
+
+    def belongs_to(self, caller: Caller) -> bool:
+        """Note the caller of a request.  False if its token has too many connections."""
+        is_counted = self.caller is not None and self.caller.digest == caller.digest
+        self.caller = caller
+        return is_counted or self._place.take(self._api.of_tokens, caller.digest)
+
+
+class RemoteApi:
+    """The listener of one daemon.  `http` makes the protocol that speaks HTTP on a connection."""
+
+    def __init__(
+        self,
+        manager: Manager,
+        gate: Gate,
+        http: Callable[[RemoteConnection], asyncio.Protocol],
+        crypto: Crypto,
+        addresses: Callable[[], Collection[str]],
+    ) -> None:
+        self._manager, self._crypto, self._addresses = manager, crypto, addresses
+        self.gate, self.http = gate, http
+        self.strangers = Quota("strangers", STRANGERS_OF_ADDRESS, STRANGERS, takes_all=True)
+        self.of_tokens = Quota("connections of one token", OF_TOKEN)
+        self.connections: dict[RemoteConnection, None] = {}
+        self._server: asyncio.Server | None = None
+        self._address: tuple[str, int] | None = None
+        #: what new connections get, and all that it was made from
+        self._context: ssl.SSLContext | None = None
+        self._made_from: object = None
+        #: why the API is on but does not listen here; empty if it does
+        self.problem = ""
+
+    async def run(self, front: RequestRouter) -> None:
+        """Run until cancelled."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._note_uses(front))
+                led_at = asyncio.get_running_loop().time()
+                while True:
+                    await self._follow_settings()
+                    now = asyncio.get_running_loop().time()
+                    if not (self.connections and self._manager.standing().is_leaderless):
+                        led_at = now
+                    self._end_connections(now, is_cut_off=now - led_at > LEADERLESS_S)
+                    await asyncio.sleep(LOOK_S if self._server else 1.0)
+        finally:
+            self._close()
+
+    async def _follow_settings(self) -> None:
+        problem = ""
+        try:
+            view = self._manager.view()
+            cluster = view.cluster
+            is_ready = cluster is not None and cluster.feature_level >= RIGHTS_LEVEL
+            await self._serve(view, cluster if is_ready else None)
+        except NotManagerError:
+            self._close()
+        except (SwarmError, OSError) as error:
+            problem = str(error)
+        if problem and problem != self.problem:
+            log.error("the remote API does not follow its settings", extra={"error": problem})
+        self.problem = problem
+
+    async def _serve(self, view: View, cluster: Cluster | None) -> None:
+        """A certificate that has become unusable is reported, and the one before it stays."""
+        settings = wanted(view, cluster) if cluster else None
+        if settings is None or settings.address != self._address:
+            self._close()
+        if settings is None or cluster is None:
+            return
+        self._renew(cluster, settings)
+        if self._server is None:
+            host, port = settings.address
+            self._server = await asyncio.get_running_loop().create_server(
+                self._connection, host or None, port, backlog=BACKLOG
+            )
+            self._address = settings.address
+            log.info("serving the remote API", extra={"address": f"{host}:{port}"})
+
+    def _connection(self) -> RemoteConnection:
+        assert self._context is not None
+        return RemoteConnection(self._context, self)
+
+    def _renew(self, cluster: Cluster, settings: Wanted) -> None:
+        clients = "".join(f"{one.certificate}\n" for one in cluster.tokens if one.certificate)
+        now = datetime.fromtimestamp(self._manager.now() / SECOND, UTC)
+        advertised = self._manager.standing().node_address
+        made_from = (settings, cluster.signing_root, cluster.chain, clients, advertised, now.date())
+        if made_from == self._made_from:
+            return
+        own = None
+        if settings.secret is not None:
+            chain, key = operators_certificate(self._crypto, settings.secret)
+            own = Credentials(certificate=chain, key=key, trusted=clients)
+        named = {}
+        if cluster.signing_root[1]:
+            here = filter(_HOST_NAME.fullmatch, ("localhost", platform.node()))
+            names = (*settings.names, *here, advertised, *sorted(self._addresses()))
+            certificate, key = server_certificate(cluster.signing_root, filter(None, names), now)
+            named[SERVER_NAME] = Credentials(
+                certificate=certificate + cluster.chain, key=key, trusted=clients
+            )
+        self._context = api_context(own or named[SERVER_NAME], named)
+        self._made_from = made_from
+
+    def _end_connections(self, now: Seconds, *, is_cut_off: bool) -> None:
+        for connection in tuple(self.connections):
+            caller = connection.caller
+            if caller is None:
+                is_over = now - connection.since > LOGIN_S
+            else:
+                is_over = is_cut_off or not self.gate.is_current(caller)
+            if is_over:
+                connection.abort()
+
+    def _close(self) -> None:
+        if self._server is not None:
+            self._server.close()
+            log.info("the remote API is closed")
+        self._server = self._address = None
+        for connection in tuple(self.connections):
+            connection.abort()
+
+    async def _note_uses(self, front: RequestRouter) -> None:
+        """Store when tokens were used.  After a failure, the next request of a token asks again."""
+        while True:
+            await asyncio.sleep(1.0)
+            for name in tuple(self.gate.unnoted):
+                asked = Request(
+                    method="POST",
+                    target=f"/swarmd/tokens/{name}/used",
+                    params={"id": name},
+                    version=NEWEST_API,
+                    principal="swarmd",
+                )
+                await front.answer("token_used", asked)
+                self.gate.unnoted.discard(name)

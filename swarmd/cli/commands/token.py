@@ -1,0 +1,94 @@
+"""`swarmd token`: credentials of the remote API.  Only a secret's digest leaves this process."""
+
+import os
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Session, SeveralError, command, switch
+from swarmd.cli.flags import rights
+from swarmd.cli.format.tables import Json, age, json_text, table, utc_now
+from swarmd.client.http import ApiError, Client, path, required
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.api_tokens import SECRET_BYTES, digest_of, token_text
+from swarmd.model.settings import API_LISTEN
+
+TOKENS = "/swarmd/tokens"
+IS_OFF = "the remote API is off: turn it on with `swarmd swarm update --api-listen :2376`"
+
+
+@command("create", "NAME", count=(1, 1))
+@rights.new_rights_flags
+@click.option("--user", default="", help="Give it this user's rights, instead of a role")
+@rights.ttl_flag
+def create(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Create a token for the remote API, and print it.  It cannot be shown again."""
+    if flags["user"] and (flags["role"] or flags["stack"] or flags["grant"]):
+        raise InvalidArgumentError(
+            "--user gives the token its rights: omit --role, --stack, --grant"
+        )
+    secret = os.urandom(SECRET_BYTES)
+    labels = session.client.get("/swarm")["Spec"].get("Labels") or {}
+    body = {
+        "Name": args[0],
+        "Digest": digest_of(token_text("", secret)),
+        "Lifetime": flags["ttl"],
+        **({"User": flags["user"]} if flags["user"] else rights.new_rights(flags)),
+    }
+    click.echo(token_text(stored(session.client, body), secret))
+    if not labels.get(API_LISTEN):
+        click.echo(f"Warning: {IS_OFF}", err=True)
+
+
+def stored(client: Client, body: Json) -> str:
+    """Create a token, and return the swarm's root certificate."""
+    answer = client.post(f"{TOKENS}/create", body)
+    assert isinstance(answer, dict)
+    return str(answer["Root"])
+
+
+@command("update", "NAME", count=(1, 1))
+@rights.changed_rights_flags
+def update(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Change a token's rights, which ends its open connections."""
+    found = next((one for one in session.client.list(TOKENS) if one["Name"] == args[0]), None)
+    body = rights.changed_rights(flags, required("token", args[0], found))
+    if not body:
+        raise InvalidArgumentError("name a change, such as --role or --grant-add")
+    session.client.post(path("swarmd", "tokens", args[0], "update"), body)
+    click.echo(args[0])
+
+
+@command("ls")
+@switch("--json", text="Print it as JSON")
+def ls(session: Session, _args: list[str], *, json: bool) -> None:
+    """List the tokens and client certificates."""
+    tokens, now = session.client.list(TOKENS), utc_now()
+    rows = [
+        (
+            one["Name"],
+            "certificate" if one["IsCertificate"] else "token",
+            one["User"] or "-",
+            *rights.rights_cells(one),
+            "expired" if one["HasExpired"] else f"{one['ExpiresAt'][:16]}Z",
+            age(one["UsedAt"], now) if one["UsedAt"] else "never",
+        )
+        for one in tokens
+    ]
+    heading = ("NAME", "KIND", "USER", "ROLE", "STACKS", "GRANTS", "EXPIRES", "LAST USED")
+    click.echo(json_text(tokens, indent=4) if json else table([heading, *rows]).rstrip("\n"))
+
+
+@command("rm", "NAME [NAME...]", count=(1, None))
+def rm(session: Session, args: list[str]) -> None:
+    """Revoke tokens or client certificates, which ends their open connections."""
+    problems = []
+    for name in args:
+        try:
+            session.client.delete(path("swarmd", "tokens", name))
+        except ApiError as error:
+            problems.append(error)
+        else:
+            click.echo(name)
+    if problems:
+        raise SeveralError(problems)

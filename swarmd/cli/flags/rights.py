@@ -1,0 +1,91 @@
+"""The flags that give a user or a token its rights, and its lifetime."""
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Function, Parsed, repeated
+from swarmd.cli.flags import parse
+from swarmd.cli.format.tables import Json
+from swarmd.errors import InvalidArgumentError
+
+_ROLES = click.Choice(("discover", "read", "operate", "deploy", "administer"))
+_DAY = 86_400 * 10**9
+_GRANTS = '"port=8000-8099", "network=proxy", "managers"'
+_LISTS = {"stack": "Stacks", "grant": "Grants"}
+
+
+def _lifetime(text: str) -> int:
+    days = re.fullmatch("([1-9][0-9]{0,4})d", text)
+    return int(days[1]) * _DAY if days else parse.positive_duration(text)
+
+
+ttl_flag = click.option(
+    "--ttl",
+    type=Parsed("duration", _lifetime),
+    default="90d",
+    help='How long it is valid (s|m|h|d) (default "90d")',
+)
+
+
+def _with(function: Function, *flags: Any) -> Function:
+    for flag in reversed(flags):
+        function = flag(function)
+    return function
+
+
+def new_rights_flags(function: Function) -> Function:
+    """The flags of a `create` command."""
+    return _with(
+        function,
+        click.option("--role", type=_ROLES, help='What it may do (default "read")'),
+        repeated("--stack", text="Limit it to this stack"),
+        repeated("--grant", text=f"Let its specs ask for more ({_GRANTS})"),
+    )
+
+
+def changed_rights_flags(function: Function) -> Function:
+    """The flags of an `update` command."""
+    return _with(
+        function,
+        click.option("--role", type=_ROLES, help="What it may do"),
+        repeated("--stack-add", text="Add a stack to those that it is limited to"),
+        repeated("--stack-rm", text="Remove one of them"),
+        click.option("--all-stacks", is_flag=True, help="Limit it to no stacks"),
+        repeated("--grant-add", text=f"Add a grant ({_GRANTS})"),
+        repeated("--grant-rm", text="Remove a grant"),
+    )
+
+
+def new_rights(flags: Mapping[str, Any]) -> Json:
+    """The fields of a request that creates a user or token."""
+    lists = {field: list(flags[flag]) for flag, field in _LISTS.items() if flags[flag]}
+    return {"Role": flags["role"] or "read", **lists}
+
+
+def changed_rights(flags: Mapping[str, Any], present: Json) -> Json:
+    """The fields that change.  Raises InvalidArgumentError."""
+    body = {"Role": flags["role"]} if flags["role"] else {}
+    for flag, field in _LISTS.items():
+        has, added, removed = present.get(field, []), flags[f"{flag}_add"], flags[f"{flag}_rm"]
+        if missing := [one for one in removed if one not in has]:
+            raise InvalidArgumentError(
+                f"{present['Name']} has no {flag} {missing[0]}; it has {', '.join(has) or 'none'}"
+            )
+        if added or removed:
+            body[field] = [one for one in (*has, *added) if one not in removed]
+    if flags["all_stacks"]:
+        body["Stacks"] = []
+    elif body.get("Stacks") == []:
+        raise InvalidArgumentError(
+            f"without its last stack, {present['Name']} would reach all stacks: add --all-stacks "
+            "if you mean that"
+        )
+    return body
+
+
+def rights_cells(one: Json) -> Sequence[str]:
+    """ROLE, STACKS and GRANTS of a list."""
+    return one["Role"], ",".join(one.get("Stacks") or "*"), ",".join(one.get("Grants") or "-")

@@ -1,0 +1,123 @@
+"""Connections to a manager's remote API.  The token is sent only to a server that was verified.
+
+A token names the swarm's root certificate by its fingerprint.  The client asks the server for its
+roots, without the token, and trusts the one that matches.  A server that this does not verify, such
+as a proxy, needs a certificate for its host name that this machine trusts.
+"""
+
+import contextlib
+import functools
+import json
+import os
+import re
+import socket
+import ssl
+from http.client import HTTPException, HTTPSConnection
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+from swarmd.errors import InvalidArgumentError, UnavailableError
+from swarmd.lib.api_tokens import SERVER_NAME, fingerprint, root_of
+
+VARIABLE = "SWARMD_TOKEN"
+DEFAULT_PORT = 2376
+_CONNECT_S = 10.0
+_MOST_BYTES = 1 << 16
+_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
+
+
+class Server(NamedTuple):
+    """A remote API, and how it is verified."""
+
+    address: tuple[str, int]
+    context: ssl.SSLContext
+    #: the swarm's root as PEM; empty if the machine's own trust verifies the server
+    root: str
+
+    def connect(self, timeout_s: float = _CONNECT_S) -> socket.socket:
+        """A verified connection.  Raises OSError."""
+        with socket.create_connection(self.address, timeout_s) as plain:
+            name = SERVER_NAME if self.root else self.address[0]
+            return self.context.wrap_socket(plain, server_hostname=name)
+
+
+def token() -> str:
+    """The user's token.  Raises InvalidArgumentError."""
+    text = os.environ.get(VARIABLE, "").strip().removeprefix("\ufeff")
+    if not text:
+        raise InvalidArgumentError(
+            f"an https:// host needs a token: set {VARIABLE} to one from `swarmd token create`"
+        )
+    if not root_of(text):
+        raise InvalidArgumentError(
+            f"{VARIABLE} is no token: one begins with SWMAPI-1- and has 106 characters. Copy it again"
+        )
+    return text
+
+
+def connected(host: str, patience_s: float | None) -> socket.socket:
+    """A connection to a verified server.  Raises SwarmError."""
+    try:
+        connection = server_at(host).connect(patience_s or _CONNECT_S)
+    except OSError as error:
+        raise _unreachable(host, error) from error
+    connection.settimeout(patience_s)
+    return connection
+
+
+@functools.cache
+def server_at(host: str) -> Server:
+    """Find out how the server is verified.  Raises SwarmError."""
+    address, pin = _address(host), root_of(token())
+    try:
+        roots = _roots(address)
+        own = [one for one in roots if fingerprint(one) == pin]
+        for root in (*own[:1], ""):
+            context = ssl.create_default_context(cadata=root or None)
+            # A root that an operator has made may say less than strict verification asks for.
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+            server = Server(address, context, root)
+            try:
+                server.connect().close()
+            except ssl.SSLCertVerificationError as error:
+                reason = error.verify_message
+            else:
+                return server
+    except OSError as error:
+        raise _unreachable(host, error) from error
+    cause = (
+        "The token is for another swarm, or the swarm's root certificate was rotated: ask for a new "
+        "token"
+        if roots and not own
+        else "If it has a certificate of your own CA, name that CA's file in SSL_CERT_FILE"
+    )
+    raise UnavailableError(f"cannot verify the server at {host} ({reason}). {cause}")
+
+
+def _address(host: str) -> tuple[str, int]:
+    with contextlib.suppress(ValueError):
+        url = urlsplit(host)
+        if url.hostname and url.path in ("", "/") and url.username is None:
+            return url.hostname, url.port or DEFAULT_PORT
+    raise InvalidArgumentError(f"write the host as https://NAME:PORT, and the token in {VARIABLE}")
+
+
+def _roots(address: tuple[str, int]) -> list[str]:
+    """What an unverified server claims.  It gets nothing."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with contextlib.closing(
+        HTTPSConnection(*address, timeout=_CONNECT_S, context=context)
+    ) as asked:
+        asked.request("GET", "/_ping")
+        try:
+            return _CERTIFICATE.findall(json.loads(asked.getresponse().read(_MOST_BYTES))["Roots"])
+        except (HTTPException, ValueError, LookupError, TypeError, RecursionError):
+            return []
+
+
+def _unreachable(host: str, error: OSError) -> UnavailableError:
+    return UnavailableError(
+        f"Cannot connect to the swarmd daemon at {host} ({error.strerror or error}). Is it a "
+        "manager, and is the remote API on (`swarmd swarm update --api-listen :2376`)?"
+    )

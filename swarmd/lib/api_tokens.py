@@ -1,0 +1,35 @@
+"""The text of a token of the remote API: `SWMAPI-1-<root>-<secret>`.
+
+`root` begins the SHA-256 of the swarm's root certificate.  With it a client recognises the swarm
+before it sends the secret.  The swarm stores only the secret's SHA-256.
+"""
+
+import hashlib
+import re
+
+SECRET_BYTES = 32
+#: The name by which a client asks for the certificate that the swarm's CA has signed.
+SERVER_NAME = "swarm-api"
+_FORM = re.compile(r"SWMAPI-1-([0-9a-f]{32})-([0-9a-f]{64})")
+
+
+def fingerprint(root_certificate: str) -> str:
+    """The part of a token that stands for a root certificate, given as PEM."""
+    return hashlib.sha256("".join(root_certificate.split()).encode()).hexdigest()[:32]
+
+
+def token_text(root_certificate: str, secret: bytes) -> str:
+    """The token that a user gets."""
+    return f"SWMAPI-1-{fingerprint(root_certificate)}-{secret.hex()}"
+
+
+def root_of(text: str) -> str:
+    """The fingerprint in a token; empty if the text is no token."""
+    found = _FORM.fullmatch(text.strip())
+    return found[1] if found else ""
+
+
+def digest_of(text: str) -> str:
+    """What the swarm stores of a token; empty if the text is no token."""
+    found = _FORM.fullmatch(text.strip())
+    return hashlib.sha256(bytes.fromhex(found[2])).hexdigest() if found else ""

@@ -1,0 +1,27 @@
+"""A core that limits failed logins.  Times are in seconds."""
+
+from swarmd.lib.clients import network_of
+
+MAX_ATTEMPTS = 5
+ATTEMPTS_S = 60
+
+
+class Attempts:
+    """Limits failed logins by client address.  A limit by name would let anybody lock users out."""
+
+    def __init__(self) -> None:
+        self._recent: list[tuple[str, float]] = []
+
+    def admit(self, address: str, now: float) -> bool:
+        """Count an attempt before it is checked.  False if the address has had too many."""
+        self._recent = [one for one in self._recent if one[1] > now - ATTEMPTS_S]
+        client = network_of(address)
+        if sum(other == client for other, _ in self._recent) >= MAX_ATTEMPTS:
+            return False
+        self._recent.append((client, now))
+        return True
+
+    def withdraw(self, address: str, admitted_at: float) -> None:
+        """Do not count that attempt.  Earlier failures still count."""
+        if (attempt := (network_of(address), admitted_at)) in self._recent:
+            self._recent.remove(attempt)

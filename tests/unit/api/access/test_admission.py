@@ -1,0 +1,310 @@
+"""Deploying is not root: each door, the grant that opens it, and the ways around it."""
+
+import msgspec
+import pytest
+
+from swarmd.api.access.admission import OWN_SETTINGS
+from swarmd.api.access.grants import covers, parse_grant
+from swarmd.api.access.known_fields import KNOWN, unknown_fields
+from swarmd.errors import BadRequestError
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.settings import SETTINGS
+from swarmd.model.spec import ContainerSpec
+from swarmd.store.entry import Delete, Kind
+from tests.unit.api.access.parts import Client, owned, spec
+
+CREATE, UPDATE = "POST /services/create", "POST /services/shop_web/update"
+BIND = {"Mounts": [{"Type": "bind", "Source": "/etc", "Target": "/host"}]}
+
+
+def _with(**container) -> dict:
+    return spec(container=container)
+
+
+def _mount(**mount) -> dict:
+    return _with(Mounts=[{"Type": "volume", "Target": "/x", **mount}])
+
+
+def _in(network: str, *aliases: str, **parts) -> dict:
+    return spec(template={"Networks": [{"Target": network, "Aliases": aliases}]}, **parts)
+
+
+def _on(constraint: str) -> dict:
+    return spec(template={"Placement": {"Constraints": [constraint]}})
+
+
+BINDING = {"DriverConfig": {"Options": {"type": "none", "o": "bind", "device": "/"}}}
+SHARED = {"Propagation": "rshared"}
+GPU = {"GenericResources": [{"DiscreteResourceSpec": {"Kind": "gpu", "Value": 1}}]}
+#: the grants that it needs, the last of them for this field, and the spec
+DOORS = [
+    ("bind=/etc", "Mounts[0]", _with(**BIND)),
+    ("bind=/etc:ro", "Mounts[0]", _mount(Type="bind", Source="/etc/", ReadOnly=True)),
+    ("bind=/a privileged", "Propagation", _mount(Type="bind", Source="/a", BindOptions=SHARED)),
+    ("volume-driver=local", "DriverConfig", _mount(Source="shop_x", VolumeOptions=BINDING)),
+    ("volume-driver=local", "DriverConfig", _mount(VolumeOptions=BINDING)),
+    ("volume=bank_data", "Source", _mount(Source="bank_data")),
+    ("volume=data", "Source", _mount(Source="data")),
+    ("volume=*", "Source", _mount(Source='{{"bank_data"}}')),
+    ("capability=CAP_SYS_ADMIN", "CapabilityAdd", _with(CapabilityAdd=["sys_admin"])),
+    ("capability=ALL", "CapabilityAdd", _with(CapabilityAdd=["ALL"])),
+    ("privileged", "swarmd.privileged", _with(Labels={"swarmd.privileged": "yes"})),
+    ("privileged", "OomScoreAdj", _with(OomScoreAdj=-1000)),
+    ("device=/dev/sda", "swarmd.devices", _with(Labels={"swarmd.devices": "/dev/sda"})),
+    ("gpus", "swarmd.gpus", _with(Labels={"swarmd.gpus": "all"})),
+    ("gpus", "GenericResources", spec(template={"Resources": {"Reservations": GPU}})),
+    ("discover", "swarmd.api", _with(Labels={"swarmd.api": "discover"})),
+    ("unconfined", "Seccomp", _with(Privileges={"Seccomp": {"Mode": "unconfined"}})),
+    ("unconfined", "AppArmor", _with(Privileges={"AppArmor": {"Mode": "disabled"}})),
+    ("unconfined", "SELinuxContext", _with(Privileges={"SELinuxContext": {"Type": "spc_t"}})),
+    ("sysctl=kernel.shmmax", "Sysctls", _with(Sysctls={"kernel.shmmax": "1"})),
+    ("ulimit=rtprio", "Ulimits", _with(Ulimits=[{"Name": "rtprio", "Soft": 9, "Hard": 9}])),
+    ("log-driver=syslog", "LogDriver", spec(template={"LogDriver": {"Name": "syslog"}})),
+    ("port=22", "Ports[0]", spec(EndpointSpec={"Ports": [{"TargetPort": 1, "PublishedPort": 22}]})),
+    ("network=host", "Networks[0]", _in("host")),
+    ("network=bridge", "Networks[0]", _in("bridge")),
+    ("network=bank_net", "Networks[0]", _in("bank_net")),
+    ("network=proxy alias=bankdb", "Aliases", _in("proxy", "bankdb")),
+    ("network=proxy alias=pypi.org", "Aliases", _in("proxy", "pypi.org")),
+    ("network=proxy alias=a.b", "Hostname", _in("proxy", container={"Hostname": "a.b"})),
+    ("alias=tasks.BANK_db", "Aliases", _in("shop_net", "tasks.BANK_db")),
+    ("service=bank_web", "Name", spec("bank_web", labels={NAMESPACE_LABEL: "shop"})),
+    ("service=bank_db", "volumes-from", _with(Labels={"swarmd.volumes-from": "bank_db"})),
+    ("service=later", "network-of", _with(Labels={"swarmd.network-of": "later"})),
+    ("service=bank_db", "depends-on", spec(labels={"swarmd.depends-on": "bank_db"})),
+    ("label=swarmd.priority", "Labels", spec(labels={"swarmd.priority": "9"})),
+    ("label=swarmd.tolerate", "Labels", spec(labels={"swarmd.tolerate": "*"})),
+    ("label=swarmd.future", "Labels", _with(Labels={"swarmd.future": "yes"})),
+    ("managers", "Constraints", _on("node.role == Manager")),
+    ("managers", "Constraints", _on("node.hostname==host-n1")),
+]
+
+
+@pytest.mark.parametrize(("grants", "field", "body"), DOORS, ids=[one[0] for one in DOORS])
+async def test_a_door_opens_only_with_its_grant(
+    root: Client, grants: str, field: str, body: dict
+) -> None:
+    others, _, last = grants.rpartition(" ")
+    message = await root.of(grants=others).refused(CREATE, body)
+    assert any(field in line and last.rstrip("*") in line for line in message.split("\n")), message
+    if field == "volumes-from":  # it gets that service's mounts and networks too
+        grants += " volume=bank_* network=* alias=*"
+    await root.of(grants=grants).ok(CREATE, body)
+
+
+@pytest.mark.parametrize("kind", ["secret", "config"])
+async def test_a_file_of_another_stack_needs_its_grant(root: Client, kind: str) -> None:
+    name, noun = f"bank_{'key' if kind == 'secret' else 'conf'}", kind.capitalize()
+    identity = (await root.ok(f"GET /{kind}s/{name}"))["ID"]
+    body = _with(
+        **{f"{noun}s": [{f"{noun}ID": identity, f"{noun}Name": name, "File": {"Name": "f"}}]}
+    )
+    assert f"{noun}s needs the grant {kind}={name}" in await root.of().refused(CREATE, body)
+    await root.of(grants=f"{kind}={name}").ok(CREATE, body)
+
+
+@pytest.mark.parametrize(
+    ("said", "body"),
+    [
+        ("ContainerSpec.Privileged, which swarmd does not know", _with(Privileged=True)),
+        ("names another stack", _with(Labels={NAMESPACE_LABEL: "bank"})),
+        ("Mounts[0] needs the role", _mount(Type="bind", Source="/{{.Node.ID}}")),
+        ("Mounts[0].Type needs the role", _mount(Type="image", Source="web:1")),
+        ("service bank_web is none", spec("bank_web")),
+        ("service web is none", {**spec("web"), "Labels": {}}),
+    ],
+)
+async def test_no_grant_opens_these(root: Client, said: str, body: dict) -> None:
+    assert said in await root.of(grants="privileged label=* service=*").refused(CREATE, body)
+
+
+async def test_an_ordinary_service_needs_no_grant_and_stays_off_the_managers(root: Client) -> None:
+    container = {
+        "Hostname": "web-{{.Task.Slot}}",
+        "CapabilityDrop": ["ALL"],
+        "CapabilityAdd": ["NET_BIND_SERVICE"],
+        "Privileges": {"NoNewPrivileges": True, "CredentialSpec": None, "SELinuxContext": {}},
+        "Mounts": [
+            {"Type": "volume", "Source": "{{.Service.Name}}-{{.Task.Slot}}", "Target": "/a"},
+            {"Type": "volume", "Source": "shop_data", "Target": "/b"},
+            {"Type": "tmpfs", "Target": "/c"},
+        ],
+    }
+    body = _in("shop_net", "web", "shop.example.com", container=container, Mode={"Global": {}})
+    body["EndpointSpec"] = {"Ports": [{"TargetPort": 80}]}
+    made = await root.of().ok(CREATE, body)
+    assert "gets the constraint node.role!=manager" in made["Warnings"][-1]
+    await root.api.cluster.settle()
+    assert [task.node_id for task in root.api.cluster.view().tasks_of(made["ID"]).values()] == [
+        "n2"
+    ]
+
+
+async def test_a_swarm_without_workers_says_so_at_once(root: Client) -> None:
+    await root.api.cluster.commit(Delete(kind=Kind.NODE, id="n2"))
+    assert "has no workers) needs the grant managers" in await root.of().refused(CREATE, spec())
+
+
+async def test_of_two_stacks_with_like_names_each_keeps_its_volumes(root: Client) -> None:
+    await root.ok(CREATE, spec("shop_eu_db"))
+    assert "volume=shop_eu_x" in await root.of().refused(CREATE, _mount(Source="shop_eu_x"))
+    assert "volume=" in await root.of().refused(CREATE, _mount(Source='shop_{{"eu_x"}}'))
+    await root.ok(CREATE, _mount(Source="shop_eu_y"))
+    mounted = _mount(Source="shop_eu_y")["TaskTemplate"]["ContainerSpec"]
+    message = await root.of(stacks="shop_eu").refused(CREATE, spec("shop_eu_a", container=mounted))
+    assert "volume=shop_eu_y" in message
+
+
+@pytest.mark.parametrize("role", ["operate", "deploy"])
+async def test_what_root_deployed_can_be_scaled_and_restarted_but_not_changed(
+    root: Client, role: str
+) -> None:
+    await root.ok(CREATE, _in("shop_net", container=BIND))
+    stored = (await root.ok("GET /services/shop_web"))["Spec"]
+    ci, template = root.of(role), stored["TaskTemplate"]
+    await ci.ok(UPDATE, {**stored, "Mode": {"Replicated": {"Replicas": 0}}}, version=ci.version)
+    restarted = {**template, "ForceUpdate": 1, "Resources": {"Limits": {}}, "Placement": {}}
+    await ci.ok(UPDATE, {**stored, "TaskTemplate": restarted}, version=ci.version)
+    assert not (await ci.ok("GET /services/shop_web"))["Spec"]["TaskTemplate"]["Placement"]
+    for changed in (
+        _in("shop_net", container={**BIND, "Image": "evil:1"}),
+        _in("shop_net", container=BIND, labels={"swarmd.min-running": "1"}),
+    ):
+        message = await ci.refused(UPDATE, changed, version=ci.version)
+        assert ("bind=/etc" if role == "deploy" else "the role deploy") in message
+
+
+async def test_operate_changes_only_the_availability_of_a_node(root: Client) -> None:
+    operator, stored = root.of("operate", ""), (await root.ok("GET /nodes/n2"))["Spec"]
+    line = "POST /nodes/n2/update"
+    for change in ({"Role": "manager"}, {"Labels": {}}):
+        await operator.refused(line, {**stored, **change}, version=root.version)
+    await operator.ok(line, {**stored, "Availability": "drain"}, version=root.version)
+
+
+async def test_no_rollback_brings_back_what_was_taken_away(root: Client) -> None:
+    await root.ok(CREATE, _with(**BIND))
+    await root.api.cluster.settle()
+    root.api.cluster.now += 60 * 10**9
+    await root.ok(UPDATE, spec(), version=root.version)
+    ci = root.of(grants="managers")
+    assert "bind=/etc" in await ci.refused(UPDATE, spec(), version=ci.version, rollback="previous")
+    for method in ("GET", "POST"):
+        assert "bind=/etc" in await ci.refused(f"{method} /swarmd/stacks/shop/rollback")
+    await root.of("operate", "").ok(UPDATE, spec(), version=ci.version, rollback="previous")
+
+
+async def test_a_saved_plan_is_checked_for_its_author_and_for_who_applies_it(root: Client) -> None:
+    def plan(body: dict) -> dict:
+        return {
+            "Seed": "s",
+            "Requests": [{"Method": "POST", "Path": "/services/create", "Body": body}],
+        }
+
+    ci, save, apply = root.of(), "POST /swarmd/stacks/shop/plan", "POST /swarmd/stacks/shop/apply"
+    assert "bind=/etc" in await ci.refused(save, plan(_with(**BIND)))
+    (answer,) = (await ci.ok("POST /swarmd/plan", plan(_with(**BIND))))["Answers"]
+    assert answer["Status"] == 403
+    assert "bind=/etc" in await ci.refused(
+        apply, plan=(await root.ok(save, plan(_with(**BIND))))["ID"]
+    )
+    await root.ok(apply, plan=(await ci.ok(save, plan(spec())))["ID"])
+    placement = (await ci.ok("GET /services/shop_web"))["Spec"]["TaskTemplate"]["Placement"]
+    assert placement == {"Constraints": ["node.role!=manager"]}
+
+
+async def test_nothing_runs_in_a_task_that_the_caller_could_not_have_deployed(root: Client) -> None:
+    config = {"ConfigID": (await root.ok("GET /configs/shop_conf"))["ID"], "File": {"Name": "/run"}}
+    container = {**BIND, "Configs": [{**config, "ConfigName": "shop_conf"}]}
+    await root.ok(CREATE, spec(container=container, labels={"swarmd.sticky": "yes"}))
+    await root.ok(CREATE, spec("shop_job", container=BIND, Mode={"ReplicatedJob": {}}))
+    await root.api.cluster.settle()
+    ci, dump = root.of(grants="managers"), {"swarmd.sticky": "yes", "swarmd.backup-command": "sh"}
+    partner = spec("shop_x", container={"Labels": {"swarmd.volumes-from": "shop_web"}})
+    for line, body in (
+        ("POST /swarmd/services/shop_job/run", {"Args": ["sh"]}),
+        ("POST /configs/shop_conf/update", owned("shop_conf", Data="c2g=")),
+        (UPDATE, spec(labels=dump)),  # until the update has replaced it, the task has the mount
+        (CREATE, partner),
+    ):
+        assert "bind=/etc" in await ci.refused(line, body, version=ci.version), line
+    await ci.ok("POST /swarmd/services/shop_job/run")
+
+
+async def test_data_is_moved_only_for_the_callers_stack_and_not_to_a_manager(root: Client) -> None:
+    stored = (await root.ok("GET /services/shop_db"))["Spec"]
+    stored["TaskTemplate"]["Placement"] = {}
+    await root.ok("POST /services/shop_db/update", stored, version=root.version)
+    await root.api.cluster.settle()
+    line, move = "POST /swarmd/operations", {"Action": "move", "Node": "n1"}
+    for slot in ("bank_db.1", "bank_data"):
+        assert (await root.of().ask(line, {**move, "Slot": slot})).status == 404
+    assert "grant managers" in await root.of().refused(line, {**move, "Slot": "shop_db.1"})
+    made = await root.of(grants="managers").ok(line, {**move, "Slot": "shop_db.1"})
+    assert (
+        await root.of(stacks="bank").ask(f"DELETE /swarmd/operations/{made['ID']}")
+    ).status == 404
+    await root.of().ok(f"DELETE /swarmd/operations/{made['ID']}")
+
+
+@pytest.mark.parametrize(
+    ("line", "body", "said"),
+    [
+        (
+            "networks",
+            owned("shop_n", IPAM={"Config": [{"Subnet": "192.168.7.0/24"}]}),
+            "IPAM needs",
+        ),
+        ("networks", owned("shop_n", Options={"x": "y"}), "grant network-options"),
+        ("networks", owned("bank_n"), "network bank_n is none"),
+        ("secrets", {**owned("shop_k", Data="eA=="), "Name": "bank_k"}, "grant secret=bank_k"),
+        ("configs", {"Name": "shop_c", "Data": "eA=="}, "config shop_c is none"),
+    ],
+)
+async def test_other_objects_are_checked_too(
+    root: Client, line: str, body: dict, said: str
+) -> None:
+    assert said in await root.of().refused(f"POST /{line}/create", body)
+    await root.of().ok(f"POST /{line}/create", owned("shop_fine", Data="eA=="))
+
+
+async def test_no_object_leaves_or_enters_a_stack_by_its_label(root: Client) -> None:
+    ci, moved = root.of(), {"Name": "shop_key", "Labels": {NAMESPACE_LABEL: "bank"}}
+    await ci.refused("POST /secrets/shop_key/update", moved, version=ci.version)
+    moved = spec("shop_db", labels={NAMESPACE_LABEL: "bank"})
+    await ci.refused("POST /services/shop_db/update", moved, version=ci.version)
+
+
+def test_a_new_field_of_the_model_is_closed_until_it_is_judged(monkeypatch) -> None:
+    for kind, names in KNOWN.items():
+        assert set(names.split()) <= {field.name for field in msgspec.structs.fields(kind)}, kind
+    monkeypatch.setitem(KNOWN, ContainerSpec, "image")
+    assert list(unknown_fields(ContainerSpec(image="a", tty=True, user="x"))) == ["User", "TTY"]
+    assert SETTINGS.keys() >= OWN_SETTINGS
+
+
+@pytest.mark.parametrize(
+    ("grant", "needed", "is_covered"),
+    [
+        ("bind=/srv/shop/", "bind=/srv/shop:ro", True),
+        ("bind=/srv/shop:ro", "bind=/srv/shop", False),
+        ("bind=/srv/shop", "bind=/srv/shop/link", False),
+        ("port=8000-8099", "port=8099", True),
+        ("port=80", "port=8080", False),
+        ("capability=net_admin", "capability=CAP_NET_ADMIN", True),
+        ("capability=*", "capability=ALL", True),
+        ("secret=shared_*", "secret=shared_key", True),
+        ("secret=*", "config=x", False),
+        ("privileged", "", False),
+    ],
+)
+def test_what_a_grant_covers(grant: str, needed: str, *, is_covered: bool) -> None:
+    assert covers([parse_grant(grant)], needed) is is_covered
+
+
+@pytest.mark.parametrize(
+    "text", ["", "root", "port=0", "port=9-1", "bind=srv", "bind=/srv/*", "gpus=1"]
+)
+def test_a_grant_that_means_nothing_is_refused(text: str) -> None:
+    with pytest.raises(BadRequestError, match="write"):
+        parse_grant(text)
