@@ -59,13 +59,19 @@ class Authenticator:
         except HttpError:
             self._attempts.withdraw(address, now)  # no password was checked
             raise
-        stored = passwords.NO_HASH if user is None else user.password_hash
+        stored = (user and user.password_hash) or passwords.NO_HASH
         async with self._hashing:
             is_right = await asyncio.to_thread(passwords.matches, password, stored)
         if user is None or not is_right:
             log.warning("a login from %s failed", address)
             raise HttpError(401, "The name or the password is wrong.")
         self._attempts.withdraw(address, now)
+        if user.role is UserRole.DISCOVER:
+            raise HttpError(
+                403, "The role discover is for proxies. The console needs the role read."
+            )
+        if user.stacks:
+            raise HttpError(403, "The console cannot limit a user to stacks. Use the command line.")
         log.info("%s logged in from %s", name, address)
         return self._issue(self._sessions, user)
 
@@ -95,6 +101,8 @@ class Authenticator:
                     role=UserRole(one["Role"]),
                     password_hash=one["PasswordHash"],
                     version=one.get("Version", 0),
+                    stacks=tuple(one.get("Stacks") or ()),
+                    grants=tuple(one.get("Grants") or ()),
                 )
         return None
 

@@ -50,6 +50,22 @@ async def test_no_route_reaches_the_daemon_without_a_session(
     assert daemon.requests == []
 
 
+@pytest.mark.parametrize(
+    ("fields", "status", "text"),
+    [
+        ({"Role": "discover"}, 403, "needs the role read"),
+        ({"Stacks": ["shop"]}, 403, "cannot limit"),
+        ({"PasswordHash": ""}, 401, "is wrong"),
+    ],
+)
+async def test_some_users_cannot_log_in(
+    daemon: Daemon, shared: SimpleNamespace, fields: dict[str, object], status: int, text: str
+) -> None:
+    await daemon.api.ask("user_create", body=account() | fields)
+    found, body = await shared.page.call("/login", {"name": "bob", "password": PASSWORD})
+    assert (found, text in body["message"]) == (status, True)
+
+
 async def test_a_link_works_once_and_expires(local: SimpleNamespace) -> None:
     used, late = local.access.new_link(), local.access.new_link()
     assert [await local.page.status("/login", {"code": used}) for _ in "12"] == [200, 401]
