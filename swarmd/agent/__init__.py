@@ -3,10 +3,11 @@
 Decide (no I/O): `task` and `outcome` (one task: what next, and what an outcome changes), `worker`
 (all tasks of the node), `assigned` (sets, differences, fencing), `outbox` (statuses to report),
 `payloads` (what is held in memory only), `presence` (which containers are here), `actions`,
-`local` (what is known of one task), `orders`, `records`, `saving`, `description`.
+`local` (what is known of one task), `orders`, `records`, `saving`, `description`,
+`probes` (whether a task is ready and live).
 
 Act: `loop` (the `Agent`), `executor` (orders → engine), `pulls` (images), `node_local` (networks that
 the node makes by itself), `files` (secrets and configs → memory), `observe` (engine → worker),
 `session` and `dispatcher` (the leader), `logs`, `state` (disk), `homes` (whose data is here),
-`leases` (how long a slot may run without the leader), `waiting`.
+`leases` (how long a slot may run without the leader), `prober` (runs probes), `waiting`.
 """

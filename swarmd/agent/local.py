@@ -6,6 +6,7 @@ import msgspec
 
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
+from swarmd.model.container_options import options_of
 from swarmd.model.ids import TaskID
 from swarmd.model.names import is_mutable
 from swarmd.model.spec import ContainerSpec, ServiceSpec
@@ -42,6 +43,10 @@ class Memory(Record, frozen=True, kw_only=True):
     #: id of the task's container; empty = none was created
     container_id: str = ""
     stopping: Stopping | None = None
+    #: why its readiness probe fails; empty = it passes; None = no verdict
+    readiness: str | None = None
+    #: why its liveness probe has failed; the task is stopped for that
+    not_live: str = ""
 
 
 class Image(Enum):
@@ -127,6 +132,18 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     def is_wanted(self) -> bool:
         """Whether the task is still assigned and has not been asked to shut down."""
         return not self.is_condemned and self.task.desired_state.rank < TaskState.SHUTDOWN.rank
+
+    @property
+    def awaits_readiness(self) -> bool:
+        """Whether it has a readiness probe that has not passed yet."""
+        is_open = self.state is TaskState.STARTING and self.memory.readiness != ""
+        return is_open and options_of(self.spec).ready is not None
+
+    @property
+    def unreadiness(self) -> str:
+        """Why its readiness probe fails.  Without a verdict, what was last reported holds."""
+        verdict, status = self.memory.readiness, self.memory.status
+        return (status.err if status.is_unready else "") if verdict is None else verdict
 
     @property
     def lacks_files(self) -> bool:

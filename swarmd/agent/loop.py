@@ -19,11 +19,13 @@ from swarmd.agent.executor import Executor, NodeNetworks
 from swarmd.agent.files import TaskFiles
 from swarmd.agent.homes import HomeMemory
 from swarmd.agent.leases import LeaseKeeper
+from swarmd.agent.local import Local
 from swarmd.agent.logs import LogServer
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.observe import EngineWatch
 from swarmd.agent.orders import Order
 from swarmd.agent.presence import LocalContainer
+from swarmd.agent.prober import Prober
 from swarmd.agent.pulls import FetchImage, Pulls
 from swarmd.agent.records import Saved
 from swarmd.agent.session import Connect, NodeView, SessionLoop
@@ -41,6 +43,7 @@ from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Clock, Disk, Engine, MemoryFiles, Random
+from swarmd.ports.task_probes import TaskProbes
 from swarmd.wire.container import CLUSTER_LABEL, ContainerHost
 
 log = logging.getLogger(__name__)
@@ -65,6 +68,7 @@ class AgentPorts(msgspec.Struct, frozen=True, kw_only=True):
     random: Random
     disk: Disk
     memory_files: MemoryFiles
+    task_probes: TaskProbes
 
 
 class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
@@ -224,6 +228,12 @@ class Agent:
         self, worker: Worker, executor: Executor, clock: SteadyClock, group: asyncio.TaskGroup
     ) -> None:
         """Whenever something happened: what follows?"""
+
+        def change(task_id: TaskID, how: Callable[[Local], Local]) -> None:
+            worker.change(task_id, how, clock.now())
+            self._bell.ring()
+
+        prober = Prober(self._ports.task_probes, clock.now, change, group)
         while True:
             expires_at = self._leases.enforce(worker, clock.now())
             work = worker.tick(clock.now())
@@ -241,7 +251,7 @@ class Agent:
                 self._news.notify()
             if work.has_leftovers:
                 self._sweep_bell.ring()
-            self._tell(worker)
+            self._tell(worker, prober)
             wake_at = min(filter(None, (work.wake_at, expires_at)), default=None)
             await self._bell.wait(clock.until(wake_at))
 
@@ -264,11 +274,12 @@ class Agent:
         worker.finished(order.key, outcome, clock.now())
         self._bell.ring()
 
-    def _tell(self, worker: Worker) -> None:
+    def _tell(self, worker: Worker, prober: Prober) -> None:
         """Pass on what changed: containers, statuses, what belongs on disk."""
         containers = worker.containers()
         if containers is not None:
             self._hooks.on_local(containers)
+            prober.follow(containers)
             self._news.notify()
         if self._session is not None and worker.outbox.due_at is not None:
             self._session.reports.ring()

@@ -7,9 +7,10 @@ remove its network rules.
 import msgspec
 
 from swarmd.agent.local import Local
-from swarmd.model.ids import TaskID
+from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState
+from swarmd.ports import Container
 
 _HERE = ("created", "running", "paused", "restarting")
 
@@ -26,6 +27,10 @@ class LocalContainer(msgspec.Struct, frozen=True, kw_only=True):
     state: TaskState
     #: RUNNING, and not being stopped: traffic may go there
     is_serving: bool
+    #: its readiness probe fails; unlike a stop, that may pass
+    is_unready: bool = False
+    #: where its probes go
+    address: str = ""
 
 
 class Presence:
@@ -53,6 +58,8 @@ class Presence:
             pid=container.pid,
             state=local.state,
             is_serving=_is_serving(local),
+            is_unready=local.memory.status.is_unready,
+            address=_own_address(local, container),
         )
         self._put(shown)
 
@@ -72,6 +79,17 @@ class Presence:
             return None
         self._is_changed = False
         return tuple(self._containers.values())
+
+
+def _own_address(local: Local, container: Container) -> str:
+    """Its address in the service's first cluster network, else in any.
+
+    Not the loopback, if it has another: a server that listens only there serves no client.
+    """
+    held = {one.network_id: one.addresses for one in local.task.attachments}
+    targets = (NetworkID(one.target) for one in local.spec.task_template.networks)
+    own = (address for network_id in (*targets, *held) for address in held.get(network_id, ()))
+    return next(filter(None, (*own, *sorted(container.addresses.values()))), "127.0.0.1")
 
 
 def _is_serving(local: Local) -> bool:

@@ -38,7 +38,7 @@ from swarmd.model.ids import ClusterID
 from swarmd.model.names import is_mutable
 from swarmd.model.settings import prune_threshold, shares_image
 from swarmd.model.spec import SECOND, ServiceSpec
-from swarmd.model.task import ContainerStatus, HostPort, Task, TaskState, TaskStatus
+from swarmd.model.task import NOT_READY, ContainerStatus, HostPort, Task, TaskState, TaskStatus
 from swarmd.ports import Container, Timestamp
 
 #: Between two kills of a container that does not die (a process stuck in the kernel).
@@ -182,23 +182,28 @@ def _run(local: Local, now: Timestamp, rules: Rules) -> Step:
         return _step(_removed(local))
     if container.status == "created":
         return _start(local, container)
-    if is_alive(container) and (local.memory.stopping or container.health == "unhealthy"):
+    is_sick = container.health == "unhealthy" or local.memory.not_live
+    if is_alive(container) and (local.memory.stopping or is_sick):
         return _stop(local, container, now, rules)
     return _step(_alive(local, container) if is_alive(container) else _exited(local, container))
 
 
 def _alive(local: Local, container: Container) -> Local:
-    """The process runs; a task that has a check is RUNNING once it has passed."""
+    """The process runs; the task is RUNNING once its check and its readiness probe have passed."""
     process = ContainerStatus(
         container_id=container.id, pid=container.pid, has_volumes=container.has_volumes
     )
-    if container.health == "starting" and local.state is TaskState.STARTING:
+    is_checked, unready = container.health == "starting", local.unreadiness
+    if is_checked and local.state is TaskState.STARTING:
         process = msgspec.structs.replace(process, health_output=_check_output(local, container))
-        return with_status(local, msgspec.structs.replace(local.memory.status, container=process))
+    if (is_checked and local.state is TaskState.STARTING) or local.awaits_readiness:
+        starting = msgspec.structs.replace(local.memory.status, container=process, err=unready)
+        return with_status(local, starting)
     running = TaskStatus(
         state=TaskState.RUNNING,
-        message="started",
-        err=local.lost_image and _BY_TAG.format(local.lost_image),
+        message=NOT_READY if unready else "started",
+        err=unready or (local.lost_image and _BY_TAG.format(local.lost_image)),
+        is_unready=bool(unready),
         container=process,
         host_ports=_host_ports(local.spec, container),
     )
@@ -254,6 +259,8 @@ def _exited(local: Local, container: Container) -> Local:
         return _interrupted(local, FENCED if local.memory.stopping.is_fenced else VACATED)
     if local.is_cut_off:
         return _interrupted(local, STOPPED)
+    if local.memory.not_live:
+        return ended(local, TaskState.FAILED, local.memory.not_live, container)
     code = container.exit_code
     stopping = local.memory.stopping
     is_unhealthy = stopping is not None and stopping.is_unhealthy
@@ -457,7 +464,7 @@ def not_behind(memory: Memory | None, task: Task) -> Memory:
     if memory is None:
         return Memory(task_id=task.id, status=task.status)
     if task.state.rank > memory.status.state.rank:
-        return msgspec.structs.replace(memory, status=task.status)
+        return msgspec.structs.replace(memory, status=task.status, readiness=None)
     return memory
 
 

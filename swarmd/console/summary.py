@@ -13,7 +13,7 @@ from swarmd.console.client import Json
 from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.port_addresses import bracketed
-from swarmd.model.task import TaskState
+from swarmd.model.task import NOT_READY, TaskState
 
 #: table → id → row
 Tables: TypeAlias = dict[str, dict[str, Json]]
@@ -251,6 +251,10 @@ def _problem(service: Json, tasks: Sequence[ListedTask], shortage: str) -> str:
     update = service["update"] or {}
     if update.get("State", "").endswith("paused"):
         return f"{service['name']}: {update.get('Message', 'update paused')}"
+    if unready := [t for t in tasks if t.is_wanted and t.status.err.startswith(NOT_READY)]:
+        first = min(unready, key=lambda task: task.slot)
+        verb = f"and {len(unready) - 1} more are" if unready[1:] else "is"
+        return f"{name(first)} {verb} {first.status.err}"
     is_short = service["running"] < service["desired"]
     if is_short and (failed := _last_ended(tasks, TaskState.FAILED, TaskState.REJECTED)):
         return f"{name(failed)} failed: {failed.status.err}"
@@ -259,9 +263,8 @@ def _problem(service: Json, tasks: Sequence[ListedTask], shortage: str) -> str:
         ended = _last_ended(tasks, TaskState.COMPLETE)
         if ended and (ended.slot or ended.node_id) in live:
             return f"{name(ended)} restarts: its command exited with status 0"
-    if service["missingMetric"]:
-        return f"{service['name']} cannot scale down: {service['missingMetric']}"
-    return ""
+    missing = service["missingMetric"]
+    return f"{service['name']} cannot scale down: {missing}" if missing else ""
 
 
 def _last_ended(tasks: Sequence[ListedTask], *states: TaskState) -> ListedTask | None:

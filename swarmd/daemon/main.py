@@ -59,6 +59,7 @@ from swarmd.linux.kernel import LinuxKernel
 from swarmd.linux.memory_files import MountedFiles, root_for
 from swarmd.linux.meters import LinuxMeters
 from swarmd.linux.restic import Restic
+from swarmd.linux.task_probes import NamespaceProbes
 from swarmd.linux.volume_files import HostVolumeFiles
 from swarmd.model.spec import GenericResource, generic_resource
 from swarmd.net.https import HTTPSigners
@@ -163,6 +164,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
                 volume_files=HostVolumeFiles(),
                 archive=Restic(cache_dir=_cache_dir(config), engine=engine_path),
                 signers=HTTPSigners(),
+                task_probes=NamespaceProbes(),
                 prometheus=HTTPPrometheus(),
                 resolver_sockets=listen,
                 probe=is_answered,

@@ -35,6 +35,8 @@ class BackendFilter:
         self._encrypted: set[NetworkID] = set()
         #: tasks of this node that traffic may go to; None until the agent has looked
         self._here: frozenset[TaskID] | None = None
+        #: those of them whose readiness probe fails
+        self._unready: frozenset[TaskID] = frozenset()
         #: (node, task of it that serves no more), by the node's own word
         self._withdrawn: set[tuple[NodeID, TaskID]] = set()
         #: by node and task
@@ -68,6 +70,11 @@ class BackendFilter:
             return ()
         self._filtered_plane.judge(before ^ self._here)
         return tuple(sorted(before - self._here))
+
+    def suspend(self, task_ids: Collection[TaskID]) -> None:
+        """Set which local tasks are not ready.  They may return, so they are not withdrawn."""
+        before, self._unready = self._unready, frozenset(task_ids)
+        self._filtered_plane.judge(before ^ self._unready)
 
     def withdraw(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
         """Record that these tasks no longer serve.  A node can withdraw only its own tasks."""
@@ -122,6 +129,7 @@ class BackendFilter:
 
     def _is_gone(self, backend: Backend) -> bool:
         if backend.node_id == self._node_id and not backend.is_plain:
-            return self._here is not None and backend.task_id not in self._here
+            is_over = self._here is not None and backend.task_id not in self._here
+            return is_over or backend.task_id in self._unready
         is_withdrawn = (backend.node_id, backend.task_id) in self._withdrawn
         return is_withdrawn or (backend.node_id in self._dead and backend.node_id not in self._left)

@@ -343,6 +343,7 @@ class DataPlanes:
     def on_local(self, containers: tuple[LocalContainer, ...]) -> None:
         """Update the data plane from the full list of task containers on this node."""
         ended = self._backends.serve([c.task.id for c in containers if c.is_serving])
+        self._backends.suspend([c.task.id for c in containers if c.is_unready])
         if self._backends.told is not None:
             self._withdrawals.announce(ended, self._backends.told)
         self._tasks = attached_tasks(containers)

@@ -22,6 +22,7 @@ from swarmd.model.features import (
     GOOD_VERSIONS_LEVEL,
     HISTORY_LEVEL,
     INTERRUPTIONS_LEVEL,
+    PROBES_LEVEL,
     RUN_TIMES_LEVEL,
     SCALING_LEVEL,
 )
@@ -131,4 +132,7 @@ def _cut(status: TaskStatus, level: int) -> TaskStatus:
         is_interrupted=status.is_interrupted
         and status.state is TaskState.FAILED
         and level >= INTERRUPTIONS_LEVEL,
+        is_unready=status.is_unready
+        and status.state is TaskState.RUNNING
+        and level >= PROBES_LEVEL,
     )

@@ -25,7 +25,7 @@ from swarmd.model.history import (
 from swarmd.model.operation import Phase
 from swarmd.model.payload import payload_references
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.task import TaskState
+from swarmd.model.task import NOT_READY, TaskState
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
@@ -236,6 +236,8 @@ def _task(before: TaskSummary | None, after: TaskSummary, node: str) -> Iterator
             yield f"assigned to {node}"
         else:
             yield f"{'started' if after.state is TaskState.RUNNING else after.state}{where}{error}"
+    elif before.error.startswith(NOT_READY) and not after.error:
+        yield f"ready{where}"
     elif before.desired_state is after.desired_state:
         yield f"still {after.state}{where}{error}"
 

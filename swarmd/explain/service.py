@@ -144,7 +144,10 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         rollback_cause=status.failure.cause
         if status and status.failure and service.was_rolled_back
         else "",
-        cause=blocked or _cause(view, service, now or view.time) or _no_run(view, service),
+        cause=blocked
+        or _cause(view, service, now or view.time)
+        or _unready(view, wanted)
+        or _no_run(view, service),
         failures=_failures(view, service, troubled),
         remedy=shortest_remedy(nodes)
         or (_way_back(view, service) if state is UpdateState.PAUSED else ""),
@@ -234,11 +237,27 @@ def _slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
     who = "1 task has" if len(tasks) == 1 else f"{len(tasks)} tasks have"
     if container is None:
         why = f"the engine {where} has not started the container yet"
+    elif task.status.err:
+        why = f"the one {where} is {task.status.err}"
     elif container.health_output:
         why = f"the health check {where} printed: {container.health_output}"
+    elif options_of(view.spec_of(task)).ready:
+        why = f"the health check or readiness probe {where} has not passed yet"
     else:
         why = f"the health check {where} has not passed yet"
     return f"{who} been starting for {spent}; {why}"
+
+
+def _unready(view: View, wanted: Sequence[Task]) -> str:
+    """How many running tasks get no traffic, and what the probe of the first one says."""
+    tasks = [task for task in wanted if task.status.is_unready]
+    if not tasks:
+        return ""
+    task = min(tasks, key=lambda one: (one.slot, one.id))
+    node = view.node(task.node_id)
+    who = "1 task runs but gets" if len(tasks) == 1 else f"{len(tasks)} tasks run but get"
+    where = node.hostname if node else task.node_id
+    return f"{who} no traffic; the one on {where} is {task.status.err}"
 
 
 def _restarts_after_success(tasks: Sequence[Task]) -> bool:

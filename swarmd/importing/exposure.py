@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Pod, Pods, identity, namespace
 from swarmd.importing.stack import Stack, inert, slug
-from swarmd.model.settings import PORT_MAP
+from swarmd.model.settings import EARLY_NAMES, PORT_MAP
 
 #: Labels that Kubernetes adds to each pod of a StatefulSet.
 _POD_NAME, _POD_INDEX = "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"
@@ -122,11 +122,8 @@ def _headless(service: Field, pod: Pod) -> None:
     else:
         source.to("deploy.endpoint_mode")
         main.put("deploy.endpoint_mode", "dnsrr")
-    early = service["spec.publishNotReadyAddresses"].left_out("only healthy tasks have names")
-    if early.flag() and "test" in main.body.get("healthcheck", {}):
-        pod.stack.steps.append(
-            f"Remove the healthcheck of {main.name} if it passes only after tasks found each other."
-        )
+    if (early := service["spec.publishNotReadyAddresses"]).flag():
+        main.setting(early, EARLY_NAMES, "yes")
 
 
 def _map_all(pods: Sequence[Pod], service: Field, port: Field) -> tuple[Pod, int] | None:

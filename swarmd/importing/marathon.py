@@ -22,7 +22,8 @@ _REASONS = reasons_by_key(
         "disk size": "disk space is not reserved",
         "forcePullImage forcePull": "nodes pull an image once for each version of a service",
         "acceptedResourceRoles role": "there are no roles: use taints",
-        "healthChecks readinessChecks": "a container has only one health check",
+        "healthChecks": "a container has only one health check",
+        "readinessChecks": "it only holds up deployments: consider the label swarmd.ready",
     }
 )
 _NO_IMAGE = "it has no Docker image: build one for its command"
@@ -123,7 +124,8 @@ def _app(stack: Stack, app: Field, service: Section) -> None:
     tasks.parameters(app["container.docker.parameters"], service)
     tasks.app_volumes(stack, app, service)
     for check in app["healthChecks"].each():
-        if "healthcheck" not in service.body:
+        is_probe = not stack.has_network_checks and check["protocol"].text().upper() != "COMMAND"
+        if is_probe or "healthcheck" not in service.body:
             tasks.app_check(stack, check, service, ports)
 
 

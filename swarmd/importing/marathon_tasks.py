@@ -5,7 +5,8 @@ import re
 from collections.abc import Mapping, Sequence
 
 from swarmd.importing.fields import Field
-from swarmd.importing.stack import Section, Stack, inert, literal, slug
+from swarmd.importing.stack import Section, Stack, Target, inert, literal, network_check, slug
+from swarmd.model.container_options import LIVE, READY
 from swarmd.model.settings import STICKY
 
 #: Where Mesos mounts the task's directory; relative paths start there.
@@ -218,7 +219,7 @@ def app_check(stack: Stack, check: Field, service: Section, ports: Sequence[int]
         _check(check, service, ["CMD-SHELL", command.required()])
     else:
         number = port.count() or next(iter(ports[index.count() :]), 0)
-        _check(check, service, stack.network_check(check, scheme, number, path.text()))
+        _network_check(stack, check, service, Target(scheme, number, path.text()))
 
 
 def pod_check(stack: Stack, check: Field, service: Section, ports: Mapping[str, int]) -> None:
@@ -229,7 +230,25 @@ def pod_check(stack: Stack, check: Field, service: Section, ports: Mapping[str, 
     elif action := (check["http"] or check["tcp"]).to("healthcheck.test"):
         scheme = action["scheme"].text("http").lower() if check["http"] else "tcp"
         port = ports.get(action["endpoint"].text(), 0)
-        _check(check, service, stack.network_check(check, scheme, port, action["path"].text()))
+        _network_check(stack, check, service, Target(scheme, port, action["path"].text()))
+
+
+def _network_check(stack: Stack, check: Field, service: Section, target: Target) -> None:
+    """As in Marathon, an unhealthy task gets no traffic, and is replaced unless that is off."""
+    if stack.has_network_checks:
+        _check(check, service, network_check(check, target))
+        return
+    if READY in service.body.get("labels", ()):
+        check.left_out("a task has only one probe of each kind")
+        return
+    interval, timeout = check["intervalSeconds"].seconds(60), check["timeoutSeconds"].seconds(20)
+    grace = f"{max(1, check['gracePeriodSeconds'].count(300))}s"
+    retries = check["maxConsecutiveFailures"].count(3)
+    service.probe(check, READY, target, interval=interval, timeout=timeout, retries=1)
+    if retries and READY in service.body.get("labels", ()):
+        times = {"interval": interval, "timeout": timeout, "start_period": grace}
+        service.probe(check, LIVE, target, **times, retries=retries)
+        check.to(f"the container labels {READY} and {LIVE}")
 
 
 def _check(check: Field, service: Section, test: list[str] | None) -> None:

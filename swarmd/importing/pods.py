@@ -2,9 +2,10 @@
 
 from swarmd.importing.fields import Field, Table
 from swarmd.importing.manifests import Pod, memory, quantity
-from swarmd.importing.stack import Section, cores, image, inert, size
+from swarmd.importing.stack import Section, Target, cores, image, inert, network_check, size
 from swarmd.importing.storage import mounts_only_files, translate_mounts
 from swarmd.importing.variables import ContainerVariables
+from swarmd.model.container_options import LIVE, READY
 from swarmd.model.settings import PRIORITY, TOLERATE
 from swarmd.model.validate import MIN_MEMORY
 
@@ -164,6 +165,38 @@ def _container(pod: Pod, container: Field, service: Section) -> None:
             pod.main.put("deploy.update_config.order", "stop-first")
     translate_mounts(pod, container, service)
     _health_check(pod, container, service, variables)
+    if not pod.stack.has_network_checks:
+        _probes(pod, container, service)
+
+
+def _probes(pod: Pod, container: Field, service: Section) -> None:
+    for key, label in (("readinessProbe", READY), ("livenessProbe", LIVE)):
+        probe, where = container[key], f"the container label {label}"
+        if not (target := _target(pod, probe, where)):
+            continue
+        if label == READY and pod.mode == "replicated-job":
+            probe.left_out("nothing waits for a job's task to be ready")
+            continue
+        options = {
+            "interval": f"{probe['periodSeconds'].count() or 10}s",
+            "timeout": f"{probe['timeoutSeconds'].count() or 1}s",
+            "retries": probe["failureThreshold"].count() or 3,
+        }
+        if label == LIVE:
+            options["start_period"] = f"{max(1, _start_s(container, probe, where))}s"
+        service.probe(probe, label, target, **options)
+
+
+def _start_s(container: Field, probe: Field, where: str) -> int:
+    """The seconds in which failures do not count yet."""
+    start = probe["initialDelaySeconds"].to(where).count()
+    if startup := container["startupProbe"]:
+        delay, period, tries = (
+            startup[name].to(where)
+            for name in ("initialDelaySeconds", "periodSeconds", "failureThreshold")
+        )
+        start += delay.count() + period.count(10) * tries.count(3)
+    return start
 
 
 def _health_check(
@@ -177,13 +210,7 @@ def _health_check(
     else:
         service.put("healthcheck.disable", value=True)  # Kubernetes ignores the image's own
         return
-    start = probe["initialDelaySeconds"].to("healthcheck.start_period").count()
-    if startup := container["startupProbe"]:
-        delay, period, tries = (
-            startup[name].to("healthcheck.start_period")
-            for name in ("initialDelaySeconds", "periodSeconds", "failureThreshold")
-        )
-        start += delay.count() + period.count(10) * tries.count(3)
+    start = _start_s(container, probe, "healthcheck.start_period")
     if key == "readinessProbe":
         start = max(start, _READINESS_START_S)
     service.at("healthcheck").update(
@@ -201,14 +228,21 @@ def _test(pod: Pod, probe: Field, variables: ContainerVariables) -> list[str] | 
         words = [variables.expand(word, command) for word in command.texts()]
         command.to(target)
         return ["CMD", *words]
+    if not (probe["httpGet"] or probe["tcpSocket"]):
+        probe.left_out("only exec, HTTP and TCP probes can be translated")
+    asked = _target(pod, probe, target) if pod.stack.has_network_checks else None
+    return network_check(probe, asked) if asked else None
+
+
+def _target(pod: Pod, probe: Field, where: str) -> Target | None:
+    """What an HTTP or TCP probe asks for; None for any other."""
     action = probe["httpGet"] or probe["tcpSocket"]
     if not action:
-        probe.left_out("only exec, HTTP and TCP probes can be translated")
         return None
-    scheme = action["scheme"].to(target).text("http").lower() if probe["httpGet"] else "tcp"
-    port, path = pod.port(action["port"].to(target)), action["path"].to(target).text()
-    headers = [
+    scheme = action["scheme"].to(where).text("http").lower() if probe["httpGet"] else "tcp"
+    headers = tuple(
         f"{one['name'].required()}: {one['value'].text()}"
-        for one in action["httpHeaders"].to(target).each()
-    ]
-    return pod.stack.network_check(probe, scheme, port, path, headers)
+        for one in action["httpHeaders"].to(where).each()
+    )
+    port, path = pod.port(action["port"].to(where)), action["path"].to(where).text()
+    return Target(scheme, port, path, headers)

@@ -6,11 +6,14 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from string import punctuation
 from typing import Any
+from urllib.parse import quote
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Field, Table
 from swarmd.model.constraints import parse
+from swarmd.model.container_options import NO_OPTIONS, with_label
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, is_image
 from swarmd.model.settings import PORT_MAP
@@ -30,6 +33,22 @@ class ShellVariable:
     """A value that `stack deploy` takes from a variable of its shell."""
 
     name: str
+
+
+@dataclass(frozen=True)
+class Target:
+    """What an HTTP or TCP check asks for."""
+
+    scheme: str
+    #: 0 = not declared
+    port: int
+    path: str = ""
+    headers: tuple[str, ...] = ()
+
+    @property
+    def absolute_path(self) -> str:
+        """The path with its leading slash."""
+        return "/" + self.path.removeprefix("/")
 
 
 class Section:
@@ -71,6 +90,25 @@ class Section:
         """Translate a field to a service label."""
         self.at("deploy.labels")[label] = str(value)
         source.to(f"the label {label}")
+
+    def probe(self, source: Field, label: str, target: "Target", **options: object) -> None:
+        """Translate a field to a probe, or leave it out if a manager would refuse that."""
+        text = shlex.join(
+            (
+                f"{target.scheme}://:{target.port}"
+                + ("" if target.scheme == "tcp" else quote(target.absolute_path, punctuation)),
+                *(f"{name.replace('_', '-')}={value}" for name, value in options.items()),
+                *(f"header={header}" for header in target.headers),
+            )
+        )
+        try:
+            with_label(NO_OPTIONS, label, text)
+        except InvalidArgumentError:  # its text quotes the input
+            why = "its protocol, path, headers or times are not valid for a probe"
+            source.left_out(why if target.port else "its port is not declared")
+        else:
+            self.at("labels")[label] = text
+            source.to(f"the container label {label}")
 
     def constrain(self, source: Field, *expressions: str) -> None:
         """Translate a field to constraints, or leave it out if the scheduler would refuse one."""
@@ -230,23 +268,18 @@ class Stack:
         service.put("networks", {"host": None})
         self.top.put("networks.host", {"external": True})
 
-    def network_check(
-        self, source: Field, scheme: str, port: int, path: str, headers: Iterable[str] = ()
-    ) -> list[str] | None:
-        """The command for an HTTP or TCP check; None if the check is left out."""
-        if not port:
-            source.left_out("its port is not declared")
-            return None
-        if not self.has_network_checks:
-            tools = "nc" if scheme == "tcp" else "curl or wget"
-            source.left_out(f"it needs sh and {tools} in the image: if so, use --network-checks")
-            return None
-        if scheme == "tcp":
-            return ["CMD-SHELL", f"nc -w 1 127.0.0.1 {port} </dev/null"]
-        url = shlex.quote(f"{scheme}://127.0.0.1:{port}/{path.removeprefix('/')}")
-        url = "".join(f"--header {shlex.quote(header)} " for header in headers) + url
-        wget = "wget --no-check-certificate" if scheme == "https" else "wget"
-        return ["CMD-SHELL", f"curl -fsko /dev/null {url} || {wget} -qO /dev/null {url}"]
+
+def network_check(source: Field, target: Target) -> list[str] | None:
+    """The command for an HTTP or TCP check, with `--network-checks`; None if it is left out."""
+    if not target.port:
+        source.left_out("its port is not declared")
+        return None
+    if target.scheme == "tcp":
+        return ["CMD-SHELL", f"nc -w 1 127.0.0.1 {target.port} </dev/null"]
+    url = shlex.quote(f"{target.scheme}://127.0.0.1:{target.port}{target.absolute_path}")
+    url = "".join(f"--header {shlex.quote(header)} " for header in target.headers) + url
+    wget = "wget --no-check-certificate" if target.scheme == "https" else "wget"
+    return ["CMD-SHELL", f"curl -fsko /dev/null {url} || {wget} -qO /dev/null {url}"]
 
 
 def inert(text: str) -> str:

@@ -11,6 +11,7 @@
     programs      runs programs that end with the daemon
     volume_files  the VolumeFiles port: rsync
     restic        the Archive port
+    task_probes   the TaskProbes port
 
 Networking:
 

@@ -26,7 +26,7 @@ The other packages share these types.
     homes              when a node became a slot's home, or ceased to be; its lease
     operation          a move, backup or restore of a slot's data
     dependencies       what a service waits for
-    container_options  devices, privileges and sharing, stored in container labels
+    container_options  devices, privileges, sharing and probes, stored in container labels
     grants             which of those a node allows
     schedule           cron schedules of jobs
     autoscale          the autoscaling policy of a service

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.golang import nanoseconds, split_command
 
 if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
     from swarmd.model.spec import ServiceSpec
@@ -27,15 +28,22 @@ CPU_SHARES = "swarmd.cpu-shares"
 CPUSET = "swarmd.cpuset"
 MEMORY_SWAP = "swarmd.memory-swap"
 API = "swarmd.api"
+READY = "swarmd.ready"
+LIVE = "swarmd.live"
 
-#: The value of `API` that turns it off.
-NO_API = "none"
+#: The value of `API`, `READY` or `LIVE` that turns it off.
+OFF = "none"
 #: The engine's count for every GPU of the host.
 ALL_GPUS = -1
 _NAME = r"[\w.-]+"
 #: A device of the Container Device Interface: `nvidia.com/gpu=all`.
 _CDI = re.compile(rf"{_NAME}/{_NAME}=[\w.:-]+", re.ASCII)
 _DEVICE = re.compile(r"(/dev/[^:]+)(?::(/[^:]*))?(?::([rwm]{1,3}))?")
+#: It has no host, because a probe goes to the task itself.
+_PROBE = re.compile(r"(https?|tcp)://:([1-9]\d{0,4})(/[!-~]{0,1000})?", re.ASCII)
+_HEADER = re.compile(r"([\w-]{1,100}): *([ -~]{0,1000})", re.ASCII)
+_LAST_PORT, _MOST_HEADERS = 65535, 8
+_SECOND = nanoseconds("1s")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +72,33 @@ class VolumeSource:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class Probe:
+    """A request that the agent sends to the task again and again.  Times are in nanoseconds."""
+
+    scheme: str = "tcp"
+    port: int = 0
+    path: str = "/"
+    #: "Name: value"
+    headers: tuple[str, ...] = ()
+    interval: int
+    timeout: int
+    #: failures in a row that make a verdict
+    retries: int = 3
+    #: of liveness: failures before the first pass do not count for this long
+    start_period: int = 0
+
+    @property
+    def url(self) -> str:
+        """For messages: without the query, which may hold a key."""
+        path = "" if self.scheme == "tcp" else self.path.partition("?")[0]
+        return f"{self.scheme}://:{self.port}{path}"
+
+
+_READINESS = Probe(interval=5 * _SECOND, timeout=2 * _SECOND, retries=2)
+_LIVENESS = Probe(interval=10 * _SECOND, timeout=5 * _SECOND, start_period=300 * _SECOND)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class ContainerOptions:
     """The parsed labels; each field is named after its label."""
 
@@ -79,6 +114,8 @@ class ContainerOptions:
     memory_swap: int = 0
     #: the task has the read-only socket
     api: bool = False
+    ready: Probe | None = None
+    live: Probe | None = None
 
     @property
     def shared(self) -> tuple[str, ...]:
@@ -124,6 +161,10 @@ def check_options(spec: "ServiceSpec") -> None:
             with_label(NO_OPTIONS, label, container.labels[label])
         except InvalidArgumentError as error:
             raise InvalidArgumentError(f"container label {label}: {error}") from error
+    if spec.runs_to_completion and options_of(spec).ready:
+        raise InvalidArgumentError(
+            f"a task that runs to completion is never waited for to be ready: remove {READY}"
+        )
     dns = container.dns_config
     own = {
         "networks": spec.task_template.networks,
@@ -183,6 +224,49 @@ def _volume_source(text: str) -> VolumeSource:
     return VolumeSource(name, mode == "ro")
 
 
+def _probe(text: str, defaults: Probe) -> Probe | None:
+    if text == OFF:
+        return None
+    try:
+        url, *options = split_command(text) or [""]
+    except ValueError as error:
+        raise InvalidArgumentError(f"{error}: close the quote") from error
+    match = _PROBE.fullmatch(url)
+    if match is None or int(match[2]) > _LAST_PORT or (match[1] == "tcp" and match[3]):
+        raise InvalidArgumentError(
+            f'"{url}" is invalid: write http://:PORT/PATH, https://:PORT/PATH or tcp://:PORT, '
+            "without a host"
+        )
+    probe = replace(defaults, scheme=match[1], port=int(match[2]), path=match[3] or "/")
+    for option in options:
+        probe = _with_probe_option(probe, *option.partition("=")[::2])
+    return probe
+
+
+def _with_probe_option(probe: Probe, name: str, text: str) -> Probe:
+    if name == "retries":
+        return replace(probe, retries=int(_matching(r"[1-9]\d{0,3}", text, "a count such as 3")))
+    if name == "header":
+        match = _HEADER.fullmatch(text)
+        if match is None or probe.scheme == "tcp" or len(probe.headers) == _MOST_HEADERS:
+            raise InvalidArgumentError(
+                f"write header=NAME:VALUE, at most {_MOST_HEADERS} times, and only for HTTP"
+            )
+        return replace(probe, headers=(*probe.headers, f"{match[1]}: {match[2]}"))
+    times = (
+        ("interval", "timeout", "start-period") if probe.start_period else ("interval", "timeout")
+    )
+    if name not in times:
+        raise InvalidArgumentError(
+            f'the option "{name}" is unknown: write {"=, ".join(times)}=, retries= or header='
+        )
+    with contextlib.suppress(ValueError):
+        if (duration := nanoseconds(text)) >= _SECOND:
+            field: dict[str, Any] = {name.replace("-", "_"): duration}
+            return replace(probe, **field)
+    raise InvalidArgumentError(f'"{name}={text}" is invalid: write 1s or more, such as 5s or 2m')
+
+
 PARSERS: Mapping[str, Callable[[str], Any]] = {
     PRIVILEGED: lambda text: _matching("yes|no", text, "yes or no") == "yes",
     DEVICES: lambda text: tuple(map(_device, _items(text))),
@@ -194,5 +278,7 @@ PARSERS: Mapping[str, Callable[[str], Any]] = {
     CPU_SHARES: lambda text: int(_matching(r"\d{1,6}", text, "a weight such as 512")),
     CPUSET: lambda text: _matching(r"\d+(-\d+)?(,\d+(-\d+)?)*", text, "CPUs such as 0-2,4"),
     MEMORY_SWAP: lambda text: int(_matching(r"-1|\d{1,18}", text, "a number of bytes, or -1")),
-    API: lambda text: _matching(f"discover|{NO_API}", text, f"discover or {NO_API}") != NO_API,
+    API: lambda text: _matching(f"discover|{OFF}", text, f"discover or {OFF}") != OFF,
+    READY: lambda text: _probe(text, _READINESS),
+    LIVE: lambda text: _probe(text, _LIVENESS),
 }

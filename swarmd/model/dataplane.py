@@ -102,14 +102,14 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
 
 
 class Backend(Record, frozen=True, kw_only=True, gc=False):
-    """A task that new connections may go to: running, healthy and not asked to stop."""
+    """A task that new connections may go to: running, healthy, ready and not asked to stop."""
 
     addresses: tuple[str, ...]
     node_id: NodeID
     task_id: TaskID
     #: names it answers to in this network: the container's, its hostname
     names: tuple[str, ...] = ()
-    #: not a task but a standalone container
+    #: it only has names: a standalone container, or a task's early names
     is_plain: bool = False
 
 

@@ -103,3 +103,5 @@ SECRET_VARIABLES_LEVEL = 8
 RIGHTS_LEVEL = 8
 #: Adds quotas of stacks.
 QUOTAS_LEVEL = 8
+#: Adds probes, whether a running task is ready, and names of tasks that are not.
+PROBES_LEVEL = 8

@@ -247,6 +247,12 @@ PUBLISH_ON = _row(
     level=features.PORT_ADDRESSES_LEVEL,
     has_flag=False,
 )
+EARLY_NAMES = _row(
+    "swarmd.early-names",
+    YES_NO,
+    "Tasks have names before they are ready, so members of a cluster find one another",
+    level=features.PROBES_LEVEL,
+)
 IPV6_VIP = _row(
     "swarmd.ipv6",
     YES_NO,
@@ -436,11 +442,6 @@ def progress_deadline(labels: Mapping[str, str]) -> int | None:
 def time_limit(labels: Mapping[str, str]) -> int:
     """Nanoseconds that a slot of a job may take; 0 if the label is absent or invalid."""
     return value(labels, TIME_LIMIT) or 0
-
-
-def restart_max_delay(labels: Mapping[str, str]) -> int:
-    """Nanoseconds up to which the restart delay grows; 0 if the label is absent or invalid."""
-    return value(labels, RESTART_MAX_DELAY) or 0
 
 
 def pre_pull_timeout(labels: Mapping[str, str]) -> int:

@@ -64,6 +64,8 @@ _WANTED = frozenset(state for state in TaskState if _RANK[state] <= _RANK[TaskSt
 
 _EXITED = re.compile(r"task: non-zero exit \((\d+)\)(?:: (.*))?", re.DOTALL)
 OVERDUE = "the job did not complete within its time limit"
+#: How the error of a task begins whose probe fails.
+NOT_READY, NOT_LIVE = "not ready", "not live"
 
 
 def goal(job_iteration: int | None) -> TaskState:
@@ -107,6 +109,8 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
     #: of a FAILED task: its engine or host stopped it, which is no fault of the task; from
     #: `features.INTERRUPTIONS_LEVEL` on
     is_interrupted: bool = False
+    #: of a RUNNING task: its readiness probe fails, and `err` says how; from `features.PROBES_LEVEL` on
+    is_unready: bool = False
 
     @property
     def full_error(self) -> str:
@@ -271,6 +275,11 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     def is_running(self) -> bool:
         """Whether the observed state is RUNNING."""
         return self.status.state is TaskState.RUNNING
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether it runs, and its readiness probe, if any, passes.  Not Docker's state READY."""
+        return self.status.state is TaskState.RUNNING and not self.status.is_unready
 
     @property
     def has_process(self) -> bool:

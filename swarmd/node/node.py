@@ -136,6 +136,7 @@ class Node:
                 random=ports.random,
                 disk=ports.disk,
                 memory_files=ports.memory_files,
+                task_probes=ports.task_probes,
             ),
             AgentHooks(
                 connect=self._connect,

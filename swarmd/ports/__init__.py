@@ -7,6 +7,7 @@ kernel   links, routes, rules           memory_files  files kept only in memory
 signers  external CAs                  meters   CPU, memory and disk in use
 prometheus  queries for the autoscaler   resolver  the sockets of DNS
 volumes  the files of local volumes, and their backups
+task_probes  requests to the servers in tasks
 
 A `Daemon` is built from a `bundle` of ports and a config.  Production passes the real ones (`net`,
 `linux`, `engine`), the simulator its own; nothing else differs.  Time inside a process is the event

@@ -20,6 +20,7 @@ from swarmd.ports import (
     Signers,
 )
 from swarmd.ports.resolver import Listen, Probe, StandbyResolver
+from swarmd.ports.task_probes import TaskProbes
 from swarmd.ports.volumes import Archive, VolumeFiles
 
 
@@ -39,6 +40,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     archive: Archive
     prometheus: Prometheus
     signers: Signers
+    task_probes: TaskProbes
     #: binds the resolver's sockets
     resolver_sockets: Listen
     #: whether anything comes back from a node's address in a cluster network

@@ -16,6 +16,7 @@ The simulated environment:
     kernel          interfaces, entries, routes
     meters          counters of CPU and memory
     packets probes  trace packets through the kernels' tables and between nodes
+    task_probes     servers whose readiness flaps, and the check of their statuses
     world           all of these, and the daemons
     faults          fault injection
 

@@ -66,6 +66,8 @@ class Checkers:
             self._same_images(before, view, touched)
         if any(not one.is_status for one in touched or ()):
             self._addresses(view)
+        if problem := self._world.servers.wrong(view, touched):
+            self._world.violate(problem)
         for told in self._world.on_newer:
             told(before, view, touched)
 

@@ -91,7 +91,7 @@ def _runs_not(view: View, service: Service, wish: ServiceWish, nodes: Sequence[N
         return misplaced[0]
     if wish.replicas is None:
         return _global(view, service, tasks, nodes)
-    running = sum(task.is_running for task in tasks)
+    running = sum(task.is_ready for task in tasks)
     blocked = sum(_has_no_room(view, task) for task in tasks)
     if running + blocked != wish.replicas:
         return f"{running} of {wish.replicas} tasks run, {blocked} have no room"
@@ -148,7 +148,7 @@ def _global(view: View, service: Service, tasks: Sequence[Task], nodes: Sequence
     """One on each node that is active and matches, one at most on a paused one."""
     for node in nodes:
         own = [task for task in tasks if task.node_id == node.id]
-        well = sum(task.is_running or _has_no_room(view, task) for task in own)
+        well = sum(task.is_ready or _has_no_room(view, task) for task in own)
         is_active = node.spec.availability is Availability.ACTIVE
         if is_active and may_be_on(view.spec(service), node) and (well, len(own)) != (1, 1):
             return f"{node.hostname} has {[task.status for task in own]}"

@@ -173,6 +173,7 @@ class _Run:
     async def _heal(self) -> None:
         world = self._world
         world.fabric.cut.clear()
+        world.servers.is_healed = True
         for machine in world.machines:
             world.revive(machine)
             machine.engine.start()

@@ -8,12 +8,13 @@ import msgspec
 
 from swarmd.errors import ConflictError, NotFoundError, SwarmError
 from swarmd.model.container_options import API
-from swarmd.model.settings import PUBLISH_ON
+from swarmd.model.settings import EARLY_NAMES, PUBLISH_ON
 from swarmd.sim.client import Client, Found
 from swarmd.sim.history import UnansweredError
 from swarmd.sim.jobs import JOBS, JobClients
 from swarmd.sim.payloads import PAYLOADS, PayloadClients, changed
 from swarmd.sim.releases import RELEASED, ReleaseClients
+from swarmd.sim.task_probes import PROBED
 from swarmd.sim.wishes import ServiceWish, Wishes
 from swarmd.sim.world import World
 
@@ -53,6 +54,8 @@ class Workload:
         #: objects about which a request is under way: one client each
         self._busy: set[str] = set()
         self._number = 0
+        #: container labels.  Probes slow every start down, so most runs do without
+        self._probes = PROBED if world.seed % 4 == 3 else {}
         self._payloads = PayloadClients(world, client, wishes)
         self._jobs = JobClients(world, client, wishes)
         self._releases = ReleaseClients(world, client, wishes)
@@ -163,7 +166,7 @@ class Workload:
         reference = "" if handler == "service_create" else name
         body = b""
         if not wish.is_removed:
-            body = _spec(name, wish, await self._payloads.references(wish.files))
+            body = _spec(name, wish, await self._payloads.references(wish.files), self._probes)
         kept = self._wishes.previous.pop(name, None)
         self._wishes.services[name] = None
         try:
@@ -195,7 +198,9 @@ class Workload:
         self._wishes.networks[name] = not before
 
 
-def _spec(name: str, wish: ServiceWish, files: Mapping[str, object]) -> bytes:
+def _spec(
+    name: str, wish: ServiceWish, files: Mapping[str, object], probes: Mapping[str, str]
+) -> bytes:
     mode = {"Global": {}} if wish.replicas is None else {"Replicated": {"Replicas": wish.replicas}}
     reserved = {"MemoryBytes": wish.memory_bytes, "NanoCPUs": wish.nano_cpus}
     ports: list[dict[str, object]] = []
@@ -203,12 +208,14 @@ def _spec(name: str, wish: ServiceWish, files: Mapping[str, object]) -> bytes:
         ports.append({"TargetPort": 80, "PublishedPort": wish.published_port})
     if wish.host_port:
         ports.append({"TargetPort": 90, "PublishedPort": wish.host_port, "PublishMode": "host"})
-    labels = {"Labels": {API: "discover"}} if wish.mark % 3 == 1 else {}
+    own = {**probes, API: "discover"} if wish.mark % 3 == 1 else probes if wish.mark % 3 else {}
+    labels = {"Labels": own} if own else {}
     container = {"Image": "busybox", "Env": [f"MARK={wish.mark}"], **files, **labels}
+    early = {EARLY_NAMES: "yes"} if probes and wish.mark % 2 else {}
     return json.dumps(
         {
             "Name": name,
-            "Labels": {PUBLISH_ON: wish.publish_on} if wish.publish_on else {},
+            "Labels": early | ({PUBLISH_ON: wish.publish_on} if wish.publish_on else {}),
             "TaskTemplate": {
                 "ContainerSpec": container,
                 "Resources": {"Reservations": reserved},

@@ -32,6 +32,7 @@ from swarmd.sim.net import Fabric, SimNetwork
 from swarmd.sim.probes import Probes
 from swarmd.sim.prometheus import SimPrometheus
 from swarmd.sim.signers import SimSigners
+from swarmd.sim.task_probes import Servers, SimTaskProbes
 from swarmd.sim.trace import Trace
 from swarmd.sim.volumes import SimArchive, SimVolumeFiles, Storage
 from swarmd.store.apply import Touched
@@ -87,6 +88,7 @@ class World:
         #: oldest first
         self.violations: list[str] = []
         self._is_over = False
+        self.servers = Servers()
         self.signers = SimSigners()
         self.prometheus = SimPrometheus()
         self.fabric = Fabric(loop, Random(f"net {seed}"), self.trace)
@@ -153,6 +155,7 @@ class World:
             volume_files=SimVolumeFiles(machine.engine, lambda: process.is_alive),
             archive=SimArchive(machine.engine, lambda: process.is_alive, self.storage),
             signers=self.signers,
+            task_probes=SimTaskProbes(self.servers, machine.engine),
             prometheus=self.prometheus,
             resolver_sockets=kernel.listen,
             probe=self.probe_from(host),

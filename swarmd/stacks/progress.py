@@ -135,7 +135,7 @@ class _Release:
 
     def _ready(self) -> int:
         """How many slots run the current version, or have done its work."""
-        running = [] if self._spec.runs_to_completion else [t for t in self._wanted if t.is_running]
+        running = [] if self._spec.runs_to_completion else [t for t in self._wanted if t.is_ready]
         return len({key_of(task) for task in (*running, *self._completed)})
 
     def _done(self) -> str:

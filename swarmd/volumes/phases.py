@@ -259,8 +259,8 @@ def _shortage(view: View, operation: Operation, service: Service) -> str:
     least = min_running(spec.labels, spec.replicas)
     if least is None:
         least = int(any(task.node_id or not task.status.err for task in others))
-    is_running = any(task.is_running for task in wanted if task.slot == operation.slot)
-    if is_running and sum(task.is_running for task in others) < least:
+    is_running = any(task.is_ready for task in wanted if task.slot == operation.slot)
+    if is_running and sum(task.is_ready for task in others) < least:
         return f"too few other tasks of {service.name} run to stop this one (--min-running)"
     return ""
 

@@ -28,7 +28,7 @@ WORLD = {
 
 #: Package → its modules that import one of them.
 IO = {
-    "agent": "executor homes logs loop node_local observe pulls session waiting",
+    "agent": "executor homes logs loop node_local observe prober pulls session waiting",
     "api": "audit connections leader listen listing remote server socket_activation",
     "api.access": "discovery gate pacing task_socket",
     "api.extensions": "history leadership plan rebalance saved_plans volumes whatif",
@@ -64,7 +64,7 @@ IO = {
     "linux": (
         "background clock conntrack core_dumps disk kernel listings memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables port_users programs restic rtnetlink thread "
-        "volume_files"
+        "task_probes volume_files"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server export gossip_keys leader_loops "
@@ -82,7 +82,7 @@ IO = {
     "sim": (
         "application chance client council data disk engine engine_state faults fleet host jobs "
         "kernel loop many members memory_files net operators payloads probes releases rivals run "
-        "sitting tenant volumes workload world writers"
+        "sitting task_probes tenant volumes workload world writers"
     ),
     "store": "store",
     "usage": "collector",

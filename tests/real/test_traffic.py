@@ -1,4 +1,4 @@
-"""Published ports beside programs of the host."""
+"""Published ports beside programs of the host, and the probes that decide who gets traffic."""
 
 import subprocess
 import time
@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.swarm import RealSwarm
+from tests.real.swarm import SLEEP, WEB, RealSwarm
+from tests.real.test_swarmd_command import swarmd
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
@@ -74,3 +75,58 @@ def _says(swarm: RealSwarm, number: int, words: str) -> bool:
 
 def _warnings(swarm: RealSwarm, number: int) -> str:
     return swarm.docker(number, "info", "--format", "{{json .Warnings}}")
+
+
+def test_probes_decide_which_tasks_get_traffic_and_which_are_replaced(swarm: RealSwarm) -> None:
+    swarm.docker(1, "network", "create", "-d", "overlay", "back")
+    create = ("service", "create", "-d", "--no-resolve-image", "--name", "web", "--replicas", "2")
+    place = ("--network", "back", "-p", f"{PORT}:80", "--constraint", "node.role==worker")
+    ready = ("--ready", "http://:80/up interval=1s", "--early-names", "--restart-delay", "0s")
+    live = ("--live", "http://:80/ interval=1s timeout=20s retries=2")
+    swarmd(swarm, *create, *place, *ready, *live, "busybox", "sh", "-c", WEB)
+
+    def inside(container: str, command: str) -> str:
+        return swarm.engine_docker(3, "exec", container, "sh", "-c", command)
+
+    def are_served(*containers: str) -> bool:
+        pages = {swarm.asked(1, swarm.ip(1), PORT) for _ in range(12)}
+        return pages == ({one[:12] for one in containers} or {""})
+
+    def listed() -> str:
+        return swarm.docker(1, "service", "ps", "--no-trunc", "web")
+
+    why = "not ready: status 404 (http://:80/up)"
+    swarm.eventually("both say why they wait", lambda: listed().count(why) == 2)
+    first, second = swarm.containers("web")
+    assert are_served()
+    assert inside(first, "nslookup -type=a tasks.web.").count("Name:") == 2
+    for container in (first, second):
+        inside(container, "touch /var/www/up")
+    swarm.eventually("both serve", lambda: are_served(first, second))
+
+    inside(first, "rm /var/www/up")
+    swarm.eventually("one serves", lambda: why in listed() and are_served(second))
+    assert why in swarmd(swarm, "service", "explain", "web")
+    swarm.daemons[3].end()
+    swarm.start(3)
+    assert are_served(second)
+    inside(first, "touch /var/www/up")
+    swarm.eventually("it has returned", lambda: are_served(first, second))
+
+    inside(second, "rm /var/www/index.html")
+    swarm.eventually("it has failed", lambda: "not live: status 404 (http://:80/)" in listed())
+    swarm.eventually("it is replaced", lambda: len(swarm.containers("web").keys() - {second}) == 2)
+    assert are_served(first)
+
+
+def test_a_probe_reaches_a_task_in_any_kind_of_network(swarm: RealSwarm) -> None:
+    """The sidecar's probe asks the server whose network it shares."""
+    create = ("service", "create", "-d", "--no-resolve-image", "--stop-signal", "KILL")
+    ready = ("--container-label", f"swarmd.ready=tcp://:{PORT}")
+    server = ("busybox", "httpd", "-f", "-p", str(PORT))
+    swarm.docker(1, *create, *ready, "--name", "bridged", *server)
+    swarm.docker(1, *create, *ready, "--name", "hosted", "--network", "host", *server)
+    shared = ("--container-label", "swarmd.network-of=bridged")
+    swarm.docker(1, *create, *ready, "--name", "sidecar", *shared, *SLEEP)
+    for name in ("bridged", "hosted", "sidecar"):
+        swarm.settled(name, 1)

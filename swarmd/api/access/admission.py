@@ -45,7 +45,8 @@ OWN_SETTINGS = frozenset(
     f"swarmd.{name}"
     for name in """
         autoscale backup backup-command backup-keep backup-mode backup-trial catch-up concurrency
-        depends-on ipv6 max min min-running move-after one-shot ordered port-map pre-pull prefer
+        depends-on early-names ipv6 max min min-running move-after one-shot ordered port-map
+        pre-pull prefer
         progress-deadline publish-on rebalance restart-max-delay restore-command scale-down-window
         scale-tolerance scale-up-window schedule sticky strategy time-limit time-zone timetable
     """.split()  # noqa: SIM905
@@ -55,6 +56,8 @@ _JUDGED_OPTIONS = frozenset(
     f"swarmd.{name}"
     for name in "api cpuset devices gpu-capabilities gpu-driver gpus network-of privileged volumes-from".split()  # noqa: SIM905
 )
+#: A probe stays in the task's network, and the host's network needs a grant of its own.
+_FREE_OPTIONS = frozenset((options.READY, options.LIVE))
 _SLOT = "-{{.Task.Slot}}"
 
 
@@ -101,7 +104,8 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
     if template.runtime not in ("", "container"):
         yield Need("TaskTemplate.Runtime", "")
     yield from _labels("Labels", spec.labels, stack_of(spec), OWN_SETTINGS)
-    yield from _labels(f"{_CONTAINER}.Labels", container.labels, stack_of(spec), _JUDGED_OPTIONS)
+    known = _JUDGED_OPTIONS | _FREE_OPTIONS
+    yield from _labels(f"{_CONTAINER}.Labels", container.labels, stack_of(spec), known)
     yield from _options(spec)
     yield from _kernel(container)
     if template.log_driver and template.log_driver.name not in _LOCAL_LOGS:

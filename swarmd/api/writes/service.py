@@ -39,6 +39,7 @@ from swarmd.model.features import (
     NAMED_UNITS_LEVEL,
     PAYLOADS_LEVEL,
     PLACEMENT_LEVEL,
+    PROBES_LEVEL,
     RUNS_LEVEL,
     SCALING_LEVEL,
     SECRET_VARIABLES_LEVEL,
@@ -310,6 +311,8 @@ def _check_relations(view: View, spec: ServiceSpec) -> None:
         check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
     if options_of(spec).api:
         check_level(view, TASK_API_LEVEL, "--api discover")
+    if options_of(spec).ready or options_of(spec).live:
+        check_level(view, PROBES_LEVEL, "probes")
     if has_secret_variables(spec):
         check_level(view, SECRET_VARIABLES_LEVEL, "secrets in variables")
     if problem := cycle_problem(view, spec):

@@ -36,7 +36,7 @@ _SUFFIXES = (".yml", ".yaml", ".json")
     "--engine", help=f"With --swarm: a manager's engine (default DOCKER_HOST, or {ENGINE_HOST})"
 )
 @click.option("--stack", help="With --swarm: import only this stack")
-@switch("--network-checks", text="Translate HTTP and TCP checks; images need curl, wget or nc")
+@switch("--network-checks", text="Make HTTP and TCP checks with curl, wget or nc, not probes")
 def import_(  # noqa: PLR0913 - one for each flag
     session: Session,
     args: list[str],

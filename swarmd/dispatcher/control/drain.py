@@ -98,14 +98,14 @@ def _optional_move(view: View, slot: Slot) -> tuple[list[Change], Reason]:
     new = slot.wanted[0]
     if new.is_terminal or is_lost(view, new) or _is_homeless(new):
         return _stop(slot, excluding=slot.wanted[-1]), Reason(Cause.MOVE_FAILED)
-    changes = _stop(slot, excluding=new) if new.is_running else []
+    changes = _stop(slot, excluding=new) if new.is_ready else []
     return changes, node_reason(view, new.node_id, Cause.REBALANCED)
 
 
 def _finished(slot: Slot, least: _Least) -> list[Change]:
     """The old tasks go once the new one runs, or if it cannot and nobody insists."""
     new = slot.wanted[0]
-    if new.is_running or (_is_homeless(new) and not least.is_demanded):
+    if new.is_ready or (_is_homeless(new) and not least.is_demanded):
         return _stop(slot, excluding=new)
     return []
 

@@ -56,7 +56,7 @@ def evidence(view: View, service: Service, now: Timestamp) -> Step | None:
     has_exited = any(task.state is TaskState.COMPLETE for task in tasks)
     if has_exited and is_exit_success(view, service) and has_completed(view, service):
         return None
-    running = [task for task in tasks if task.is_running and task.is_wanted]
+    running = [task for task in tasks if task.is_ready and task.is_wanted]
     if not running or spec.runs_to_completion:
         return NOTHING
     monitor = update_config(spec, is_rollback=False).monitor

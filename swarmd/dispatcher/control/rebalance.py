@@ -134,7 +134,7 @@ def obstacle(view: View, service: Service, now: Timestamp) -> str:
         return "its update has not finished"
     if any(_failed_early(task) and now - task.observed_at < PAUSE for task in listed.history):
         return "one of its new tasks failed in the last five minutes"
-    if not all(one.is_running for one in listed.quiet_tasks()) or not all(
+    if not all(one.is_ready for one in listed.quiet_tasks()) or not all(
         slot.is_running for slot in listed.slots.values()
     ):
         return "some of its tasks are not running"

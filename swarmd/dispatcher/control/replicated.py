@@ -89,7 +89,7 @@ def victims(
     so a scale-down may take several rounds.
     """
     rows: list[tuple[bool, int, str, Task | Slot]]
-    rows = [(not task.is_running, task.slot, group(task), task) for task in listed.quiet_tasks()]
+    rows = [(not task.is_ready, task.slot, group(task), task) for task in listed.quiet_tasks()]
     rows.extend((not slot.is_running, slot.number, _place_of(slot, group), slot) for slot in slots)
     rows.sort(key=itemgetter(0, 1))
     copies: dict[str, int] = {NO_NODE: len(rows)}

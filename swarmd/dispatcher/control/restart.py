@@ -45,7 +45,7 @@ from swarmd.model.node import NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Service
-from swarmd.model.settings import restart_max_delay
+from swarmd.model.settings import RESTART_MAX_DELAY, value
 from swarmd.model.spec import SECOND, ModeKind, RestartCondition, RestartPolicy, ServiceSpec
 from swarmd.model.task import FAILED_STATES, UNPLACED_STATES, Task, TaskState, TaskStatus, goal
 from swarmd.ports import Timestamp
@@ -122,12 +122,12 @@ def is_lost(view: View, task: Task) -> bool:
 
 
 def is_leaving(view: View, service: Service, wanted: Sequence[Task], task: Task) -> bool:
-    """Whether the task runs on a draining node and `drain` decides when it stops.
+    """Whether the task is ready on a draining node and `drain` decides when it stops.
 
     `wanted` are the wanted tasks of its slot.  A slot with two different specs is left to `update`.
     """
     return (
-        task.is_running
+        task.is_ready
         and is_draining(view, task.node_id)
         and view.spec(service).mode.kind is ModeKind.REPLICATED
         and have_one_spec(view, service, wanted)
@@ -259,7 +259,8 @@ def _is_attempt(task: Task) -> bool:
 
 def _delay(view: View, service: Service, policy: RestartPolicy, old: Task) -> int:
     """The policy's delay.  Under `swarmd.restart-max-delay` it doubles with each early end."""
-    delay, most = restart_delay(policy), restart_max_delay(view.spec(service).labels)
+    delay = restart_delay(policy)
+    most: int = value(view.spec(service).labels, RESTART_MAX_DELAY) or 0
     if not _is_attempt(old):
         return min(delay, _AFTER_INTERRUPTION) if old.status.is_interrupted else 0
     if most > delay and old.restarts and old.ended_within(most):

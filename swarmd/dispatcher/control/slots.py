@@ -45,8 +45,8 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_running(self) -> bool:
-        """Whether one of the slot's wanted tasks is running."""
-        return any(task.is_running for task in self.wanted)
+        """Whether one of the slot's wanted tasks runs and is ready."""
+        return any(task.is_ready for task in self.wanted)
 
 
 #: What the tasks of a slot share: its number, or the node of a global service.
@@ -84,8 +84,8 @@ class Roster(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def running_count(listed: Roster) -> int:
-    """How many slots have a wanted task that runs."""
-    quiet = sum(task.is_running for task in listed.quiet_tasks())
+    """How many slots have a wanted task that runs and is ready."""
+    quiet = sum(task.is_ready for task in listed.quiet_tasks())
     return quiet + sum(slot.is_running for slot in listed.slots.values())
 
 

@@ -2,7 +2,7 @@
 
 An update's whole state is in the store: which tasks it made, when each first ran, and which failed
 (`monitor`).  So another leader can continue it.  A slot counts towards `parallelism` from its new
-task's creation until `delay` after that task started running (or ended).
+task's creation until `delay` after that task started running (or ended), and while it is not ready.
 
 An update is *held* while a dependency is not ready.  It stops no task then, and fails if the
 dependency does.  An untried version that had no task to replace gets its update with its first task.
@@ -219,6 +219,8 @@ class _Update:
         if deadline is None:
             return None
         waiting = [task.created_at for task in made if not has_run(task)]
+        if work.dirty_count:
+            waiting += [task.created_at for task in made if _is_awaited(task)]
         is_begun = any(self._clean.is_clean(task) for slot in work.slots for task in slot.wanted)
         if not (waiting or is_begun or self._is_held(work)):
             return None  # what is begun next has all of the time before it
@@ -231,7 +233,7 @@ class _Update:
         """Why, with what the first task that waits says."""
         deadline = progress_deadline(self._view.spec(self._service).labels) or 0
         why = f"because no task started to run for {duration_text(deadline)}"
-        waiting = min((t for t in self._monitor.tasks if not has_run(t)), default=None, key=_age)
+        waiting = min((t for t in self._monitor.tasks if _is_awaited(t)), default=None, key=_age)
         if waiting is None:
             return f"{why}: {waiting_for(self._waits)}" if self._waits else why
         return f"{why}: task {waiting.id}: {waiting.status.err or waiting.status.message}"
@@ -346,7 +348,7 @@ class _Update:
         if new is None:
             return None, self._reason
         others = [task for task in slot.wanted if task is not new]
-        if new.is_running or not self._starts_first:
+        if new.is_ready or not self._starts_first:
             return _stop(others), self._reason
         return _stop(others) if self._lacks_room(new, others, now) else [], Reason(
             Cause.NO_ROOM_BESIDE
@@ -391,7 +393,7 @@ class _Update:
         wake: Wake = None
         delay = self._config.delay
         for task in made:
-            if not has_run(task):
+            if _is_awaited(task):
                 busy[task.slot_key] = None
             elif (free_at := (task.running_at or task.observed_at) + delay) > now:
                 busy[task.slot_key] = None
@@ -412,6 +414,11 @@ class _Update:
         )
         task = msgspec.structs.replace(task, replaces=awaited(self._view, old) if is_held else None)
         return [PutTask(record=task), *_stop(() if start_first else slot.wanted)]
+
+
+def _is_awaited(task: Task) -> bool:
+    """Whether a new task has yet to run, or to become ready again."""
+    return not has_run(task) or (task.status.is_unready and task.is_wanted)
 
 
 def _stop(tasks: Iterable[Task]) -> list[Change]:

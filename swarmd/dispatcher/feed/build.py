@@ -1,6 +1,6 @@
 """The parts of the data plane: from the committed state to what nodes must know of each object.
 
-Backends are wanted, running tasks whose node is not down.  Endpoints are all tasks that may have a
+Backends are wanted, ready tasks whose node is not down.  Endpoints are all tasks that may have a
 container, so forwarding works before a task's name resolves and after it stops resolving.
 """
 
@@ -34,7 +34,7 @@ from swarmd.model.network import MTU_OPTION, Network
 from swarmd.model.node import Node, NodeDescription, NodeState
 from swarmd.model.port_addresses import addresses_of, port_addresses
 from swarmd.model.service import Service
-from swarmd.model.settings import has_ipv6_vip, is_stateful, port_map
+from swarmd.model.settings import EARLY_NAMES, has_ipv6_vip, is_stateful, port_map
 from swarmd.model.standalone import StandaloneContainer
 from swarmd.model.task import Attachment, Task, task_name
 from swarmd.store.view import View
@@ -61,6 +61,8 @@ def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
             if part.network_id == network_id:
                 yield part
                 yield from _backends(view, service, network_id)
+        for task in view.tasks_of(service.id).values() if has_early_names(view, service.id) else ():
+            yield from (p for p in early_parts(view, task) if p.network_id == network_id)
     for container in view.containers().values():
         yield from (p for p in standalone_parts(view, container) if p.network_id == network_id)
 
@@ -94,9 +96,45 @@ def _task_parts(view: View, service_id: ServiceID) -> Iterator[Part]:
             for network_id in networks if is_serving(view, task) else ():
                 if network_id in parts:
                     yield backend_part(view, task, network_id)
+            yield from early_parts(view, task)
 
 
 StandalonePart = EndpointPart | ServicePart | BackendPart
+
+
+def has_early_names(view: View, service_id: ServiceID) -> bool:
+    """Whether the service's tasks have names while they are not ready."""
+    service = view.service(service_id)
+    return service is not None and view.spec(service).labels.get(EARLY_NAMES) == "yes"
+
+
+def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
+    """The names of a task, ready or not, if its service asks for that.
+
+    Like a standalone container, the task is a service of its own without a virtual address or a
+    port.  So it gets no traffic, and its addresses are added to the names that it shares.
+    """
+    if not (has_early_names(view, task.service_id) and has_endpoint(task) and task.is_wanted):
+        return
+    service, node = view.services()[task.service_id], view.node(task.node_id)
+    if node is None or node.status.state is NodeState.DOWN:
+        return
+    spec, own_id = view.spec(service), ServiceID(task.id)
+    for network in spec.task_template.networks:
+        network_id = NetworkID(network.target)
+        if _attachment(task, network_id) is None or view.network(network_id) is None:
+            continue
+        titles = (service.name, *network.aliases)
+        aliases = (*(f"tasks.{title}" for title in titles), *(() if spec.uses_vip else titles))
+        yield ServicePart(
+            id=own_id,
+            network_id=network_id,
+            name=task.id,
+            stack=_stack(view, service),
+            part=ServiceNetwork(network_id=network_id, aliases=aliases),
+        )
+        named = msgspec.structs.replace(backend(view, task, network_id), is_plain=True)
+        yield BackendPart(service_id=own_id, network_id=network_id, task_id=task.id, backend=named)
 
 
 def standalone_parts(view: View, container: StandaloneContainer) -> Iterator[StandalonePart]:
@@ -159,7 +197,7 @@ def has_endpoint(task: Task) -> bool:
 
 def is_serving(view: View, task: Task) -> bool:
     """Whether new connections may go to the task."""
-    if not (task.is_running and task.is_wanted):
+    if not (task.is_ready and task.is_wanted):
         return False
     node = view.node(task.node_id)
     return node is not None and node.status.state is not NodeState.DOWN

@@ -16,8 +16,10 @@ from swarmd.defaults import VXLAN_PORT
 from swarmd.dispatcher.feed.build import (
     StandalonePart,
     backend,
+    early_parts,
     endpoint_part,
     gone,
+    has_early_names,
     has_endpoint,
     is_serving,
     network_part,
@@ -78,10 +80,12 @@ class PlaneLog:
         self._standing: dict[NodeID, tuple[Mapping[NetworkID, str], bool]] = {}
         self._networks: dict[NetworkID, NetworkPart] = {}
         self._services: dict[ServiceID, Mapping[NetworkID, ServicePart]] = {}
-        #: the parts of each standalone container, by network and kind
+        #: the parts of each standalone container and of each task's early names, by network and kind
         self._containers: dict[
             str, dict[tuple[NetworkID, type[StandalonePart]], StandalonePart]
         ] = {}
+        #: services whose tasks have early names
+        self._early: set[ServiceID] = set()
         #: tasks that are anywhere in it
         self._tasks: dict[TaskID, _Shown] = {}
         self._wholes: dict[NetworkID, _Whole] = {}
@@ -98,6 +102,8 @@ class PlaneLog:
             self._node(view, node_id)
         for service in list(view.services().values()):
             self._services[service.id] = {p.network_id: p for p in service_parts(view, service)}
+            if has_early_names(view, service.id):
+                self._early.add(service.id)
             yield
         for tasks in list(view.services_with_tasks().values()):
             for portion in _portions(tasks):
@@ -194,12 +200,17 @@ class PlaneLog:
             part = parts.get(network_id, ServicePart(id=service_id, network_id=network_id))
             if part != before.get(network_id):
                 self._add(part)
-        if _stacks(before) != _stacks(parts):
+        was_early, is_early = service_id in self._early, has_early_names(view, service_id)
+        if was_early is not is_early:
+            self._early ^= {service_id}
+        if _stacks(before) != _stacks(parts) or was_early or is_early:
             for task_id in view.tasks_of(service_id):
                 self._task(view, task_id)
 
     def _task(self, view: View, task_id: TaskID) -> None:
         task = view.task(task_id)
+        if task_id in self._containers or (task and task.service_id in self._early):
+            self._put_own(task_id, early_parts(view, task) if task else ())
         before = self._tasks.pop(task_id, None)
         shown = self._shown(view, task) if task else None
         if shown is not None:
@@ -225,11 +236,13 @@ class PlaneLog:
 
     def _container(self, view: View, container_id: str) -> None:
         container = view.container(container_id)
-        found = standalone_parts(view, container) if container else ()
+        self._put_own(container_id, standalone_parts(view, container) if container else ())
+
+    def _put_own(self, owner: str, found: Iterable[StandalonePart]) -> None:
         parts = {(part.network_id, type(part)): part for part in found}
-        before = self._containers.pop(container_id, {})
+        before = self._containers.pop(owner, {})
         if parts:
-            self._containers[container_id] = parts
+            self._containers[owner] = parts
         for key in dict.fromkeys((*before, *parts)):
             if parts.get(key) != before.get(key):
                 self._add(parts[key] if key in parts else gone(before[key]))

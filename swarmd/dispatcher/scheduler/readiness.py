@@ -121,7 +121,7 @@ def _is_met(
 ) -> bool:
     tasks = current_tasks(view, other) if is_current else list(view.tasks_of(other.id).values())
     if condition is Condition.HEALTHY:
-        return any(task.is_running and is_up(view, task) for task in tasks)
+        return any(task.is_ready and is_up(view, task) for task in tasks)
     runs_later = view.spec(other).labels.get(SCHEDULE) or (other.job and other.job.awaits_run)
     if runs_later or any(is_up(view, task) for task in tasks):
         return True

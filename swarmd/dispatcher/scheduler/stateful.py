@@ -36,7 +36,7 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
     labels, found = view.spec(service).labels, {}
     if pending and is_ordered(labels):
         wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-        starting = {task.slot for task in wanted} - {t.slot for t in wanted if t.is_running}
+        starting = {task.slot for task in wanted} - {t.slot for t in wanted if t.is_ready}
         first = min(starting, default=None)
         for task in pending:
             # Replacements do not wait: a lower slot may need them to become healthy.

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 import pytest
 
+from swarmd.agent.local import Local
 from swarmd.dispatcher.control import addresses, allocate
 from swarmd.dns import server
 from swarmd.dns.packets import NOERROR, REFUSED, Answer
@@ -51,3 +52,8 @@ def names_told_to_everybody(patch: pytest.MonkeyPatch) -> None:
         return Found(REFUSED)
 
     patch.setattr(server, "resolve", everywhere)
+
+
+@breaks("a task runs only once it is ready", Seed(3, CALM), "has never been ready")
+def readiness_not_awaited(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Local, "awaits_readiness", False)

@@ -13,6 +13,7 @@ from swarmd.agent.presence import LocalContainer
 from swarmd.config import AgentConfig
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.task import Task
+from swarmd.ports.task_probes import ProbeRequest
 from swarmd.sim.memory_files import MemoryState, SimMemoryFiles
 from swarmd.wire.task_networks import TaskNetworks
 from tests.beside import beside
@@ -47,6 +48,9 @@ class World:
         self.traffic_ends.set()
         #: times that the engine was found
         self.finds = 0
+        #: why probes of a port fail, or what they raise
+        self.failures: dict[int, str | OSError] = {}
+        self.probed: list[ProbeRequest] = []
         self.agent = self._new_agent()
 
     def _new_agent(self) -> Agent:
@@ -57,6 +61,7 @@ class World:
                 random=Middle(),
                 disk=self.disk,
                 memory_files=self.memory_files,
+                task_probes=self,
             ),
             AgentHooks(
                 connect=self.manager.connect,
@@ -76,6 +81,13 @@ class World:
             node_id=NODE,
             cluster_id=CLUSTER,
         )
+
+    async def ask(self, request: ProbeRequest) -> str:
+        self.probed.append(request)
+        failure = self.failures.get(request.port, "")
+        if isinstance(failure, OSError):
+            raise failure
+        return failure
 
     def _on_local(self, containers: tuple[LocalContainer, ...]) -> None:
         self.local = containers

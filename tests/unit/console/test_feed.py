@@ -157,6 +157,15 @@ async def test_a_command_that_just_exits_is_a_problem_if_it_restarts(
     assert ("status 0" in str((await tables(page))["problems"])) == (condition == "any")
 
 
+async def test_a_task_that_is_not_ready_is_a_problem(daemon: Daemon, page: Page) -> None:
+    web = await daemon.api.create(service(replicas=1))
+    await daemon.cluster.settle()
+    (task,) = daemon.cluster.view().tasks()
+    status = msgspec.structs.replace(task.status, is_unready=True, err="not ready: status 503")
+    await daemon.cluster.commit(PatchTask(id=task.id, status=status))
+    assert (await tables(page))["problems"][web]["text"] == "web.1 is not ready: status 503"
+
+
 async def test_rows_show_limits_schedules_and_a_missing_metric(daemon: Daemon, page: Page) -> None:
     labels = {"swarmd.autoscale": "cpu=0.5", "swarmd.max": "9"}
     web = await daemon.api.create(service(Labels=labels))

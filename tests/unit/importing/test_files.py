@@ -14,6 +14,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Outcome
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
+from swarmd.model.container_options import LIVE, PARSERS, READY
 
 FOLDER = Path(__file__).parent
 SHOP, GROUP = ((FOLDER / name).read_text() for name in ("shop.yml", "group.json"))
@@ -41,7 +42,8 @@ def test_kubernetes_workloads_become_services() -> None:
     ]
     assert web["depends_on"] == {"web-wait": {"condition": "service_completed_successfully"}}
     assert web["healthcheck"] == {"disable": True}
-    assert "use --network-checks" in text
+    assert web["labels"][LIVE].startswith("http://:80/ interval=1s timeout=20s")
+    assert "to the container label swarmd.ready" in text
     assert services["web-copy"]["network_mode"] == "service:web"
     assert db["volumes"][0]["per"] == "slot"
     assert db["deploy"]["resources"]["reservations"] == {"cpus": "0.1", "memory": "64M"}
@@ -206,3 +208,23 @@ def test_an_error_does_not_quote_an_unquoted_password(password: str) -> None:
     with pytest.raises(InvalidArgumentError, match=r"in:3: .* in quotes") as raised:
         import_files(Stack("files"), [("in", text)])
     assert "sesame" not in str(raised.value)
+
+
+def test_http_and_tcp_probes_become_labels_beside_a_command() -> None:
+    get = {"port": 80, "path": "a b", "httpHeaders": [{"name": "Host", "value": "it's.$me"}]}
+    live = {"livenessProbe": {"tcpSocket": {"port": 81}, "initialDelaySeconds": 5}}
+    start = {"startupProbe": {"tcpSocket": {"port": 81}, "failureThreshold": 30}}
+    labels = pod({"readinessProbe": {"httpGet": get}, **live, **start})["labels"]
+    assert labels[LIVE] == "tcp://:81 interval=10s timeout=1s retries=3 start-period=305s"
+    ready = PARSERS[READY](labels[READY].replace("$$", "$"))
+    assert (ready.path, ready.headers) == ("/a%20b", ("Host: it's.$me",))
+    Path("stack.yml").unlink()
+    both = pod({"readinessProbe": {"exec": {"command": ["true"]}}, **live})
+    assert (both["healthcheck"]["test"], LIVE in both["labels"]) == (["CMD", "true"], True)
+
+
+@pytest.mark.parametrize(("failures", "labels"), [(3, {READY, LIVE}), (0, {READY})])
+def test_a_check_of_marathon_kills_only_if_it_did_there(failures: int, labels: set[str]) -> None:
+    check = {"protocol": "MESOS_HTTP", "port": 80, "maxConsecutiveFailures": failures}
+    app = {"id": "/a", "container": {"docker": {"image": "busybox"}}, "healthChecks": [check]}
+    assert set(imported(json.dumps(app))[0]["a"]["labels"]) == labels

@@ -14,7 +14,7 @@ import click
 from swarmd.cli.command import Command, Parsed
 from swarmd.cli.flags import mounts, parse, ports
 from swarmd.cli.flags.settings import setting_options
-from swarmd.model.container_options import API, PARSERS
+from swarmd.model.container_options import API, LIVE, OFF, PARSERS, READY
 
 Kind = tuple[str, Callable[[str], Any]]
 
@@ -36,9 +36,12 @@ _SECRET: Kind = ("secret", lambda text: mounts.file_reference(text, "secret"))
 _CONFIG: Kind = ("config", lambda text: mounts.file_reference(text, "config"))
 
 
-def _api(text: str) -> str:
-    PARSERS[API](text)
-    return text
+def _value_of(label: str) -> Kind:
+    def checked(text: str) -> str:
+        PARSERS[label](text or OFF)
+        return text or OFF
+
+    return "string", checked
 
 
 _COMMON_SWITCHES = (
@@ -161,9 +164,15 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ("--oom-score-adj", _INT, "Tune host's OOM preferences (-1000 to 1000)"),
     (
         "--api",
-        ("string", _api),
+        _value_of(API),
         'Give tasks a read-only API socket for service discovery ("discover", "none")',
     ),
+    (
+        "--ready",
+        _value_of(READY),
+        'Send a task traffic only while this probe passes ("http://:8000/up", "tcp://:5432", "none")',
+    ),
+    ("--live", _value_of(LIVE), "Replace a task when this probe fails; written like --ready"),
 )
 
 _COMMON_LISTS: tuple[tuple[str, Kind, str], ...] = (

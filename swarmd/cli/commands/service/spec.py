@@ -15,7 +15,7 @@ from swarmd.cli.format.tables import Json
 from swarmd.defaults import RESTART_DELAY, UPDATE_MONITOR, UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.capabilities import effective_capabilities
-from swarmd.model.container_options import API, NO_API
+from swarmd.model.container_options import API, LIVE, OFF, READY
 from swarmd.model.per_slot import expand_per_slot
 from swarmd.model.port_addresses import to_label
 from swarmd.model.settings import PUBLISH_ON
@@ -202,7 +202,7 @@ def _container_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence
             Command=flags.get("entrypoint"),
             Env=merged_env(env),
             Hostname=flags.get("hostname"),
-            Labels=with_api(key_values(flags["container_label"]), flags),
+            Labels=with_option_labels(key_values(flags["container_label"]), flags),
             Dir=flags.get("workdir"),
             User=flags.get("user"),
             Groups=list(flags["group"]),
@@ -231,9 +231,12 @@ def _container_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence
     }
 
 
-def with_api(labels: dict[str, str], flags: Flags) -> dict[str, str]:
-    """The container's labels after `--api`."""
-    if (wanted := flags.get("api")) is None:
-        return labels
-    others = {name: text for name, text in labels.items() if name != API}
-    return others if wanted == NO_API else {**others, API: wanted}
+def with_option_labels(labels: dict[str, str], flags: Flags) -> dict[str, str]:
+    """The container's labels after `--api`, `--ready` and `--live`."""
+    labels = dict(labels)
+    for label in (API, READY, LIVE):
+        if (wanted := flags.get(label.removeprefix("swarmd."))) == OFF:
+            labels.pop(label, None)
+        elif wanted:
+            labels[label] = wanted
+    return labels

@@ -16,7 +16,7 @@ from swarmd.cli.commands.service.spec import (
     UPDATE_FLAGS,
     Flags,
     asked,
-    with_api,
+    with_option_labels,
 )
 from swarmd.cli.flags.parse import key_values, swarm_hosts
 from swarmd.cli.flags.settings import setting_labels
@@ -55,7 +55,7 @@ def updated_spec(spec: Json, flags: Flags) -> Json:
     container = template.setdefault("ContainerSpec", {})
     container |= asked(flags, _PLAIN)
     new["Labels"] = _labels(new.get("Labels"), flags, "label") | setting_labels("service", flags)
-    container["Labels"] = with_api(
+    container["Labels"] = with_option_labels(
         _labels(container.get("Labels"), flags, "container_label"), flags
     )
     for part, changes in (

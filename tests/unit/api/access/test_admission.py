@@ -120,6 +120,7 @@ async def test_no_grant_opens_these(root: Client, said: str, body: dict) -> None
 
 async def test_an_ordinary_service_needs_no_grant_and_stays_off_the_managers(root: Client) -> None:
     container = {
+        "Labels": {"swarmd.ready": "http://:80/up", "swarmd.live": "tcp://:80"},
         "Hostname": "web-{{.Task.Slot}}",
         "CapabilityDrop": ["ALL"],
         "CapabilityAdd": ["NET_BIND_SERVICE"],

@@ -1,0 +1,92 @@
+"""Runs the probes of this node's containers, and hands their verdicts to the worker."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from swarmd.agent.local import Local
+from swarmd.agent.presence import LocalContainer
+from swarmd.agent.probes import Liveness, Readiness, on_the_beat, with_liveness, with_readiness
+from swarmd.model.container_options import Probe, options_of
+from swarmd.model.ids import TaskID
+from swarmd.model.spec import SECOND
+from swarmd.model.task import TaskState
+from swarmd.ports import Timestamp
+from swarmd.ports.task_probes import ProbeRequest, TaskProbes
+
+log = logging.getLogger(__name__)
+
+Change = Callable[[TaskID, Callable[[Local], Local]], None]
+
+
+class Prober:
+    """One loop for each probe of each running container."""
+
+    def __init__(
+        self,
+        probes: TaskProbes,
+        now: Callable[[], Timestamp],
+        change: Change,
+        group: asyncio.TaskGroup,
+    ) -> None:
+        self._probes, self._now, self._change, self._group = probes, now, change, group
+        #: by task, pid and address
+        self._loops: dict[tuple[TaskID, int, str], list[asyncio.Task[None]]] = {}
+
+    def follow(self, containers: Iterable[LocalContainer]) -> None:
+        """Probe those of the containers that run and are wanted, and no others."""
+        wanted = {
+            (one.task.id, one.pid, one.address): one
+            for one in containers
+            if one.pid and one.task.is_wanted
+        }
+        for key in [key for key in self._loops if key not in wanted]:
+            for loop in self._loops.pop(key):
+                loop.cancel()
+        for key, container in wanted.items():
+            if key not in self._loops:
+                self._loops[key] = self._start(container)
+
+    def _start(self, container: LocalContainer) -> list[asyncio.Task[None]]:
+        options, loops = options_of(container.spec), []
+        if probe := options.ready:
+            tally = Readiness(probe, self._now(), has_run=container.state is TaskState.RUNNING)
+            loops.append(self._keep(container, probe, tally))
+        if probe := options.live:
+            loops.append(self._keep(container, probe, Liveness(probe, self._now())))
+        return [self._group.create_task(loop) for loop in loops]
+
+    async def _keep(
+        self, container: LocalContainer, probe: Probe, tally: Readiness | Liveness
+    ) -> None:
+        request, task_id = _request(container, probe), container.task.id
+        apply = with_readiness if isinstance(tally, Readiness) else with_liveness
+        is_logged = False
+        while True:
+            try:
+                failure = await self._probes.ask(request)
+            except OSError as error:
+                # It says nothing about the task.  A process that has just ended is no news.
+                if not (is_logged or isinstance(error, ProcessLookupError)):
+                    extra = {"task": task_id, "reason": str(error)}
+                    log.warning("could not probe a task, trying again", extra=extra)
+                    is_logged = True
+            else:
+                if (verdict := tally.count(failure, self._now())) is not None:
+                    self._change(task_id, partial(apply, verdict=verdict))
+            now = self._now()
+            await asyncio.sleep(on_the_beat(tally.pause(now), now) / SECOND)
+
+
+def _request(container: LocalContainer, probe: Probe) -> ProbeRequest:
+    return ProbeRequest(
+        container_id=container.container_id,
+        pid=container.pid,
+        address=container.address,
+        port=probe.port,
+        scheme=probe.scheme,
+        path=probe.path,
+        headers=probe.headers,
+        timeout_s=probe.timeout / SECOND,
+    )

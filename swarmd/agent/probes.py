@@ -1,0 +1,115 @@
+"""Decides from the results of probes whether a task is ready and live, and when to probe again.
+
+A verdict costs a commit, so few are given: one failure is none, a task that flaps needs ever more
+passes, and a changing cause is reported only now and then.
+"""
+
+import msgspec
+
+from swarmd.agent.local import Local
+from swarmd.lib.golang import duration_text
+from swarmd.model.container_options import Probe
+from swarmd.model.spec import SECOND
+from swarmd.model.task import NOT_LIVE, NOT_READY
+from swarmd.ports import Timestamp
+
+#: A new task is probed this often, for so long, so that it gets traffic soon after it is ready.
+EAGER_PAUSE, EAGER_FOR = SECOND // 2, 300 * SECOND
+#: A new task that fails for less than this is merely starting.
+QUIET_START = 5 * SECOND
+#: Between two reports of why a task is not ready.
+RETOLD_AFTER = 30 * SECOND
+#: A task flaps if it fails again within this time of its recovery.
+FLAPPING = 60 * SECOND
+MOST_PASSES = 16
+
+
+class Readiness:
+    """Counts the results of one task's readiness probe."""
+
+    def __init__(self, probe: Probe, now: Timestamp, *, has_run: bool) -> None:
+        self._probe, self._began, self._is_new = probe, now, not has_run
+        #: results of one kind in a row
+        self._passes = self._failures = 0
+        #: passes that end a failure
+        self._needed = 1
+        #: None = no verdict since this process began
+        self._verdict: str | None = None
+        self._told_at = self._recovered_at = 0
+
+    def pause(self, now: Timestamp) -> int:
+        """Nanoseconds until the next probe."""
+        is_eager = self._is_new and now - self._began < EAGER_FOR
+        return min(EAGER_PAUSE, self._probe.interval) if is_eager else self._probe.interval
+
+    def count(self, failure: str, now: Timestamp) -> str | None:
+        """The new verdict: why the task is not ready, or empty if it is.  None: no change."""
+        self._passes = 0 if failure else self._passes + 1
+        self._failures = self._failures + 1 if failure else 0
+        verdict = self._failed(failure, now) if failure else self._passed(now)
+        if verdict is None or verdict == self._verdict:
+            return None
+        self._verdict, self._told_at = verdict, now
+        return verdict
+
+    def _passed(self, now: Timestamp) -> str | None:
+        if self._passes < self._needed:
+            return None
+        if self._verdict and not self._is_new:
+            self._recovered_at = now
+        self._is_new = False
+        return ""
+
+    def _failed(self, failure: str, now: Timestamp) -> str | None:
+        is_early = self._is_new and now - self._began < QUIET_START
+        is_told = self._verdict and now - self._told_at < RETOLD_AFTER
+        if self._failures < self._probe.retries or is_early or is_told:
+            return None
+        if not self._verdict:
+            flaps = self._recovered_at and now - self._recovered_at < FLAPPING
+            self._needed = min(2 * self._needed, MOST_PASSES) if flaps else 1
+        return f"{NOT_READY}: {failure} ({self._probe.url})"
+
+
+class Liveness:
+    """Counts the results of one task's liveness probe."""
+
+    def __init__(self, probe: Probe, now: Timestamp) -> None:
+        self._probe, self._began = probe, now
+        self._has_passed = False
+        self._failures = 0
+
+    def pause(self, _now: Timestamp) -> int:
+        """Nanoseconds until the next probe."""
+        return self._probe.interval
+
+    def count(self, failure: str, now: Timestamp) -> str | None:
+        """Why the task has to be replaced; None while it need not."""
+        probe = self._probe
+        self._has_passed = self._has_passed or not failure
+        counts = self._has_passed or now - self._began >= probe.start_period
+        self._failures = self._failures + 1 if failure and counts else 0
+        if self._failures < probe.retries:
+            return None
+        never = f"; it never passed in its start-period of {duration_text(probe.start_period)}"
+        return f"{NOT_LIVE}: {failure} ({probe.url}){'' if self._has_passed else never}"
+
+
+def on_the_beat(pause: int, now: Timestamp) -> int:
+    """The pause, rounded so that probes of many tasks share a wake-up, which halves their cost."""
+    beat = min(pause, SECOND)
+    return (now + pause + beat // 2) // beat * beat - now
+
+
+def with_readiness(local: Local, verdict: str) -> Local:
+    """The task after a verdict of `Readiness`."""
+    memory = msgspec.structs.replace(local.memory, readiness=verdict)
+    return msgspec.structs.replace(local, memory=memory)
+
+
+def with_liveness(local: Local, verdict: str) -> Local:
+    """The task after a verdict of `Liveness`.  A stop that has begun keeps its cause."""
+    if local.memory.stopping or local.state.is_terminal:
+        return local
+    memory = msgspec.structs.replace(local.memory, not_live=verdict)
+    return msgspec.structs.replace(local, memory=memory)

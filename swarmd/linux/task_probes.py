@@ -1,0 +1,132 @@
+"""The TaskProbes port: a socket that is made in the container's network namespace.
+
+Only the status line of an answer is looked at, so no redirect is followed and no body is kept.
+"""
+
+import asyncio
+import errno
+import functools
+import os
+import re
+import socket
+import ssl
+from collections.abc import Awaitable, Callable
+
+from swarmd.linux.nft_sockets import inside
+from swarmd.ports.task_probes import ProbeRequest
+
+_STATUS = re.compile(rb"HTTP/1\.[01] ([1-5]\d\d)(?:\s|$)")
+_INTERIM, _PASSING = range(100, 200), range(200, 400)
+_MOST_BYTES, _MOST_READS = 16 << 10, 32
+
+
+class NamespaceProbes:
+    """Probes containers from the event loop's thread."""
+
+    async def ask(self, request: ProbeRequest) -> str:
+        """See `TaskProbes.ask`."""
+        answer = bytearray()
+        with _socket_in(request) as stream:
+            try:
+                async with asyncio.timeout(request.timeout_s):
+                    await _connected(stream, request)
+                    if request.scheme == "tcp":
+                        return ""
+                    await _read_answer(stream, request, answer)
+                failure = "the answer is not HTTP" if answer else "closed without an answer"
+            except TimeoutError:
+                failure = f"no answer within {request.timeout_s:g}s"
+            except ssl.SSLError:
+                failure = "the TLS handshake failed"
+            except OSError as error:
+                failure = os.strerror(error.errno or errno.ECONNRESET).lower()
+        if status := _status(bytes(answer)):
+            return "" if status in _PASSING else f"status {status}"
+        return failure
+
+
+def _socket_in(request: ProbeRequest) -> socket.socket:
+    family = socket.AF_INET6 if ":" in request.address else socket.AF_INET
+    try:
+        namespace = os.open(f"/proc/{request.pid}/ns/net", os.O_RDONLY)
+        try:
+            _check_owner(request)
+            with inside(namespace):
+                return socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        finally:
+            os.close(namespace)
+    except FileNotFoundError as error:
+        raise ProcessLookupError(f"process {request.pid} is gone") from error
+
+
+def _check_owner(request: ProbeRequest) -> None:
+    """The number of a process that has ended is given to another, which may be the host's."""
+    file = os.open(f"/proc/{request.pid}/cgroup", os.O_RDONLY)
+    try:
+        if request.container_id.encode() not in os.read(file, _MOST_BYTES):
+            raise ProcessLookupError(f"process {request.pid} is not the container's")
+    finally:
+        os.close(file)
+
+
+async def _connected(stream: socket.socket, request: ProbeRequest) -> None:
+    """The address is in the same namespace, so the kernel has usually connected at once."""
+    target = (request.address, request.port)
+    stream.connect_ex(target)
+    code = stream.connect_ex(target)
+    if code == errno.EALREADY:
+        loop, is_done = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_writer(stream.fileno(), is_done.set)
+        try:
+            await is_done.wait()
+        finally:
+            loop.remove_writer(stream.fileno())
+        code = stream.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+    if code not in (0, errno.EISCONN):
+        raise OSError(code, os.strerror(code))
+
+
+async def _read_answer(stream: socket.socket, request: ProbeRequest, answer: bytearray) -> None:
+    """Read a short answer to its end, so that the server sees no broken connection."""
+    if request.scheme == "http":
+        loop = asyncio.get_running_loop()
+        await loop.sock_sendall(stream, _head(request))
+        await _fill(answer, functools.partial(loop.sock_recv, stream))
+        return
+    reader, writer = await asyncio.open_connection(
+        sock=stream.dup(), ssl=_unverified(), server_hostname=""
+    )
+    try:
+        writer.write(_head(request))
+        await _fill(answer, reader.read)
+    finally:
+        writer.transport.abort()
+
+
+async def _fill(answer: bytearray, read: Callable[[int], Awaitable[bytes]]) -> None:
+    for _ in range(_MOST_READS):
+        if len(answer) >= _MOST_BYTES or not (more := await read(_MOST_BYTES - len(answer))):
+            return
+        answer += more
+
+
+def _status(answer: bytes) -> int:
+    """The final status, after any interim ones such as "103 Early Hints"; 0 if there is none."""
+    heads = (_STATUS.match(head) for head in answer.split(b"\r\n\r\n"))
+    codes = (int(head[1]) if head else 0 for head in heads)
+    return next((code for code in codes if code not in _INTERIM), 0)
+
+
+def _head(request: ProbeRequest) -> bytes:
+    host = f"[{request.address}]" if ":" in request.address else request.address
+    usual = (f"Host: {host}:{request.port}", "User-Agent: swarmd-probe", "Connection: close")
+    headers = {line.partition(":")[0].lower(): line for line in (*usual, *request.headers)}
+    return "\r\n".join((f"GET {request.path} HTTP/1.1", *headers.values(), "", "")).encode()
+
+
+@functools.cache
+def _unverified() -> ssl.SSLContext:
+    """No certificate names a task's address, and the connection never leaves the task."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context

@@ -1,0 +1,78 @@
+"""What a probe makes of a server's answer, on the loopback of this process."""
+
+import asyncio
+import os
+import socket
+
+import pytest
+
+from swarmd.linux import task_probes
+from swarmd.ports.task_probes import ProbeRequest
+
+OK = b"HTTP/1.1 200 OK\r\n\r\n"
+
+
+def request(port: int, scheme: str = "http", timeout_s: float = 60) -> ProbeRequest:
+    return ProbeRequest(
+        container_id="f" * 64,
+        pid=os.getpid(),
+        address="127.0.0.1",
+        port=port,
+        scheme=scheme,
+        path="/up",
+        headers=("host: shop",),
+        timeout_s=timeout_s,
+    )
+
+
+@pytest.fixture
+def here(monkeypatch: pytest.MonkeyPatch) -> None:
+    kind = socket.SOCK_STREAM | socket.SOCK_NONBLOCK
+    monkeypatch.setattr(task_probes, "_socket_in", lambda _: socket.socket(socket.AF_INET, kind))
+
+
+@pytest.mark.usefixtures("here")
+@pytest.mark.parametrize(
+    ("answer", "failure"),
+    [
+        (OK, ""),
+        (b"HTTP/1.0 302 Found\r\nLocation: /elsewhere\r\n\r\n", ""),
+        (b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" + OK, ""),
+        (OK + b"x" * 1_000_000, ""),
+        (b"HTTP/1.1 503 hunter2\r\n\r\n" + OK, "status 503"),
+        (b"SSH-2.0-hunter2\r\n", "the answer is not HTTP"),
+        (b"", "closed without an answer"),
+    ],
+    ids=range(7),
+)
+async def test_only_the_status_of_one_request_counts(answer: bytes, failure: str) -> None:
+    heads = []
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        heads.append(await reader.readuntil(b"\r\n\r\n"))
+        writer.write(answer)
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        port = server.sockets[0].getsockname()[1]
+        assert await task_probes.NamespaceProbes().ask(request(port)) == failure
+    (head,) = heads
+    assert head.startswith(b"GET /up HTTP/1.1\r\nhost: shop\r\nUser-Agent")
+
+
+@pytest.mark.usefixtures("here")
+async def test_a_server_that_hangs_passes_only_a_tcp_probe() -> None:
+    ask = task_probes.NamespaceProbes().ask
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        port = server.getsockname()[1]
+        assert await ask(request(port, "tcp")) == "connection refused"
+        server.listen()
+        assert await ask(request(port, "tcp")) == ""
+        for scheme in ("http", "https"):
+            assert await ask(request(port, scheme, 0.05)) == "no answer within 0.05s"
+
+
+async def test_a_process_that_is_not_the_containers_is_not_probed() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server, pytest.raises(ProcessLookupError):
+        await task_probes.NamespaceProbes().ask(request(server.getsockname()[1]))
