@@ -48,15 +48,20 @@ class Connection:
     Like Go's client, it sends a request's head and body in one write.
     """
 
-    def __init__(self, path: Path) -> None:
-        self._socket = socket.socket(socket.AF_UNIX)
-        self._socket.connect(str(path))
+    def __init__(self, to: Path | socket.socket, headers: str = "") -> None:
+        self._socket, self._headers = socket.socket(socket.AF_UNIX), headers
+        if isinstance(to, Path):
+            self._socket.connect(str(to))
+        else:
+            self._socket = to
         self._reader = self._socket.makefile("rb")
 
     def ask(self, request: str, body: bytes = b"") -> bytes:
         """The body of the response to `METHOD target`.  Raises RefusedError."""
         head = f"{request} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
-        self._socket.sendall(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
+        self._socket.sendall(
+            f"{head}{self._headers}Content-Length: {len(body)}\r\n\r\n".encode() + body
+        )
         status, length = int(self._reader.readline().split()[1]), None
         while line := self._reader.readline().strip():
             name, _, value = line.partition(b":")
@@ -81,7 +86,8 @@ def list_all(api: Connection, _name: str, _number: int) -> None:
 
 def update(api: Connection, name: str, number: int) -> None:
     found = msgspec.json.decode(api.ask(f"GET /services/{name}"))
-    spec = msgspec.json.encode({**found["Spec"], "Labels": {"number": str(number)}})
+    labels = {**found["Spec"]["Labels"], "number": str(number)}
+    spec = msgspec.json.encode({**found["Spec"], "Labels": labels})
     api.ask(f"POST /services/{found['ID']}/update?version={found['Version']['Index']}", spec)
 
 

@@ -74,9 +74,11 @@ services:
       - -ec
       - |
         name=/dumps/shop-$$(date -u +%Y%m%dT%H%M%SZ).sql
-        PGPASSWORD=$$(cat /run/secrets/db_password) pg_dump -h db -U shop -f /dumps/partial
+        pg_dump -h db -U shop -f /dumps/partial
         mv /dumps/partial $$name
         echo wrote $$name
+    environment:
+      PGPASSWORD: '{{secret "db_password"}}'
     secrets: [db_password]
     volumes: ["dumps:/dumps"]
     depends_on:

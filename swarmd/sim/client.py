@@ -16,8 +16,9 @@ from swarmd.api.message import Handler, Request, Response
 from swarmd.daemon.daemon import Daemon
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.engine.version import ApiVersion
-from swarmd.errors import SwarmError, UnavailableError
+from swarmd.errors import NotAuthenticatedError, SwarmError, UnavailableError
 from swarmd.model.ids import RequestID, id_from
+from swarmd.model.user import Caller
 from swarmd.ports import Seconds
 from swarmd.sim.agreement import Acknowledged
 from swarmd.sim.history import UnansweredError
@@ -107,10 +108,28 @@ class Client:
         if deployment:
             headers = {**request.headers, DEPLOYMENT_HEADER: deployment}
             request = msgspec.structs.replace(request, headers=headers)
+        return await self._send(handler, request, first)
+
+    async def write_as(
+        self,
+        caller: Caller,
+        handler: str,
+        method: str,
+        reference: str,
+        body: bytes = b"",
+        /,
+        **query: str,
+    ) -> Seconds:
+        """Like `write`, with a token."""
+        self._count += 1
+        request = _request(method, reference, body, query, f"{self._count}")
+        return await self._send(handler, msgspec.structs.replace(request, caller=caller), None)
+
+    async def _send(self, handler: str, request: Request, first: Machine | None) -> Seconds:
         answer = await self._insist(handler, request, first)
         answered = self._world.loop.now
         self.answered += 1
-        if given and self._chance.random() < REPEATED:
+        if request.header(REQUEST_ID_HEADER) and self._chance.random() < REPEATED:
             await self._repeat(handler, request, answer)
         return answered
 
@@ -135,7 +154,7 @@ class Client:
         what = f"{handler} {request.params['id']}"
         try:
             again = await self._ask(handler, request)
-        except UnansweredError:
+        except (UnansweredError, NotAuthenticatedError):  # the token may have been revoked since
             return
         except SwarmError as error:
             self._world.violate(f"a retry of the acknowledged {what} was refused: {error}")

@@ -1,23 +1,39 @@
 """The tenant workload: services of all modes that together want more than their stack's quota.
 
+A token that is limited to the stack makes all changes.  It also asks for a bind mount, and goes on
+asking after its revocation.  Every service has a secret in a variable.
+
 The checks count for themselves: the product's bookings are what is checked.
 """
 
+import base64
+import contextlib
 import json
 from collections import defaultdict
 from collections.abc import Iterator
+from functools import partial
 from random import Random
 from typing import Any
 
-from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
+import msgspec
+
+from swarmd.errors import (
+    InvalidArgumentError,
+    NotAuthenticatedError,
+    NotFoundError,
+    NotPermittedError,
+    SwarmError,
+)
 from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task
+from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.sim.client import Client
 from swarmd.sim.engine_state import WORK
 from swarmd.sim.history import UnansweredError
+from swarmd.sim.payloads import MARK
 from swarmd.sim.world import World
 from swarmd.store.view import View
 
@@ -27,6 +43,12 @@ TENANT = (STEADY, SURGING, EVERYWHERE, GREEDY, BATCH)
 _QUERY = "demand"
 _MIB = 1 << 20
 _MEMORY, _TASKS, _DEFAULT = 2000 * _MIB, 10, 100 * _MIB
+_RIGHTS = Rights(
+    role=UserRole.DEPLOY,
+    stacks=(STACK,),
+    grants=(f"label={settings.PROMETHEUS}", "managers", "service=*"),
+)
+_SECRET = f"{STACK}_key"
 
 
 class Tenant:
@@ -35,11 +57,36 @@ class Tenant:
     def __init__(self, world: World, client: Client) -> None:
         self._world, self._client = world, client
         self._chance = Random(f"tenant {world.seed}")
+        self._tokens = 0
+        self._caller = _caller(0)
+        self._secret_id = ""
 
     async def begin(self) -> None:
-        """Set the quota, before the stack exists."""
+        """Set the quota and make a token, before the stack exists."""
         quota = {"MemoryBytes": _MEMORY, "Tasks": _TASKS, "DefaultMemoryBytes": _DEFAULT}
         await self._client.write("stack_quota_update", "POST", STACK, json.dumps(quota).encode())
+        data = base64.b64encode(MARK).decode()
+        secret = {"Name": _SECRET, "Labels": {NAMESPACE_LABEL: STACK}, "Data": data}
+        await self._client.write("secret_create", "POST", "", json.dumps(secret).encode())
+        self._secret_id = (await self._client.read("secret_inspect", _SECRET)).id
+        await self._renew_token()
+
+    async def _renew_token(self) -> None:
+        self._tokens += 1
+        name, caller = f"ci{self._tokens}", _caller(self._tokens)
+        body = {"Name": name, "Digest": caller.digest, "Lifetime": 10**15}
+        body |= msgspec.to_builtins(_RIGHTS)
+        await self._client.write("token_create", "POST", "", json.dumps(body).encode())
+        old, self._caller = self._caller, caller
+        if old.digest != _caller(0).digest:
+            await self._client.write("token_remove", "DELETE", old.name.partition("(")[0])
+            await self._must_fail(old, self._spec(STEADY), "a revoked token")
+
+    async def _must_fail(self, caller: Caller, spec: dict[str, Any], what: str) -> None:
+        body = json.dumps({**spec, "Name": f"{STACK}_intruder"}).encode()
+        with contextlib.suppress(NotPermittedError):
+            await self._client.write_as(caller, "service_create", "POST", "", body)
+            self._world.violate(f"{what} has created a service")
 
     async def once(self) -> None:
         """Change the load, or one service."""
@@ -48,16 +95,26 @@ class Tenant:
             self._world.prometheus.results[_QUERY] = chance.choice((1, 3, 50))
             return
         try:
-            await self._change(chance.choice(TENANT))
+            roll = chance.random()
+            if roll < 0.06:
+                await self._renew_token()
+            elif roll < 0.1:
+                spec = self._spec(STEADY)
+                mount = {"Type": "bind", "Source": "/", "Target": "/host"}
+                spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = [mount]
+                await self._must_fail(self._caller, spec, "a spec with a bind mount")
+            else:
+                await self._change(chance.choice(TENANT))
         except UnansweredError:
             pass
         except SwarmError as error:
             self._world.trace("refused", type(error).__name__, str(error))
-            if isinstance(error, InvalidArgumentError):
+            is_revoked = isinstance(error, NotAuthenticatedError)  # by another client meanwhile
+            if isinstance(error, InvalidArgumentError | NotPermittedError) and not is_revoked:
                 self._world.violate(f"a valid spec was refused: {error}")
 
     async def _change(self, name: str) -> None:
-        write, roll = self._client.write, self._chance.random()
+        write, roll = partial(self._client.write_as, self._caller), self._chance.random()
         body = json.dumps(self._spec(name)).encode()
         try:
             found = await self._client.read("service_inspect", name)
@@ -72,8 +129,13 @@ class Tenant:
 
     def _spec(self, name: str) -> dict[str, Any]:
         chance, labels = self._chance, {NAMESPACE_LABEL: STACK}
+        file = {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o444}
         task: dict[str, Any] = {
-            "ContainerSpec": {"Image": WORK if name == BATCH else "busybox"},
+            "ContainerSpec": {
+                "Image": WORK if name == BATCH else "busybox",
+                "Env": ['KEY={{secret "key"}}'],
+                "Secrets": [{"SecretID": self._secret_id, "SecretName": _SECRET, "File": file}],
+            },
             "RestartPolicy": {"Delay": 500_000_000},
             "Resources": {"Limits": {"MemoryBytes": chance.choice((0, 0, 200, 500)) * _MIB}},
         }
@@ -99,6 +161,10 @@ class Tenant:
             }
         spec = {"Name": name, "Labels": labels, "TaskTemplate": task, "Mode": mode}
         return spec if name == BATCH else {**spec, "UpdateConfig": update}
+
+
+def _caller(number: int) -> Caller:
+    return Caller(name=f"ci{number}(token)", rights=_RIGHTS, digest=f"{number:064x}")
 
 
 class TenantChecks:

@@ -115,17 +115,32 @@ class Shop:
 
     # -- what its operators do
 
+    def make_token(self) -> None:
+        """From now on, `deploy` runs on the host outside, with the rights of a CI job."""
+        assert self.swarmd("swarm", "update", "--api-listen", ":2376").returncode == 0
+        rights = ("--role=deploy", "--stack=shop", f"--grant=port={PORT}", "--grant=managers")
+        self.environment["SWARMD_TOKEN"] = self.swarmd("token", "create", *rights, "ci").stdout
+        self.swarm.eventually("the API listens", lambda: not self._as_ci("node", "ls").returncode)
+
     def deploy(self, version: str, *flags: str, by: int = 1) -> "subprocess.CompletedProcess[str]":
         """Deploy a version that was pushed, and wait for the outcome.  See `swarmd`."""
         how = ("--detach=false", "--with-registry-auth", "-c", str(self.files / "stack.yml"))
-        return self.swarmd("stack", "deploy", *how, *flags, "shop", version=version, by=by)
+        run = self._as_ci if "SWARMD_TOKEN" in self.environment else self.swarmd
+        return run("stack", "deploy", *how, *flags, "shop", version=version, by=by)
+
+    def _as_ci(
+        self, *argv: str, version: str = "", by: int = 1
+    ) -> "subprocess.CompletedProcess[str]":
+        host = f"https://{self.swarm.ip(by)}:2376"
+        with outside(self.swarm) as thread:
+            return thread.submit(self.swarmd, *argv, version=version, host=host).result()
 
     def swarmd(
-        self, *argv: str, version: str = "", by: int = 1
+        self, *argv: str, version: str = "", by: int = 1, host: str = ""
     ) -> "subprocess.CompletedProcess[str]":
         """How a command ended.  `stdout` has both streams, as a CI's log has."""
         return subprocess.run(
-            [sys.executable, "-m", "swarmd", "--host", self.swarm.daemons[by].url, *argv],
+            [sys.executable, "-m", "swarmd", "--host", host or self.swarm.daemons[by].url, *argv],
             cwd=ROOT,
             env={**self.environment, "VERSION": version},
             stdin=subprocess.DEVNULL,

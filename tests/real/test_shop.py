@@ -19,11 +19,12 @@ pytestmark = pytest.mark.real
 
 @pytest.fixture(scope="module")
 def shop(hosts: RealSwarm, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
-    """Version 1 on three managers, under load."""
+    """Version 1 on three managers, under load.  A token deploys it from outside."""
     hosts.reset()
     hosts.form(managers=3)
     with opened(hosts, tmp_path_factory.mktemp("shop")) as made:
         made.push("1")
+        made.make_token()
         deployed = made.deploy("1")
         assert deployed.returncode == 0, deployed.stdout
         with made.load.running():
@@ -80,7 +81,8 @@ def test_the_broken_release_twice_in_a_row_still_returns_to_the_one_that_works(s
     web, since = shop.swarm.containers("shop_web"), shop.load.mark()
     assert shop.deploy("3", "--detach").returncode == 0
     deployed = shop.deploy("3")
-    assert (deployed.returncode, "rolled back to shop:2, 3/3" in deployed.stdout) == (1, True)
+    assert deployed.returncode == 1
+    assert "rolled back to shop:2, 3/3" in deployed.stdout, deployed.stdout
     serves_without_a_failure(shop, since, "2")
     assert shop.swarm.containers("shop_web") == web
 
