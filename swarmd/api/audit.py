@@ -116,7 +116,11 @@ class Trace:
             target=f"/swarmd/history/{cause.value}/{object_id}",
             params={"id": object_id},
             query={},
-            headers={key: value for key, value in request.headers.items() if key == USER_HEADER},
+            headers={
+                key: value
+                for key, value in request.headers.items()
+                if key == USER_HEADER and not request.caller
+            },
             body=text.encode(),
             caller=None,
         )

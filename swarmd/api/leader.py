@@ -22,7 +22,7 @@ from swarmd.api.access.ownership import scoped
 from swarmd.api.cluster import Answered, Call, CallHandler, Cluster
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_port_addresses
+from swarmd.api.writes.levels import check_level, check_port_addresses
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import (
@@ -34,8 +34,9 @@ from swarmd.errors import (
     UnavailableError,
     WireError,
 )
+from swarmd.model.features import RIGHTS_LEVEL
 from swarmd.model.ids import RequestID, Version, id_from, id_of
-from swarmd.model.settings import PUBLISH_ON
+from swarmd.model.settings import API_LABELS, PUBLISH_ON
 from swarmd.model.user import Caller
 from swarmd.peers.methods import FORWARD
 from swarmd.ports import Seconds
@@ -247,6 +248,10 @@ class Forwarder:
             return await self._here(name, request, request_id)
         if PUBLISH_ON.encode() in request.body:  # an older leader would not refuse it
             check_port_addresses(self._cluster.view())
+        if API_LABELS in request.body:  # nor these
+            check_level(
+                self._cluster.view(), RIGHTS_LEVEL, "the labels swarmd.api and swarmd.api-*"
+            )
         if name.startswith("service_") and b"Swap" in request.body:  # nor this
             refuse_swap(read_json(request, parse, None))
         try:
@@ -271,12 +276,23 @@ class Forwarder:
         ):
             await self._cluster.write(_READ)
         if request.caller is not None:
-            view = self._cluster.view()
-            self._credentials.verify(view.cluster, request.caller, view.time)
-            request = scoped(view, name, request)
+            request = self._admitted(name, request, request_id)
         call = Call(self._cluster, request, request_id)
         response = await self._parts[name](call)
         return Answered(response=response, index=call.index)
+
+    def _admitted(self, name: str, request: Request, request_id: RequestID) -> Request:
+        """A caller's request, if its token is valid and it sees the object.  Raises SwarmError."""
+        assert request.caller is not None
+        view = self._cluster.view()
+        self._credentials.verify(view.cluster, request.caller, view.time)
+        try:
+            return scoped(view, name, request)
+        except NotFoundError:
+            if view.answered(request_id) is None:
+                raise
+            # A retry gets its first answer, even if the object is gone.  No object has this id.
+            return msgspec.structs.replace(request, params={**request.params, "id": ""})
 
     async def _there(self, name: str, request: Request, request_id: RequestID) -> Answered:
         asked = ForwardedRequest(

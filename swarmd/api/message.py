@@ -67,9 +67,10 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         """The request with the user of USER_HEADER in its principal.  Raises BadRequestError.
 
         The name is only the client's claim, so the client's own principal stays beside it.
+        A caller speaks for nobody else.
         """
         user = self.headers.get(USER_HEADER)
-        if not user:
+        if not user or self.caller is not None:
             return self
         if len(user) > _USER_CHARS or not user.isprintable():
             raise BadRequestError(

@@ -19,11 +19,19 @@ from swarmd.errors import (
     SwarmError,
     UnavailableError,
 )
-from swarmd.model.settings import PUBLISH_ON
+from swarmd.model.settings import API_LABELS, PUBLISH_ON
 
 #: What the API says of one object.
 Json = dict[str, Any]
 
+#: Labels that an older daemon, or Docker's, would store and ignore.
+_IGNORED_BEFORE = {
+    PUBLISH_ON.encode(): (
+        "cannot limit a port to an address, and would publish it on all: upgrade swarmd on all "
+        "managers, or remove the address"
+    ),
+    API_LABELS: "has no remote API and no socket for tasks: upgrade swarmd on all managers",
+}
 _CONNECT_S = 10.0
 _UNQUOTED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~")
 
@@ -167,8 +175,9 @@ class Client:
             UnavailableError: no daemon answers.
         """
         data = _encoded(body)
-        if PUBLISH_ON.encode() in data:
-            self._check_port_addresses()
+        for mark, complaint in _IGNORED_BEFORE.items():
+            if mark in data:
+                self._check_level(complaint)
         if self.host.startswith("https://"):
             from swarmd.client import https  # noqa: PLC0415 - slow to import
 
@@ -191,17 +200,13 @@ class Client:
             raise ApiError(response.status, _message(response))
         return response
 
-    def _check_port_addresses(self) -> None:
-        """An older daemon, or Docker's, would store the label and open the port on all addresses."""
+    def _check_level(self, complaint: str) -> None:
         from swarmd.model.features import PORT_ADDRESSES_LEVEL  # noqa: PLC0415 - slow to import
 
         response = self.call("GET", "/_ping")
         response.read()
         if int(response.headers.get(LEVEL_HEADER, 0)) < PORT_ADDRESSES_LEVEL:
-            raise PreconditionError(
-                f"the daemon at {self.host} cannot limit a port to an address, and would publish "
-                "it on all: upgrade swarmd on all managers, or remove the address"
-            )
+            raise PreconditionError(f"the daemon at {self.host} {complaint}")
 
 
 def path(*parts: str) -> str:

@@ -119,5 +119,6 @@ def _roots(address: tuple[str, int]) -> list[str]:
 def _unreachable(host: str, error: OSError) -> UnavailableError:
     return UnavailableError(
         f"Cannot connect to the swarmd daemon at {host} ({error.strerror or error}). Is it a "
-        "manager, and is the remote API on (`swarmd swarm update --api-listen :2376`)?"
+        "manager, is the remote API on (`swarmd swarm update --api-listen :2376`), and does its "
+        "firewall allow the port?"
     )

@@ -293,6 +293,8 @@ BACKUP_SECRET = _row(
     "The secret with their password and the credentials of S3",
     of="swarm",
 )
+#: In JSON, the next three and the container label `swarmd.api` begin so.  Older managers ignore them.
+API_LABELS = b'"swarmd.api'
 API_LISTEN = _row(
     "swarmd.api-listen",
     LISTEN_ADDRESS,

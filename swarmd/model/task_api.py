@@ -10,7 +10,7 @@ HOST = f"unix://{FOLDER}/{SOCKET}"
 
 _REMEDY = (
     "For a proxy or a monitor, replace the mount with the container label swarmd.api=discover "
-    "(--api discover)"
+    f"(--api discover), and point the program at {HOST}"
 )
 
 

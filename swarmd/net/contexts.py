@@ -66,6 +66,8 @@ def api_context(default: Credentials, named: Mapping[str, Credentials]) -> ssl.S
     def made(credentials: Credentials) -> ssl.SSLContext:
         context = server_context.__wrapped__(credentials)
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        context.minimum_version = ssl.TLSVersion.TLSv1_2  # docker-py 5 speaks nothing newer
+        context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION
         return context
 
     context, others = made(default), {name: made(one) for name, one in named.items()}

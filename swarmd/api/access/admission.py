@@ -6,9 +6,12 @@ This module knows nothing of the grants that the caller has.  `writes` compares 
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from swarmd.api.access import grants
 from swarmd.api.access.known_fields import unknown_fields
 from swarmd.api.access.ownership import Spec, known_stacks, stack_of, stack_of_name
+from swarmd.lib.memo import Memo
 from swarmd.model import container_options as options
 from swarmd.model import settings
 from swarmd.model.capabilities import capabilities
@@ -51,10 +54,10 @@ OWN_SETTINGS = frozenset(
         scale-tolerance scale-up-window schedule sticky strategy time-limit time-zone timetable
     """.split()  # noqa: SIM905
 )
-#: `_options` and `_references` judge these by their values.
+#: `_options` judges these by their values.
 _JUDGED_OPTIONS = frozenset(
     f"swarmd.{name}"
-    for name in "api cpuset devices gpu-capabilities gpu-driver gpus network-of privileged volumes-from".split()  # noqa: SIM905
+    for name in "api cpuset devices gpu-capabilities gpu-driver gpus privileged".split()  # noqa: SIM905
 )
 #: A probe stays in the task's network, and the host's network needs a grant of its own.
 _FREE_OPTIONS = frozenset((options.READY, options.LIVE))
@@ -72,7 +75,7 @@ class Need(NamedTuple):
 
 def object_needs(view: View, rights: Rights, kind: Kind, spec: Spec) -> Iterator[Need]:
     """What the name of a new object needs: it must begin with its stack's."""
-    if live(view, (kind, spec.name)) is None and not _is_own(view, rights, spec, spec.name):
+    if not _is_own(view, rights, spec, spec.name):
         yield Need(f"Name (it does not begin with {stack_of(spec)}_)", f"{kind}={spec.name}")
 
 
@@ -97,7 +100,29 @@ def network_needs(spec: NetworkSpec) -> Iterator[Need]:
 
 
 def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
-    """What a stored spec needs, but for its name and its nodes."""
+    """What a stored spec needs, but for its names and its nodes."""
+    yield from _host_needs(spec)
+    container = spec.task_template.container_spec or ContainerSpec()
+    for index, mount in enumerate(container.mounts):
+        is_named = mount.type == "volume" and mount.source
+        if is_named and not _is_own_volume(view, rights, spec, mount.source):
+            yield Need(f"{_CONTAINER}.Mounts[{index}].Source", f"volume={mount.source}")
+    yield from _references(view, rights, spec)
+    for index, config in enumerate(spec.task_template.networks):
+        field, network = f"TaskTemplate.Networks[{index}]", view.network(config.target)
+        if config.target != "none" and not (network and rights.owns(stack_of(network.spec))):
+            yield Need(field, f"network={network.spec.name if network else config.target}")
+        if config.driver_opts:
+            yield Need(f"{field}.DriverOpts", "network-options")
+
+
+@Memo
+def _host_needs(spec: ServiceSpec) -> tuple[Need, ...]:
+    """Those that follow from the spec alone.  Each write to a stack asks for all its specs."""
+    return tuple(_of_host(spec))
+
+
+def _of_host(spec: ServiceSpec) -> Iterator[Need]:
     template = spec.task_template
     container = template.container_spec or ContainerSpec()
     yield from (Need(field, "") for field in unknown_fields(spec))
@@ -118,9 +143,7 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
         if port.published_port:
             yield Need(f"EndpointSpec.Ports[{index}]", f"port={port.published_port}")
     for index, mount in enumerate(container.mounts):
-        yield from _mount(view, rights, spec, mount, f"{_CONTAINER}.Mounts[{index}]")
-    yield from _references(view, rights, spec)
-    yield from _networks(view, rights, spec)
+        yield from _mount(spec, mount, f"{_CONTAINER}.Mounts[{index}]")
 
 
 def _labels(
@@ -169,12 +192,35 @@ def _kernel(container: ContainerSpec) -> Iterator[Need]:
         yield Need(f"{_CONTAINER}.Privileges.{name}", "unconfined")
 
 
-def _mount(
-    view: View, rights: Rights, spec: ServiceSpec, mount: Mount, field: str
-) -> Iterator[Need]:
+def with_safe_binds(spec: ServiceSpec, rights: Rights) -> ServiceSpec:
+    """The spec without the mounts below a path that the caller may only read.
+
+    Engines before 25, and kernels before 5.12, leave those writable.
+    """
+
+    def safe(mount: Mount) -> Mount:
+        given = mount.bind_options or BindOptions()
+        may_write = grants.covers(rights.grants, grants.bind(mount.source, is_read_only=False))
+        if (
+            mount.type != "bind"
+            or not mount.read_only
+            or given.read_only_force_recursive
+            or may_write
+        ):
+            return mount
+        return replace(mount, bind_options=replace(given, non_recursive=True))
+
+    container = spec.task_template.container_spec or ContainerSpec()
+    if (mounts := tuple(map(safe, container.mounts))) == container.mounts:
+        return spec
+    template = replace(spec.task_template, container_spec=replace(container, mounts=mounts))
+    return replace(spec, task_template=template)
+
+
+def _mount(spec: ServiceSpec, mount: Mount, field: str) -> Iterator[Need]:
     if mount.type == "bind":
         given = mount.bind_options or BindOptions()
-        is_read_only = mount.read_only and not given.read_only_non_recursive
+        is_read_only = mount.read_only and (given.non_recursive or given.read_only_force_recursive)
         # The text of a grant must not pass for a path.
         is_plain = "{{" not in mount.source and not mount.source.endswith(":ro")
         yield Need(field, grants.bind(mount.source, is_read_only=is_read_only) * is_plain)
@@ -187,8 +233,6 @@ def _mount(
             name = driver.name or "local"
             yield Need(f"{field}.VolumeOptions.DriverConfig", f"volume-driver={name}")
         yield from _labels(f"{field}.VolumeOptions.Labels", volume.labels, stack_of(spec))
-        if mount.source and not _is_own_volume(view, rights, spec, mount.source):
-            yield Need(f"{field}.Source", f"volume={mount.source}")
     elif mount.type != "tmpfs":
         yield Need(f"{field}.Type", "")
 
@@ -196,6 +240,7 @@ def _mount(
 def _is_own(view: View, rights: Rights, spec: Spec, name: str) -> bool:
     """Whether a name, and whatever a template in it may expand to, is one of the caller's stacks."""
     fixed, is_template, _ = name.replace("{{.Service.Name}}", spec.name).partition("{{")
+    fixed = fixed.rstrip()  # as `{{-` does
     if not rights.owns(stack_of_name(view, fixed, (stack_of(spec), *rights.stacks))):
         return False
     longer = (one for one in known_stacks(view) if f"{one}_".startswith(fixed))
@@ -236,19 +281,14 @@ def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]
                 yield Need(field, f"service={name}")
 
 
-def _networks(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+def name_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+    """What the aliases and the hostname of a stored spec need."""
     hostname = (spec.task_template.container_spec or ContainerSpec()).hostname
     for index, config in enumerate(spec.task_template.networks):
         field, network = f"TaskTemplate.Networks[{index}]", view.network(config.target)
-        if config.target == "none":
-            continue
-        is_own = network is not None and rights.owns(stack_of(network.spec))
-        if not is_own:
-            yield Need(field, f"network={network.spec.name if network else config.target}")
-        if config.driver_opts:
-            yield Need(f"{field}.DriverOpts", "network-options")
         if network is None:
             continue
+        is_own = rights.owns(stack_of(network.spec))
         taken = _names_of_others(view, rights, network.id)
         names = dict.fromkeys(config.aliases, f"{field}.Aliases")
         if hostname and (taken or not is_own):
@@ -263,15 +303,28 @@ def _networks(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
 
 
 def _names_of_others(view: View, rights: Rights, network_id: str) -> set[str]:
-    """The lower-case names and aliases that the services of other stacks have in a network."""
+    """The lower-case names that the other stacks in a network may look up, there or in their own.
+
+    The resolver keeps a service's short name for its own stack, so that counts only in this network.
+    """
     specs = (view.spec(service) for service in view.services().values())
+    others = [spec for spec in specs if not rights.owns(stack_of(spec))]
+    inside = {
+        stack_of(spec)
+        for spec in others
+        if any(config.target == network_id for config in spec.task_template.networks)
+    }
     return {
         name.lower()
-        for spec in specs
-        if not rights.owns(stack_of(spec))
+        for spec in others
+        if stack_of(spec) in inside
         for config in spec.task_template.networks
-        if config.target == network_id
-        for name in (spec.name, *config.aliases)
+        for name in (
+            spec.name,
+            (spec.task_template.container_spec or ContainerSpec()).hostname,
+            *config.aliases,
+        )
+        if config.target == network_id or f"{stack_of(spec)}_{name}" != spec.name
     }
 
 

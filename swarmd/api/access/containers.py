@@ -51,8 +51,9 @@ class _Exec(msgspec.Struct, rename="pascal", forbid_unknown_fields=True, omit_de
     attach_stderr: bool = False
     detach: bool = False
     detach_keys: str | None = None
-    #: docker-py sends it, and the engine ignores it
+    #: docker-py sends these: the engine ignores the first, and the case of the second
     container: str | None = None
+    keys: str | None = msgspec.field(default=None, name="detachKeys")
 
 
 class _Made(msgspec.Struct):
@@ -75,7 +76,7 @@ class CallerContainers:
     ) -> None:
         self._records, self._elsewhere, self._front, self._trace = records, elsewhere, front, trace
         #: caller and exec id → the node, oldest first
-        self._commands: dict[tuple[str, str], NodeID] = {}
+        self._commands: dict[tuple[Caller, str], NodeID] = {}
 
     async def destination(self, route: str, request: Request) -> Destination:
         """Where the request goes.  Raises EngineError with status 404 for what the caller cannot see."""
@@ -86,9 +87,9 @@ class CallerContainers:
             assert task.status.container is not None
             node_id, name = task.node_id, quote(task.status.container.container_id, safe="")
         elif row.scope is Scope.EXEC:
-            if (request.caller.name, reference) not in self._commands:
+            if (request.caller, reference) not in self._commands:
                 raise EngineError(HTTPStatus.NOT_FOUND, f"No such exec instance: {reference}")
-            node_id, name = self._commands[request.caller.name, reference], quote(reference, "")
+            node_id, name = self._commands[request.caller, reference], quote(reference, "")
         elif is_image(reference):
             node_id, name = None, quote(reference, safe="/:@")
         else:
@@ -139,7 +140,7 @@ class CallerContainers:
         body = msgspec.json.encode(asked)
         answer = await there.upstream.ask("POST", there.path, headers=[_JSON], body=body)
         if answer.status == HTTPStatus.CREATED:
-            self._commands.setdefault((caller.name, answered(answer, _Made).id), there.task.node_id)
+            self._commands.setdefault((caller, answered(answer, _Made).id), there.task.node_id)
             if len(self._commands) > _MOST_COMMANDS:
                 del self._commands[next(iter(self._commands))]
         return answer

@@ -41,7 +41,9 @@ def stack_of_name(view: View, name: str, own: tuple[str, ...] = ()) -> str:
     """Of the stacks `shop` and `shop_eu`, `shop_eu_data` is the latter's.  `own` count as known."""
     prefixes = (name[:at] for at in range(min(len(name), 256) - 1, 0, -1) if name[at] == "_")
     known = known_stacks(view).union(own)
-    return next((prefix for prefix in prefixes if prefix in known), "")
+    lowered = {stack.lower(): stack for stack in sorted(known)}  # names conflict in any case
+    found = (prefix if prefix in known else lowered.get(prefix.lower()) for prefix in prefixes)
+    return next(filter(None, found), "")
 
 
 def known_stacks(view: View) -> set[str]:

@@ -40,7 +40,9 @@ def placement_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
     chosen = {("node.role", "==", "manager"), ("node.role", "!=", "worker")}
     for node in managers:
         chosen |= {("node.id", "==", node.id), ("node.hostname", "==", node.hostname.lower())}
-    if not is_confined(spec) or not chosen.isdisjoint(_terms(spec)):
+    if not is_confined(spec):
+        yield Need(f"{_FIELD} (it lacks {ON_WORKERS})", MANAGERS)
+    elif not chosen.isdisjoint(_terms(spec)):
         yield Need(_FIELD, MANAGERS)
     elif len(managers) == len(view.nodes()):
         yield Need(f"{_FIELD} (the swarm has no workers)", MANAGERS)

@@ -124,7 +124,10 @@ class TaskSocket:
 
     def _head(self, response: Response, framing: dict[str, str]) -> bytes:
         given = {**self._upstream.facts.headers, **response.headers, **framing}
-        headers = {name.title(): value for name, value in given.items()} | {"Connection": "close"}
+        headers = {name.title(): value for name, value in given.items()}
+        # nginx-proxy's client takes this header on a stream of events for a failure.
+        if "Transfer-Encoding" not in headers:
+            headers["Connection"] = "close"
         lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         reason = responses.get(response.status, "")
         return f"HTTP/1.1 {response.status:d} {reason}\r\n{lines}\r\n".encode()

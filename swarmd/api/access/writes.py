@@ -2,8 +2,12 @@
 
 Updates, rollbacks, runs, plans and restores all end as changes, so none of them can miss the check.
 A kind of change that is not known here is refused.
+
+A stack's services share volumes, secrets and networks, and the leader rolls them back by itself.  So
+whoever changes one part of a stack must have the grants for all that runs in it, or may run again.
 """
 
+import re
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NoReturn
@@ -16,28 +20,34 @@ from swarmd.api.access.admission import Need
 from swarmd.api.access.grants import MANAGERS, covers
 from swarmd.api.access.known_fields import without_empty
 from swarmd.api.access.ownership import Spec, stack_of
+from swarmd.dispatcher.control.logins import login_for
+from swarmd.dispatcher.control.versions import last_good
 from swarmd.errors import NotPermittedError
-from swarmd.model.container_options import options_of
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import NAMESPACE_LABEL, familiar_image, registry_of
 from swarmd.model.network import Network
 from swarmd.model.node import Node, Role
-from swarmd.model.operation import Operation
+from swarmd.model.operation import Action, Operation
 from swarmd.model.payload import Payload, payload_ids, with_ids
 from swarmd.model.sameness import in_one_order
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import BACKUP_COMMAND
+from swarmd.model.settings import BACKUP, home_service
 from swarmd.model.spec import EndpointSpec, Replicated, ServiceMode, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.model.user import Caller, UserRole
 from swarmd.ports import Timestamp
-from swarmd.stacks.content import KINDS, by_id, forked, live
+from swarmd.stacks.content import KINDS, by_id, forked, live, members
 from swarmd.store import entry
 from swarmd.store.entry import Change, Kind
 from swarmd.store.rows import ROW_OF_PUT
 from swarmd.store.view import View
 from swarmd.volumes.scratch import scratch_id
+from swarmd.volumes.slots import homes_of
+from swarmd.wire.service import with_defaults
 
 _MOST_NAMED = 12
+#: What a limited caller may bring a stack to.  All stacks share the ports, subnets and memory.
+MOST_OBJECTS = {Kind.SERVICE: 500, Kind.NETWORK: 50, Kind.SECRET: 200, Kind.CONFIG: 200}
+MOST_CHOSEN_PORTS = 100
 
 
 def check_changes(
@@ -54,13 +64,30 @@ def check_exec(view: View, task: Task, caller: Caller) -> None:
     _Check(view, view, caller).task(task)
 
 
-def as_written(view: View, spec: ServiceSpec, caller: Caller | None) -> ServiceSpec:
-    """The spec that a caller's request stores: off the managers, unless it only scales or restarts."""
-    rights = caller.rights if caller else None
-    if rights is None or rights.role is not UserRole.DEPLOY or covers(rights.grants, MANAGERS):
+def as_written(view: View, spec: ServiceSpec, caller: Caller) -> ServiceSpec:
+    """The spec that a caller's request stores: within its grants, unless it only scales or restarts."""
+    rights, service = caller.rights, view.service_named(spec.name)
+    if rights.role is not UserRole.DEPLOY or (service and _is_routine(view.spec(service), spec)):
         return spec
+    spec = admission.with_safe_binds(spec, rights)
+    return spec if covers(rights.grants, MANAGERS) else placement.confined(spec)
+
+
+def check_kept_login(view: View, spec: ServiceSpec, caller: Caller) -> None:
+    """Raises NotPermittedError if somebody else's login could pull another repository's image."""
     service = view.service_named(spec.name)
-    return spec if service and _is_routine(view.spec(service), spec) else placement.confined(spec)
+    if service is None or not caller.rights.sees(stack_of(view.spec(service))):
+        return
+    known = {_repository(one.spec.image) for one in view.specs_of(service.id).values()}
+    if _repository(spec.image) not in known and login_for(view, service, registry_of(spec.image)):
+        raise NotPermittedError(
+            f"{caller.name} may not use the stored registry login of {service.name} for another "
+            "repository: send a login with --with-registry-auth"
+        )
+
+
+def _repository(image: str) -> str:
+    return re.sub(r"(:[^/:@]*)?(@.*)?$", "", familiar_image(image), count=1)
 
 
 def _is_routine(old: ServiceSpec, new: ServiceSpec) -> bool:
@@ -69,7 +96,7 @@ def _is_routine(old: ServiceSpec, new: ServiceSpec) -> bool:
 
 
 def _essence(spec: ServiceSpec) -> object:
-    spec = in_one_order(with_ids(spec, dict.fromkeys(payload_ids(spec), "")))
+    spec = in_one_order(with_ids(with_defaults(spec), dict.fromkeys(payload_ids(spec), "")))
     template, endpoint = spec.task_template, spec.endpoint_spec or EndpointSpec()
     # A client's spec has only what the client knows of a network.
     networks = tuple(replace(one, node_local=None, is_encrypted=False) for one in template.networks)
@@ -88,6 +115,8 @@ class _Check:
     def __init__(self, before: View, after: View, caller: Caller) -> None:
         self._before, self._after = before, after
         self._name, self._rights = caller.name, caller.rights
+        #: the stacks for which the caller was found to have all grants
+        self._open: set[str] = set()
 
     def changes(self, changes: Sequence[Change]) -> None:
         """Check each change."""
@@ -138,14 +167,23 @@ class _Check:
                 return
             self._deploys(Kind.SERVICE, old)
         self._deploys(Kind.SERVICE, spec)
+        view, rights = self._after, self._rights
         needs = [
-            *admission.object_needs(self._before, self._rights, Kind.SERVICE, spec),
-            *self._needs(spec),
-            *placement.placement_needs(self._after, spec),
+            *self._new_object(Kind.SERVICE, spec),
+            *admission.service_needs(view, rights, spec),
+            *admission.name_needs(view, rights, spec),
+            *placement.placement_needs(view, spec),
         ]
-        if service is not None and spec.labels.get(BACKUP_COMMAND):
-            # The command runs in the task that is there, which an update may never replace.
-            needs += self._needs_of_all(service)
+        if spec.labels.get(BACKUP):  # the leader runs its commands where the data is
+            homes = (
+                n for n in view.nodes().values() if spec.name in map(home_service, n.spec.labels)
+            )
+            needs += [need for node in homes for need in self._node_needs(node.id)]
+        specs = map(view.spec, view.services_in(stack_of(spec)) if spec.ports else ())
+        if sum(not port.published_port for one in specs for port in one.ports) > MOST_CHOSEN_PORTS:
+            needs.append(
+                Need(f"EndpointSpec.Ports (over {MOST_CHOSEN_PORTS} without a number)", "")
+            )
         self._require(f"service {spec.name}", needs)
 
     def _service(self, service: Service) -> None:
@@ -162,42 +200,35 @@ class _Check:
             return
         if not self._rights.sees(stack_of(earlier.spec)):
             self._refuse_stack(Kind.SERVICE, earlier.spec)
-        has = {need.grant for need in self._needs(current)}
-        needs = [need for need in self._needs(earlier.spec) if need.grant not in has - {""}]
+        view, rights = self._after, self._rights
+        has = {need.grant for need in admission.service_needs(view, rights, current)} - {""}
+        needs = [
+            n for n in admission.service_needs(view, rights, earlier.spec) if n.grant not in has
+        ]
         if placement.is_confined(current) and not placement.is_confined(earlier.spec):
-            needs += placement.placement_needs(self._after, earlier.spec)
+            needs += placement.placement_needs(view, earlier.spec)
         self._require(f"the earlier spec of service {service.name}", needs)
 
-    def _needs(self, spec: ServiceSpec) -> list[Need]:
-        """Its own, and those of the services whose mounts or network its containers share."""
-        needs, specs, met = [], [(spec, "")], {spec.name.lower()}
-        for one, prefix in specs:  # it grows
-            found = admission.service_needs(self._after, self._rights, one)
-            needs += [need._replace(field=prefix + need.field) for need in found]
-            for name in options_of(one).shared:
-                partner = self._after.service_named(name)
-                if partner is not None and name.lower() not in met:
-                    met.add(name.lower())
-                    specs += [(its, f"service {name}: ") for its in self._in_force(partner)]
-        return needs
-
-    def _in_force(self, service: Service) -> Iterable[ServiceSpec]:
-        view = self._after
-        tasks = view.tasks_of(service.id).values()
-        versions = {service.spec_version, *(t.spec_version for t in tasks if not t.is_terminal)}
-        return [view.specs_of(service.id)[version].spec for version in sorted(versions)]
-
-    def _needs_of_all(self, service: Service) -> Iterator[Need]:
-        """What it takes to run one's own code in the service's tasks."""
-        for spec in self._in_force(service):
-            yield from self._needs(spec)
+    def _stack_needs(self, stack: str) -> Iterator[Need]:
+        """What the specs need that the stack runs now, or that a failed update would return to."""
+        view = self._before
+        for service in view.services_in(stack):
+            tasks, good = view.tasks_of(service.id).values(), last_good(view, service)
+            versions = {service.spec_version, *(t.spec_version for t in tasks if not t.is_terminal)}
+            for version in sorted(versions | ({good.version} if good else set())):
+                spec = view.specs_of(service.id)[version].spec
+                needs = [*admission.service_needs(view, self._rights, spec)]
+                needs += (
+                    () if placement.is_confined(spec) else placement.placement_needs(view, spec)
+                )
+                yield from (Need(f"{service.name}: {field}", grant) for field, grant in needs)
 
     def task(self, task: Task) -> None:
         """Check a command in a task."""
         spec = self._before.spec_of(task)
         self._deploys(Kind.SERVICE, spec)
-        needs = [*self._needs(spec), *self._node_needs(task.node_id)]
-        self._require(f"a command in a task of {spec.name}", needs)
+        needs = admission.service_needs(self._before, self._rights, spec)
+        self._require(f"a command in {spec.name}", [*needs, *self._node_needs(task.node_id)])
 
     def _node_needs(self, node_id: str) -> Iterator[Need]:
         node = self._before.node(node_id)
@@ -206,12 +237,20 @@ class _Check:
 
     # ---- other objects
 
+    def _new_object(self, kind: Kind, spec: Spec) -> Iterator[Need]:
+        if live(self._before, (kind, spec.name)) is not None:
+            return
+        yield from admission.object_needs(self._before, self._rights, kind, spec)
+        most = MOST_OBJECTS[kind]
+        if sum(one == kind for one, _ in members(self._after, stack_of(spec))) > most:
+            yield Need(f"a stack with over {most} {kind}s", "")
+
     def _network(self, network: Network) -> None:
         old = self._before.network(network.id)
         if old is not None and old.spec == network.spec:
             return  # the ingress network notes what was allocated last
         self._deploys(Kind.NETWORK, network.spec)
-        named = admission.object_needs(self._before, self._rights, Kind.NETWORK, network.spec)
+        named = self._new_object(Kind.NETWORK, network.spec)
         self._require(
             f"network {network.spec.name}", [*named, *admission.network_needs(network.spec)]
         )
@@ -222,17 +261,10 @@ class _Check:
         if old := live(self._before, (kind, spec.name)):
             self._deploys(kind, old.spec)
         self._deploys(kind, spec)
-        needs = [
-            *admission.object_needs(self._before, self._rights, kind, spec),
-            *admission.payload_needs(spec),
-        ]
         users = {key[0] for identity in view.revisions(payload) for key in view.users(identity)}
         for service in filter(None, map(view.service, sorted(users))):
             self._deploys(Kind.SERVICE, view.spec(service))
-            found = self._needs(view.spec(service))
-            needs += [
-                need._replace(field=f"service {service.name}: {need.field}") for need in found
-            ]
+        needs = [*self._new_object(kind, spec), *admission.payload_needs(spec)]
         self._require(f"{kind} {spec.name}", needs)
 
     def _node(self, node: Node) -> None:
@@ -246,7 +278,13 @@ class _Check:
             self._refuse(f"change the {operation.title}", UserRole.ADMINISTER)
         self._deploys(Kind.SERVICE, self._before.spec(service))
         if not operation.has_ended:
-            needs = [*self._needs_of_all(service), *self._node_needs(operation.node_id)]
+            homes = homes_of(self._before, service.name, operation.slot)
+            # The data of a manager may be moved away, but nothing may run there.
+            nodes = [
+                operation.node_id,
+                *(n.id for n in homes if operation.action is not Action.MOVE),
+            ]
+            needs = [need for node_id in nodes for need in self._node_needs(node_id)]
             self._require(f"the {operation.title}", needs)
 
     # ---- refusals
@@ -254,8 +292,11 @@ class _Check:
     def _deploys(self, kind: Kind, spec: Spec) -> None:
         if not self._rights.role.includes(UserRole.DEPLOY):
             self._refuse(f"do more than scale, restart or roll back {spec.name}", UserRole.DEPLOY)
-        if not self._rights.owns(stack_of(spec)):
+        if not self._rights.owns(stack := stack_of(spec)):
             self._refuse_stack(kind, spec)
+        if stack not in self._open:
+            self._require(f"what is deployed in stack {stack}", self._stack_needs(stack))
+            self._open.add(stack)
 
     def _refuse_stack(self, kind: Kind, spec: Spec) -> NoReturn:
         stacks = self._rights.stacks
@@ -280,5 +321,6 @@ class _Check:
             more = f"\n  and {len(lines) - _MOST_NAMED} more" * (len(lines) > _MOST_NAMED)
             raise NotPermittedError(
                 f"{self._name} lacks rights for {what}:{''.join(lines[:_MOST_NAMED])}{more}\n"
-                "Change the spec, or ask an administrator to add the grant with --grant."
+                "Do without it, or ask an administrator for the grant (`swarmd token update` or "
+                "`swarmd user update`, with --grant-add)."
             )

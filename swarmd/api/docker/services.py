@@ -8,7 +8,7 @@ from swarmd.api import respond
 from swarmd.api.access.grants import MANAGERS
 from swarmd.api.access.ownership import sees
 from swarmd.api.access.placement import ON_WORKERS
-from swarmd.api.access.writes import as_written
+from swarmd.api.access.writes import as_written, check_kept_login
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
@@ -54,7 +54,7 @@ async def create(call: Call) -> Response:
     identity = decide_service.service_id(call.request_id)
     warnings = [*pitfalls(spec), *_first_run(call, identity), *_backups(call.view, None, spec)]
     warnings += _sockets(call, None, spec)
-    if spec is not sent:
+    if spec.constraints != sent.constraints:
         warnings.append(
             f"without the grant {MANAGERS}, the service gets the constraint {ON_WORKERS}"
         )
@@ -69,6 +69,8 @@ def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
         raise NotPermittedError(
             f"{caller.name} may not set {unknown}, which swarmd does not know: leave it out"
         )
+    if not _registry_auth(call.request):
+        check_kept_login(call.view, spec, caller)
     return as_written(call.view, spec, caller)
 
 

@@ -31,6 +31,8 @@ from swarmd.store.view import View
 _SLICE = 250
 #: What an updated object counts for.
 _UPDATE = 125
+#: A few short requests can ask for large answers.
+MOST_ANSWER_BYTES = 16 << 20
 
 
 class Asked(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -106,9 +108,12 @@ class Planning:
         before = call.view
         forecast = Forecast(before, now)
         is_whole = not call.request.flag("answers")
-        answers = []
+        answers, size = [], 0
         for number, one in enumerate(body.requests):
             answers.append(await self._answer(call, forecast, planned_id(body.seed, number), one))
+            size += len(answers[-1].body or b"")
+            if size > MOST_ANSWER_BYTES and not call.rights.is_root:
+                raise BadRequestError("the answers of this plan exceed 16 MiB: plan less at once")
             await asyncio.sleep(0)  # the leader has a cluster to lead
             for _ in forecast.decide() if is_whole else ():
                 await asyncio.sleep(0)

@@ -59,12 +59,13 @@ def _remote_flags(host: str, folder: Path) -> list[str]:
     server = https.server_at(host)
     headers = {"Authorization": f"Bearer {https.token()}"}
     (folder / "config.json").write_text(json.dumps({"HttpHeaders": headers}))
-    roots = folder / "ca.pem"
-    roots.write_text(server.root)
-    trusted = str(roots) if server.root else ssl.get_default_verify_paths().cafile or ""
+    # docker asks for the host's name, so it may be shown the operator's certificate.
+    roots, system = folder / "ca.pem", ssl.get_default_verify_paths().cafile
+    roots.write_bytes(f"{server.root}\n".encode() + (Path(system).read_bytes() if system else b""))
     name, port = server.address
     address = f"tcp://[{name}]:{port}" if ":" in name else f"tcp://{name}:{port}"
-    return ["--config", str(folder), "--host", address, "--tlsverify", "--tlscacert", trusted]
+    tls = ("--tlsverify", f"--tlscacert={roots}", "--tlscert=", "--tlskey=")
+    return ["--config", str(folder), "--host", address, *tls]
 
 
 def _waited_for(docker: "subprocess.Popen[bytes]") -> int:

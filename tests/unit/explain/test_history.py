@@ -130,6 +130,19 @@ def test_a_node_that_keeps_changing_its_name_or_status_evicts_nothing(*, renames
     assert tables.object_history.count == count + 3
 
 
+def test_many_nodes_that_keep_changing_evict_no_change_of_a_user() -> None:
+    cluster = Cluster(nodes=12)
+    tables = cluster.tables
+    tables.object_history = msgspec.structs.replace(tables.object_history, max_bytes=1)
+    earlier = events(tables)
+    for number in range(600):
+        description = NodeDescription(hostname=f"{number:0250}")
+        cluster.change_node(f"n{number % 12 + 1}", description=description)
+    assert events(tables)[: len(earlier)] == earlier
+    nodes = EventQuery(kinds=frozenset({Kind.NODE}), node=f"{599:0250}")
+    assert any(search(tables, nodes, 1)), "the newest is found among the events of tasks"
+
+
 def test_old_events_expire(cluster: Cluster) -> None:
     cluster.now += history.MAX_AGE + 1
     cluster.remove("web")

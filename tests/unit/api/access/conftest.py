@@ -19,7 +19,7 @@ async def root(api: Api) -> Client:
         await root.ok("POST /networks/create", owned(f"{stack}_net", Driver="overlay"))
         await root.ok("POST /secrets/create", owned(f"{stack}_key", Data=data))
         await root.ok("POST /configs/create", owned(f"{stack}_conf", Data=data))
-        networks = [{"Target": f"{stack}_net", "Aliases": ["db"]}]
+        networks = [{"Target": f"{stack}_net", "Aliases": ["db", "postgres"]}]
         if stack == "bank":
             networks.append({"Target": "proxy", "Aliases": ["bankdb"]})
         container = {

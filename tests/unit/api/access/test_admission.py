@@ -6,12 +6,14 @@ import pytest
 from swarmd.api.access.admission import OWN_SETTINGS
 from swarmd.api.access.grants import covers, parse_grant
 from swarmd.api.access.known_fields import KNOWN, unknown_fields
+from swarmd.api.access.writes import MOST_OBJECTS
 from swarmd.errors import BadRequestError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import SETTINGS
 from swarmd.model.spec import ContainerSpec
-from swarmd.store.entry import Delete, Kind
+from swarmd.store.entry import Delete, Kind, PutNode
 from tests.unit.api.access.parts import Client, owned, spec
+from tests.unit.api.fake_cluster import worker
 
 CREATE, UPDATE = "POST /services/create", "POST /services/shop_web/update"
 BIND = {"Mounts": [{"Type": "bind", "Source": "/etc", "Target": "/host"}]}
@@ -69,8 +71,14 @@ DOORS = [
     ("network=proxy alias=a.b", "Hostname", _in("proxy", container={"Hostname": "a.b"})),
     ("alias=tasks.BANK_db", "Aliases", _in("shop_net", "tasks.BANK_db")),
     ("service=bank_web", "Name", spec("bank_web", labels={NAMESPACE_LABEL: "shop"})),
-    ("service=bank_db", "volumes-from", _with(Labels={"swarmd.volumes-from": "bank_db"})),
-    ("service=later", "network-of", _with(Labels={"swarmd.network-of": "later"})),
+    (
+        "label=swarmd.volumes-from service=bank_db",
+        "volumes-from",
+        _with(Labels={"swarmd.volumes-from": "bank_db"}),
+    ),
+    ("label=* service=later", "network-of", _with(Labels={"swarmd.network-of": "later"})),
+    ("label=swarmd.network-of", "Labels", _with(Labels={"swarmd.network-of": "shop_db"})),
+    ("network=proxy alias=postgres", "Aliases", _in("proxy", "postgres")),
     ("service=bank_db", "depends-on", spec(labels={"swarmd.depends-on": "bank_db"})),
     ("label=swarmd.priority", "Labels", spec(labels={"swarmd.priority": "9"})),
     ("label=swarmd.tolerate", "Labels", spec(labels={"swarmd.tolerate": "*"})),
@@ -87,8 +95,6 @@ async def test_a_door_opens_only_with_its_grant(
     others, _, last = grants.rpartition(" ")
     message = await root.of(grants=others).refused(CREATE, body)
     assert any(field in line and last.rstrip("*") in line for line in message.split("\n")), message
-    if field == "volumes-from":  # it gets that service's mounts and networks too
-        grants += " volume=bank_* network=* alias=*"
     await root.of(grants=grants).ok(CREATE, body)
 
 
@@ -141,6 +147,12 @@ async def test_an_ordinary_service_needs_no_grant_and_stays_off_the_managers(roo
     ]
 
 
+async def test_a_path_that_may_only_be_read_comes_without_the_mounts_below_it(root: Client) -> None:
+    await root.of(grants="bind=/:ro").ok(CREATE, _mount(Type="bind", Source="/", ReadOnly=True))
+    stored = (await root.ok("GET /services/shop_web"))["Spec"]["TaskTemplate"]["ContainerSpec"]
+    assert stored["Mounts"][0]["BindOptions"] == {"NonRecursive": True}
+
+
 async def test_a_swarm_without_workers_says_so_at_once(root: Client) -> None:
     await root.api.cluster.commit(Delete(kind=Kind.NODE, id="n2"))
     assert "has no workers) needs the grant managers" in await root.of().refused(CREATE, spec())
@@ -149,7 +161,9 @@ async def test_a_swarm_without_workers_says_so_at_once(root: Client) -> None:
 async def test_of_two_stacks_with_like_names_each_keeps_its_volumes(root: Client) -> None:
     await root.ok(CREATE, spec("shop_eu_db"))
     assert "volume=shop_eu_x" in await root.of().refused(CREATE, _mount(Source="shop_eu_x"))
-    assert "volume=" in await root.of().refused(CREATE, _mount(Source='shop_{{"eu_x"}}'))
+    for source in ('shop_{{"eu_x"}}', 'shop_ {{- "eu_x"}}', "shop_EU_x"):
+        assert "volume=" in await root.of().refused(CREATE, _mount(Source=source))
+    await root.ok("DELETE /services/shop_eu_db")
     await root.ok(CREATE, _mount(Source="shop_eu_y"))
     mounted = _mount(Source="shop_eu_y")["TaskTemplate"]["ContainerSpec"]
     message = await root.of(stacks="shop_eu").refused(CREATE, spec("shop_eu_a", container=mounted))
@@ -166,6 +180,10 @@ async def test_what_root_deployed_can_be_scaled_and_restarted_but_not_changed(
     await ci.ok(UPDATE, {**stored, "Mode": {"Replicated": {"Replicas": 0}}}, version=ci.version)
     restarted = {**template, "ForceUpdate": 1, "Resources": {"Limits": {}}, "Placement": {}}
     await ci.ok(UPDATE, {**stored, "TaskTemplate": restarted}, version=ci.version)
+    filled = (await ci.ok("GET /services/shop_web", insertDefaults="1"))[
+        "Spec"
+    ]  # as docker-py does
+    await ci.ok(UPDATE, {**filled, "Mode": {"Replicated": {"Replicas": 2}}}, version=ci.version)
     assert not (await ci.ok("GET /services/shop_web"))["Spec"]["TaskTemplate"]["Placement"]
     for changed in (
         _in("shop_net", container={**BIND, "Image": "evil:1"}),
@@ -189,6 +207,7 @@ async def test_no_rollback_brings_back_what_was_taken_away(root: Client) -> None
     root.api.cluster.now += 60 * 10**9
     await root.ok(UPDATE, spec(), version=root.version)
     ci = root.of(grants="managers")
+    assert "bind=/etc" in await ci.refused(CREATE, spec("shop_x")), "a failure would bring it back"
     assert "bind=/etc" in await ci.refused(UPDATE, spec(), version=ci.version, rollback="previous")
     for method in ("GET", "POST"):
         assert "bind=/etc" in await ci.refused(f"{method} /swarmd/stacks/shop/rollback")
@@ -227,6 +246,7 @@ async def test_nothing_runs_in_a_task_that_the_caller_could_not_have_deployed(ro
         ("POST /configs/shop_conf/update", owned("shop_conf", Data="c2g=")),
         (UPDATE, spec(labels=dump)),  # until the update has replaced it, the task has the mount
         (CREATE, partner),
+        ("DELETE /services/shop_web", None),  # an atomic deployment would bring it back
     ):
         assert "bind=/etc" in await ci.refused(line, body, version=ci.version), line
     await ci.ok("POST /swarmd/services/shop_job/run")
@@ -245,7 +265,7 @@ async def test_data_is_moved_only_for_the_callers_stack_and_not_to_a_manager(roo
     assert (
         await root.of(stacks="bank").ask(f"DELETE /swarmd/operations/{made['ID']}")
     ).status == 404
-    await root.of().ok(f"DELETE /swarmd/operations/{made['ID']}")
+    await root.of(grants="managers").ok(f"DELETE /swarmd/operations/{made['ID']}")
 
 
 @pytest.mark.parametrize(
@@ -267,6 +287,34 @@ async def test_other_objects_are_checked_too(
 ) -> None:
     assert said in await root.of().refused(f"POST /{line}/create", body)
     await root.of().ok(f"POST /{line}/create", owned("shop_fine", Data="eA=="))
+
+
+async def test_no_backup_command_runs_at_a_home_that_has_become_a_manager(root: Client) -> None:
+    node = (await root.ok("GET /nodes/n2"))["Spec"]
+    await root.api.cluster.commit(PutNode(record=worker("n3")))
+    await root.ok("POST /nodes/n2/update", {**node, "Role": "manager"}, version=root.version)
+    stored = (await root.ok("GET /services/shop_db"))["Spec"]
+    stored["Labels"]["swarmd.backup"] = "@daily"
+    message = await root.of().refused("POST /services/shop_db/update", stored, version=root.version)
+    assert "node host-n2 needs the grant managers" in message
+
+
+async def test_a_stored_login_pulls_no_other_repository(root: Client) -> None:
+    await root.api.create(_with(Image="r.example:5000/shop:1"), {"x-registry-auth": "e30="})
+    ci = root.of(grants="managers")
+    await ci.ok(UPDATE, _with(Image=f"r.example:5000/shop:2@sha256:{'0' * 64}"), version=ci.version)
+    message = await ci.refused(UPDATE, _with(Image="r.example:5000/bank:1"), version=ci.version)
+    assert "--with-registry-auth" in message
+
+
+async def test_one_stack_cannot_take_what_all_share(root: Client, monkeypatch) -> None:
+    ports = {"Ports": [{"TargetPort": number} for number in range(1, 102)]}
+    assert "over 100" in await root.of().refused(CREATE, spec(EndpointSpec=ports))
+    monkeypatch.setitem(MOST_OBJECTS, Kind.NETWORK, 1)
+    assert "over 1 networks" in await root.of().refused("POST /networks/create", owned("shop_n"))
+    await root.ok("POST /configs/create", owned("shop_big", Data="eHh4" * 300_000))
+    planned = {"Requests": [{"Method": "GET", "Path": "/configs/shop_big"}] * 1000}
+    assert "plan less at once" in (await root.of().ask("POST /swarmd/plan", planned)).text
 
 
 async def test_no_object_leaves_or_enters_a_stack_by_its_label(root: Client) -> None:
