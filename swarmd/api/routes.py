@@ -118,6 +118,10 @@ _OURS = """
     POST   /swarmd/history/refusal/{id}            history_refusal      administer  swarm
     GET    /swarmd/whatif                          whatif               operate     swarm
     POST   /swarmd/services/{id}/run               service_run          operate     service
+    POST   /swarmd/services/{id}/pause             service_pause        operate     service
+    POST   /swarmd/services/{id}/resume            service_resume       operate     service
+    POST   /swarmd/services/{id}/promote           service_promote      operate     service
+    POST   /swarmd/services/{id}/abort             service_abort        operate     service
     GET    /swarmd/services/{id}/versions          service_versions     read        service
     POST   /swarmd/services/{id}/rollback          service_rollback     operate     service
     GET    /swarmd/rebalance                       rebalance            operate     swarm

@@ -121,6 +121,10 @@ node = LazyGroup(
 service = LazyGroup(
     "service",
     {
+        "abort": (
+            "swarmd.cli.commands.service.steer:abort",
+            "End a canary or an update, and return to the last good version",
+        ),
         "create": ("swarmd.cli.commands.service.create:create", "Create a new service"),
         "explain": (
             "swarmd.cli.commands.explain:explain",
@@ -133,8 +137,17 @@ service = LazyGroup(
         "list": ("swarmd.cli.commands.service.manage:ls", ""),
         "logs": ("swarmd.cli.commands.service.logs:logs", "Fetch the logs of a service or task"),
         "ls": ("swarmd.cli.commands.service.manage:ls", "List services"),
+        "pause": ("swarmd.cli.commands.service.steer:pause", "Pause an update or rollback"),
+        "promote": (
+            "swarmd.cli.commands.service.steer:promote",
+            "Update all tasks to the canary's version",
+        ),
         "ps": ("swarmd.cli.commands.service.manage:ps", "List the tasks of one or more services"),
         "remove": ("swarmd.cli.commands.service.manage:rm", ""),
+        "resume": (
+            "swarmd.cli.commands.service.steer:resume",
+            "Resume a paused update or rollback",
+        ),
         "rm": ("swarmd.cli.commands.service.manage:rm", "Remove one or more services"),
         "rollback": (
             "swarmd.cli.commands.service.create:rollback",

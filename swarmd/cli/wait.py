@@ -68,7 +68,9 @@ def _step(client: Client, service_id: str, display: "Display", run: int | None) 
     if now.error:
         raise PreconditionError(now.error)
     display.show(now.lines)
-    if now.is_done:
+    if now.notice:
+        display.message(one_line(now.notice))
+    elif now.is_done:
         is_job = "JobStatus" in service
         display.show(
             (*now.lines, Line("verify", f"Service {service_id} converged")) if not is_job else ()

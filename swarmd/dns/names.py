@@ -1,7 +1,7 @@
 """The names in one network, indexed so that a change costs no more than its own records.
 
 A service's name stands for its VIP, or for its tasks if it has none (dnsrr); `tasks.` before it
-always for the tasks.  A name that services share stands for all of them.  A task's name counts
+always for the tasks, without canaries at 0%.  A name that services share stands for all of them.  A task's name counts
 only if no service has it.
 
 Source: moby libnetwork/network.go, agent.go (which names an endpoint has).
@@ -97,7 +97,7 @@ class NetworkNames:
 
     def _task_addresses(self, service_id: ServiceID) -> Iterator[str]:
         backends = self._members[service_id][1].backends
-        return (address for backend in backends for address in backend.addresses)
+        return (address for one in backends if one.canary_share != 0 for address in one.addresses)
 
     def _note_service(self, membership: Membership, *, is_there: bool) -> None:
         service, part = membership

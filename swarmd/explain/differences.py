@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
+from swarmd.dispatcher.control.versions import canary_share
 from swarmd.dispatcher.scheduler.quota import stack_of, summary
 from swarmd.explain import fields
 from swarmd.explain.fields import Fields
@@ -79,6 +80,8 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     capacity: tuple[Capacity, ...] = ()
     #: what its stack would have booked of its quota; empty without one
     quota: str = ""
+    #: the percentage of connections for its canary; None without one
+    canary_share: int | None = None
 
 
 def beyond(found: Sequence[Difference], usual: Sequence[Difference]) -> list[Difference]:
@@ -247,6 +250,7 @@ class _Service:
             left_volumes=self._left_volumes(tasks),
             capacity=self._capacity(found, tasks) if found else (),
             quota=summary(self._after, stack_of(named)) if named else "",
+            canary_share=canary_share(self._after, found) if found else None,
         )
 
     def _capacity(self, service: Service, tasks: Sequence[TaskChange]) -> tuple[Capacity, ...]:

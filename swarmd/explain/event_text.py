@@ -59,6 +59,8 @@ REASONS: Mapping[Cause, str] = {
     Cause.UPDATE_DONE: "all tasks were replaced",
     Cause.DEPENDENCY_FAILED: "a service that it needs had failed",
     Cause.NO_ROOM_BESIDE: "its replacement had no room while it ran",
+    Cause.CANARY: "the new version runs as a canary first",
+    Cause.CANARY_ENDED: "it was a canary, and {0}",
     Cause.VERSION_PROVEN: "its tasks worked",
     Cause.NEW_REVISION: "a secret or config got new data",
     Cause.RUN_DUE: "the job's scheduled time came",

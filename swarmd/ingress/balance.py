@@ -5,6 +5,8 @@ NAT hooks see a connection's first packet only, so refilling a chain touches no 
 A few backends are listed in the rule itself.  Many have *slots* in a named map, so that one which
 comes or goes usually changes one element.  A changed rule would make the kernel validate the whole table.
 A connection that draws an empty slot draws again in the next rule.
+
+Canaries have a rule of their own before the others, which their share of the connections matches.
 """
 
 import ipaddress
@@ -115,17 +117,34 @@ def _most_empty(backends: int) -> int:
     return int(backends * share / (1 - share))
 
 
+class Canaries(msgspec.Struct, frozen=True):
+    """The addresses that get a fixed percentage of the connections together."""
+
+    addresses: tuple[str, ...]
+    share: int
+
+
 class Targets(msgspec.Struct, frozen=True):
     """A service's backends in one network, as a chain of one family balances over them."""
 
     backends: tuple[Backend, ...] = ()
     addresses: Members[str] = Members()
     slots: Slots = NO_SLOTS
+    #: None if no backend is a canary.  Those at 0% are neither here nor in `addresses`.
+    canaries: Canaries | None = None
 
     def following(self, backends: tuple[Backend, ...], family: Family) -> "Targets":
         """The same for these backends.  Raises ValueError as `family_of` does."""
         if backends is self.backends:
             return self
+        _, come = ((), backends) if self.canaries else differing(self.backends, backends)
+        if any(one.canary_share is not None for one in come):
+            canaries = Canaries(
+                tuple(family.of(one for one in backends if one.canary_share)),
+                max(one.canary_share or 0 for one in backends),
+            )
+            served = family.of(one for one in backends if one.canary_share != 0)
+            return Targets(backends, Members(served), canaries=canaries)
         addresses = self._addresses(backends, family)
         if len(addresses) < (_MANY // 2 if self.slots.places else _MANY):
             return Targets(backends, addresses)
@@ -151,22 +170,41 @@ def to_addresses(
     addresses: Collection[str],
     port_map: Iterable[tuple[str, int, int]] = (),
     slots: Slots = NO_SLOTS,
+    canaries: Canaries | None = None,
 ) -> Chain:
     """A chain that balances round robin over `addresses`, and keeps ports that are not mapped."""
     mapped = (
         f"{protocol} dport {port} {rule}"
         for protocol, port, target in port_map
-        for rule in _balancing(name, addresses, target, slots)
+        for rule in _shared(name, addresses, target, slots, canaries)
     )
-    return Chain(name, (*mapped, *_balancing(name, addresses, 0, slots)))
+    return Chain(name, (*mapped, *_shared(name, addresses, 0, slots, canaries)))
 
 
 def to_ports(
-    name: str, protocol: str, addresses: Collection[str], port: int, slots: Slots = NO_SLOTS
+    name: str,
+    protocol: str,
+    addresses: Collection[str],
+    port: int,
+    slots: Slots = NO_SLOTS,
+    *,
+    canaries: Canaries | None = None,
 ) -> Chain:
     """A chain that balances round robin over `addresses`, all on `port`."""
-    rules = _balancing(name, addresses, port, slots)
+    rules = _shared(name, addresses, port, slots, canaries)
     return Chain(name, tuple(f"meta l4proto {protocol} {rule}" for rule in rules))
+
+
+def _shared(
+    chain: str, addresses: Collection[str], port: int, slots: Slots, canaries: Canaries | None
+) -> tuple[str, ...]:
+    """`_balancing`, after the canaries have got their share.  Without other backends they get all."""
+    if canaries is None or len(canaries.addresses) in (0, len(addresses)):
+        return _balancing(chain, addresses, port, slots)
+    new = frozenset(canaries.addresses)
+    drawn = _balancing(chain, canaries.addresses, port, NO_SLOTS)[0]
+    rest = _balancing(chain, [one for one in addresses if one not in new], port, NO_SLOTS)
+    return f"numgen random mod 100 < {canaries.share} {drawn}", *rest
 
 
 def _balancing(chain: str, addresses: Collection[str], port: int, slots: Slots) -> tuple[str, ...]:

@@ -172,7 +172,14 @@ def _leading(ways: Iterable[Way]) -> Iterator[Chain | Set]:
         # Only the first packet of a connection passes a NAT chain.
         name, count = _chain_name(port), f'counter name "{_counter(way.service_id).name}"'
         if addresses:
-            rules = to_ports(name, port.protocol, addresses, port.target_port, slots).rules
+            rules = to_ports(
+                name,
+                port.protocol,
+                addresses,
+                port.target_port,
+                slots,
+                canaries=way.targets.canaries,
+            ).rules
             yield Chain(name, (*_limit(port), count, *rules))
             yield from slots.maps(name)
         else:

@@ -111,6 +111,8 @@ class Backend(Record, frozen=True, kw_only=True, gc=False):
     names: tuple[str, ...] = ()
     #: it only has names: a standalone container, or a task's early names
     is_plain: bool = False
+    #: of a canary: the percentage of new connections that its service's canaries get together
+    canary_share: int | None = None
 
 
 class ServiceNetwork(Record, frozen=True, kw_only=True):

@@ -105,3 +105,5 @@ RIGHTS_LEVEL = 8
 QUOTAS_LEVEL = 8
 #: Adds probes, whether a running task is ready, and names of tasks that are not.
 PROBES_LEVEL = 8
+#: Adds canaries and their share of connections, and updates that a user pauses.
+CANARY_LEVEL = 8

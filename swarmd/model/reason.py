@@ -43,6 +43,8 @@ class Cause(StrEnum):
     UPDATE_DONE = "update-done"
     DEPENDENCY_FAILED = "dependency-failed"
     NO_ROOM_BESIDE = "no-room-beside"
+    CANARY = "canary"
+    CANARY_ENDED = "canary-ended"
     VERSION_PROVEN = "version-proven"
     NEW_REVISION = "new-revision"
     # Jobs

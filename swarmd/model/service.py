@@ -41,6 +41,13 @@ class UpdateState(StrEnum):
         return self.startswith("rollback")
 
 
+class Awaited(StrEnum):
+    """The word of a user for which an update waits."""
+
+    RESUME = "resume"
+    PROMOTION = "promotion"
+
+
 class Failure(Record, frozen=True, kw_only=True):
     """Why an update failed."""
 
@@ -70,12 +77,29 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
     is_held: bool = False
     #: of a paused update, or of the update that this rollback takes back; from the same level on
     failure: Failure | None = None
+    #: the update is under way and watches its tasks, but replaces no more; from
+    #: `model.features.CANARY_LEVEL` on
+    awaits: Awaited | None = None
+    #: when a user last let it go on; from the same level on
+    resumed_at: Timestamp = 0
+
+    @property
+    def shown_state(self) -> UpdateState:
+        """The state for clients.  Docker's would wait without a word for an update that waits."""
+        if self.awaits is None:
+            return self.state
+        return UpdateState.ROLLBACK_PAUSED if self.state.is_rollback else UpdateState.PAUSED
+
+    def kept_pause(self, now: Timestamp) -> "UpdateStatus | None":
+        """The status for a next version that must not end a user's pause; None without a pause."""
+        if self.awaits is not Awaited.RESUME:
+            return None
+        return msgspec.structs.replace(self, started_at=now, slots=0, failed_tasks=())
 
     def after_pull(self, error: str = "") -> "UpdateStatus":
         """The status once the wait for the pre-pull is over."""
-        return msgspec.structs.replace(
-            self, is_pulling=False, pull_error=error, message=UPDATE_IN_PROGRESS
-        )
+        message = self.message if self.awaits else UPDATE_IN_PROGRESS
+        return msgspec.structs.replace(self, is_pulling=False, pull_error=error, message=message)
 
 
 class JobStatus(Record, frozen=True, kw_only=True):
@@ -180,6 +204,8 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     local_images: Mapping[NodeID, str] = {}
     #: when this version was last seen to work; 0 = never; None = unknown, before the same level
     proven_at: Timestamp | None = None
+    #: it is no canary any more; from `features.CANARY_LEVEL` on
+    is_promoted: bool = False
 
     @property
     def is_untried(self) -> bool:

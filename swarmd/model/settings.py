@@ -53,6 +53,12 @@ MIN_RUNNING = _row(
     SHARE,
     "Minimum tasks kept running during a drain, update or rollback (2, 50%)",
 )
+CANARY = _row(
+    "swarmd.canary",
+    number("(100|[1-9]?[0-9])%", "a share of connections from 0% to 100%, such as 10%"),
+    'Run a new version beside the old with this share of connections, until promoted ("10%")',
+    level=features.CANARY_LEVEL,
+)
 RESTART_MAX_DELAY = _row(
     "swarmd.restart-max-delay",
     DURATION,
@@ -362,15 +368,6 @@ def turned_on(labels: Mapping[str, str]) -> Iterator[Setting]:
 
 def _given(labels: Mapping[str, str], of: str) -> Iterator[Setting]:
     return (one for one in SETTINGS.values() if one.of == of and labels.get(one.label))
-
-
-def untolerated(node_labels: Mapping[str, str], service_labels: Mapping[str, str]) -> list[str]:
-    """The node's taints that keep the service's new tasks away."""
-    if TAINTS not in node_labels:
-        return []
-    taints = set(node_labels[TAINTS].replace(",", " ").split())
-    tolerated = service_labels.get(TOLERATE, "").replace(",", " ").split()
-    return [] if "*" in tolerated else sorted(taints.difference(tolerated))
 
 
 def is_sticky(labels: Mapping[str, str]) -> bool:

@@ -21,6 +21,7 @@ from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
 from swarmd.model.port_addresses import check_addresses
 from swarmd.model.schedule import check_schedule, check_zone, overlaps_runs
 from swarmd.model.settings import (
+    CANARY,
     ORDERED,
     PORT_MAP,
     SCHEDULE,
@@ -220,6 +221,7 @@ def _label_problem(spec: ServiceSpec) -> str:
     try:
         check_settings(spec.labels)
         _check_stateful(spec)
+        check_canary(spec)
         _check_port_map(spec)
         parse_dependencies(spec.labels)
         parse_preferences(spec.labels)
@@ -274,6 +276,23 @@ def _check_stateful(spec: ServiceSpec) -> None:
             "with start-first, two tasks of a sticky service would use the same data: set the "
             "update and rollback order to stop-first"
         )
+
+
+def check_canary(spec: ServiceSpec) -> None:
+    """Raises InvalidArgumentError if the spec asks for a canary that it cannot have."""
+    if spec.labels.get(CANARY) and (why := canary_obstacle(spec)):
+        raise InvalidArgumentError(f"label {CANARY}: {why}. Remove the label")
+
+
+def canary_obstacle(spec: ServiceSpec) -> str:
+    """Why the service can have no canary; empty if it can."""
+    if spec.runs_to_completion:
+        return "a job or one-shot service has no connections to share"
+    if spec.mode.kind is not ModeKind.REPLICATED or is_stateful(spec.labels):
+        return "a slot of a global, sticky or ordered service runs only one task"
+    if not (spec.uses_vip and all(port.is_ingress for port in spec.ports)):
+        return "with endpoint mode dnsrr or a port in host mode, clients choose the task"
+    return ""
 
 
 def _check_mode(mode: ServiceMode) -> None:

@@ -38,6 +38,7 @@ from swarmd.sim.world import World
 @click.option("--only-managers", is_flag=True, help="Run only Raft and the store (faster)")
 @click.option("--fleet", is_flag=True, help="Run scheduled, autoscaled and stateful services")
 @click.option("--application", is_flag=True, help="Deploy good and broken releases of one stack")
+@click.option("--canaries", is_flag=True, help="Promote, abort, pause and resume canaries")
 @click.option("--tenant", is_flag=True, help="Ask for more than the quota of a stack")
 @click.option(
     "--fault",
@@ -49,8 +50,13 @@ from swarmd.sim.world import World
 def main(seed: int, seeds: int | None, jobs: int, story: str | None, **mix: Any) -> None:
     """Boot the real daemons on simulated ports, break them, heal them, check the invariants."""
     chosen = Mix(**mix)
-    if chosen.fleet + chosen.application + chosen.tenant + chosen.only_managers > 1:
-        raise click.UsageError("choose one of --fleet, --application, --tenant and --only-managers")
+    if (
+        chosen.fleet + chosen.application + chosen.tenant + chosen.canaries + chosen.only_managers
+        > 1
+    ):
+        raise click.UsageError(
+            "choose one of --fleet, --application, --tenant, --canaries and --only-managers"
+        )
     one = partial(_run, chosen, story)
     if seeds:
         sys.exit(not run_each(one, range(seed, seed + seeds), jobs, chosen))

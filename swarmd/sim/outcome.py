@@ -24,6 +24,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
     application: bool = False
     #: the workload of `tenant` instead of the usual one
     tenant: bool = False
+    #: the workload `releases.Canaries` instead of the usual one
+    canaries: bool = False
     #: names of faults; empty = all of them
     faults: tuple[str, ...] = ()
 
@@ -36,6 +38,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
             words.append("--fleet")
         if self.application:
             words.append("--application")
+        if self.canaries:
+            words.append("--canaries")
         if self.tenant:
             words.append("--tenant")
         if self.managers != Mix().managers:

@@ -53,7 +53,8 @@ def virtual(kernel: KernelState, container: Container) -> Mapping[str, list[Back
 
 
 def _chain(text: str, name: str) -> list[Backend]:
-    """The backends of the chain's first NAT rule; none = refused."""
+    """The backends of the chain's first NAT rule, and its canaries; none = refused."""
+    canaries: list[Backend] = []
     for line in text.splitlines():
         if line.startswith("add rule") and f" {name} " in line and " dnat " in line:
             if draw := _DRAW.search(line):
@@ -61,7 +62,10 @@ def _chain(text: str, name: str) -> list[Backend]:
                 drawn = (address for slot, address in slots if int(slot) < int(draw[1]))
                 return sorted(Backend(address, int(draw[3] or 0)) for address in drawn)
             found = _BACKEND.findall(line) or _ONLY.findall(line)
-            return sorted(Backend(address, int(port or 0)) for address, port in found)
+            backends = [Backend(address, int(port or 0)) for address, port in found]
+            if " numgen random " not in line:
+                return sorted((*canaries, *backends))
+            canaries = backends
     return []
 
 

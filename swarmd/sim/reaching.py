@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.model.devices import BRIDGE_PREFIX, VXLAN_PREFIX, bridge_name, vxlan_name
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.network import Network
@@ -81,11 +82,13 @@ def _ports(view: View, machine: Machine, wire: Wire) -> str:
 
 
 def _backends(view: View, service: Service, network: Network) -> dict[str, Task]:
-    """Address → running task of the service in the network."""
+    """Address → running task of the service in the network, without canaries at 0%."""
+    shares = canary_shares(view, service)
     return {
         address: task
         for task in view.tasks_of(service.id).values()
         if task.is_running and task.is_wanted
+        if shares.get(task.spec_version) != 0
         for attachment in task.attachments
         if attachment.network_id == network.id
         for address in attachment.addresses

@@ -1,20 +1,23 @@
-"""Deploys broken versions of a service, which must roll back to the last working one.
+"""Deploys broken versions of a service, which must roll back to the last working one; and canaries.
 
 The containers of a broken version fail at once (`engine_state.BROKEN`).
 """
 
 import json
+from collections import defaultdict
 from random import Random
 
 import msgspec
 
-from swarmd.errors import NotFoundError, SwarmError
+from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
+from swarmd.model import settings
 from swarmd.model.node import Availability, NodeState
-from swarmd.model.service import Service, UpdateState
+from swarmd.model.service import Awaited, Service, UpdateState
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.sim.client import Client, Found
 from swarmd.sim.engine_state import BROKEN
+from swarmd.sim.history import UnansweredError
 from swarmd.sim.wishes import Wishes
 from swarmd.sim.world import World
 from swarmd.store.view import View
@@ -191,3 +194,108 @@ def _knew_of_a_crash(view: View, service: Service) -> bool:
         and task.observed_at < completed_at
         for task in view.tasks_of(service.id).values()
     )
+
+
+# ---- the workload `--canaries`: one service whose updates users steer at random
+
+_TRIED = "web"
+_VERBS = ("promote", "promote", "abort", "pause", "resume")
+
+
+class Canaries:
+    """Clients that release, scale and roll back the service, and steer its updates."""
+
+    def __init__(self, world: World, client: Client) -> None:
+        self._world, self._client = world, client
+        self._chance = Random(f"canaries {world.seed}")
+        self._release = 0
+
+    async def once(self) -> None:
+        """Send one request, or let the swarm work."""
+        try:
+            await self._change(self._chance.random())
+        except UnansweredError:
+            pass
+        except SwarmError as error:
+            self._world.trace("refused", type(error).__name__, str(error))
+            if isinstance(error, InvalidArgumentError):
+                self._world.violate(f"a valid spec was refused: {error}")
+
+    async def _change(self, roll: float) -> None:
+        write = self._client.write
+        try:
+            found = await self._client.read("service_inspect", _TRIED)
+        except NotFoundError:
+            await write("service_create", "POST", "", self._spec())
+            return
+        if roll < 0.2:
+            self._release += roll < 0.1
+            query = {"version": str(found.version["Index"]), "rollback": "previous" * (roll > 0.18)}
+            await write("service_update", "POST", found.id, self._spec(), **query)
+        elif roll < 0.3:
+            await write(f"service_{self._chance.choice(_VERBS)}", "POST", found.id)
+
+    def _spec(self) -> bytes:
+        chance = self._chance
+        spec = {
+            "Name": _TRIED,
+            "Labels": {settings.CANARY: chance.choice(("0%", "10%", "50%"))},
+            "TaskTemplate": {
+                "ContainerSpec": {"Image": "busybox", "Args": [str(self._release)]},
+                "RestartPolicy": {"Delay": 500_000_000},
+            },
+            "Mode": {"Replicated": {"Replicas": chance.randint(1, 4)}},
+            "EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]},
+            "UpdateConfig": {
+                "Parallelism": 1,
+                "Order": chance.choice(("start-first", "stop-first")),
+                "FailureAction": chance.choice(("rollback", "pause", "continue")),
+                "Monitor": 1_000_000_000,
+            },
+        }
+        return json.dumps(spec).encode()
+
+
+class CanaryChecks:
+    """Only a promoted release takes a slot for itself, and no update hangs without saying why."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        #: the promoted releases, and those that came before any had worked
+        self._admitted: set[tuple[str, ...]] = set()
+        world.on_newer.append(self._newer)
+
+    def _newer(self, _before: View | None, view: View, _touched: object) -> None:
+        if (service := view.service_named(_TRIED)) is None:
+            return
+        versions = view.specs_of(service.id)
+        releases = {
+            number: container.args
+            for number, one in versions.items()
+            if (container := one.spec.task_template.container_spec)
+        }
+        has_good = any(one.proven_at for one in versions.values())
+        self._admitted |= {
+            releases[number] for number, one in versions.items() if one.is_promoted or not has_good
+        }
+        slots = defaultdict(set)
+        for task in view.tasks_of(service.id).values():
+            if task.is_wanted:
+                slots[task.slot].add(releases[task.spec_version])
+        for slot, found in slots.items():
+            if found.isdisjoint(self._admitted):
+                self._world.violate(f"slot {slot} has only {sorted(found)}, which nobody promoted")
+
+    def unsettled(self, view: View) -> str:
+        """The first problem in the final state; empty if there is none."""
+        service = view.service_named(_TRIED)
+        if service is None or not any(node.is_ready for node in view.nodes().values()):
+            return ""
+        status, replicas = service.update_status, view.spec(service).replicas
+        running = [t for t in view.tasks_of(service.id).values() if t.is_wanted and t.is_running]
+        if len({task.slot for task in running}) != replicas:
+            return f"{_TRIED} runs {len(running)} tasks for {replicas} replicas"
+        if status and status.awaits is Awaited.PROMOTION and len(running) == replicas:
+            return f"{_TRIED} awaits a promotion without a canary"
+        is_hung = status and status.state.is_under_way and not status.awaits
+        return f"the update of {_TRIED} hangs" if is_hung else ""

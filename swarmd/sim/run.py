@@ -20,6 +20,7 @@ from swarmd.sim.fleet_checks import FleetChecks
 from swarmd.sim.loop import SimLoop
 from swarmd.sim.operators import Operator
 from swarmd.sim.outcome import MIX, Mix, Outcome
+from swarmd.sim.releases import Canaries, CanaryChecks
 from swarmd.sim.rivals import Rivals
 from swarmd.sim.sitting import Sitting
 from swarmd.sim.tenant import Tenant, TenantChecks
@@ -78,12 +79,14 @@ class _Run:
         self._world, self._mix = world, mix
         self._client = Client(world)
         self._wishes = Wishes()
-        self._workload: Application | Fleet | Tenant | Workload
-        checks: type[ApplicationChecks | FleetChecks | TenantChecks] | None = None
+        self._workload: Application | Canaries | Fleet | Tenant | Workload
+        checks: type[ApplicationChecks | CanaryChecks | FleetChecks | TenantChecks] | None = None
         if mix.application:
             self._workload, checks = Application(world, self._client), ApplicationChecks
         elif mix.fleet:
             self._workload, checks = Fleet(world, self._client), FleetChecks
+        elif mix.canaries:
+            self._workload, checks = Canaries(world, self._client), CanaryChecks
         elif mix.tenant:
             self._workload, checks = Tenant(world, self._client), TenantChecks
         else:
@@ -145,7 +148,7 @@ class _Run:
 
     async def _break(self) -> None:
         mix = self._mix
-        is_usual = not (mix.fleet or mix.application or mix.tenant)
+        is_usual = not (mix.fleet or mix.application or mix.tenant or mix.canaries)
         end = self._world.loop.now + (
             SAFETY_S if is_usual else FLEET_S if mix.fleet else APPLICATION_S
         )

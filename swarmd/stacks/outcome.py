@@ -35,6 +35,8 @@ def _problem(view: View, service: Service) -> str:
     status = service.update_status
     if status is not None and status.state.is_paused:
         return "update paused" if status.state is UpdateState.PAUSED else "rollback paused"
+    if status is not None and status.awaits:
+        return f"awaits {status.awaits}"
     clean = Cleanliness(view, service)
     tasks = view.tasks_of(service.id).values()
     if view.spec(service).runs_to_completion:

@@ -38,6 +38,8 @@ class State(StrEnum):
 
     WORKING = "working"
     DONE = "done"
+    #: for a user, who is to resume its update or to promote its canary
+    WAITING = "waiting"
     #: it has failed, and its rollback is under way
     RECOVERING = "recovering"
     FAILED = "failed"
@@ -116,6 +118,8 @@ class _Release:
             return self.told(
                 State.DONE, "scheduled" if is_scheduled(self._spec.labels) else "not run yet"
             )
+        if status and status.awaits:
+            return self.told(State.WAITING, f"{self._running()}; {status.message}")
         if status and (service.was_rolled_back or status.state.is_paused):
             return self._after_failure(status.failure or Failure(cause=status.message))
         if done := self._done():
@@ -201,7 +205,9 @@ class _Release:
             if one.failure or (one.service and self._judge.of(one.service).has_failed):
                 return Failure(cause=f"{one.name} {one.failure or 'failed'}")
         is_moving = any(_is_in_transit(view, task) for task in self._all)
-        if is_moving or any(self._judge.of(one).state is State.WORKING for one in others):
+        if is_moving or any(
+            self._judge.of(one).state in (State.WORKING, State.WAITING) for one in others
+        ):
             return None
         tasks = [*self._all, *(t for one in others for t in view.tasks_of(one.id).values())]
         times = (

@@ -166,7 +166,7 @@ def _service(view: View, service: Service) -> Summary | None:
     status, run = service.update_status, service.job.iteration if service.job else None
     if status is None:
         return ServiceSummary(stored.spec, run=run, scaling=service.scaling)
-    return ServiceSummary(stored.spec, status.state, status.message, run, service.scaling)
+    return ServiceSummary(stored.spec, status.shown_state, status.message, run, service.scaling)
 
 
 def _node(_view: View, node: Node) -> Summary:

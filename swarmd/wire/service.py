@@ -158,6 +158,8 @@ class _UpdateStatus(msgspec.Struct, frozen=True, omit_defaults=True, rename="pas
     started_at: str | None = None
     completed_at: str | None = None
     message: str = ""
+    #: not Docker's
+    awaits: str | None = None
 
 
 class _Service(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
@@ -246,10 +248,11 @@ def _update(status: UpdateStatus | None) -> _UpdateStatus | None:
     if status is None:
         return None
     return _UpdateStatus(
-        state=status.state.value,
+        state=status.shown_state.value,
         started_at=rfc3339(status.started_at) if status.started_at else None,
         completed_at=rfc3339(status.completed_at) if status.completed_at else None,
         message=status.message,
+        awaits=status.awaits and status.awaits.value,
     )
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.swarm import SLEEP, WEB, RealSwarm
+from tests.real.swarm import SLEEP, WEB, DockerError, RealSwarm
 from tests.real.test_swarmd_command import swarmd
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
@@ -66,6 +66,25 @@ def test_a_host_reaches_its_own_task_through_another_node_from_any_of_its_addres
         swarm.eventually("it answers", lambda: swarm.asked(2, "203.0.113.1", PORT) == "the service")
     finally:
         public("del")
+
+
+def test_a_canary_gets_its_share_of_connections_until_it_is_promoted(swarm: RealSwarm) -> None:
+    page = "echo $V >/index.html; trap 'exit 0' TERM; httpd -f -h / & wait"
+    create = ("service", "create", "--no-resolve-image", "--detach", "--name=web", "-e", "V=old")
+    swarm.docker(1, *create, "--update-monitor=1s", "-p", f"{PORT}:80", "busybox", "sh", "-c", page)
+    swarm.eventually("the mesh answers", partial(_says, swarm, 3, "old"))
+
+    def answers() -> set[str]:
+        return {swarm.asked(3, swarm.ip(3), PORT) for _ in range(25)}
+
+    update = ("service", "update", "--no-resolve-image", "--env-add=V=new")
+    with pytest.raises(DockerError, match="canary gets 0% of connections"):
+        swarm.docker(1, *update, "--label-add=swarmd.canary=0%", "web")
+    assert answers() == {"old"}
+    assert "canary gets 50%" in swarmd(swarm, "service", "update", "--canary=50%", "web")
+    swarm.eventually("both versions answer", lambda: answers() == {"old", "new"})
+    swarmd(swarm, "service", "promote", "web")
+    swarm.eventually("only the new one answers", lambda: answers() == {"new"})
 
 
 def _says(swarm: RealSwarm, number: int, words: str) -> bool:

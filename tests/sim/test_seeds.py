@@ -18,6 +18,7 @@ RUNS = {
     **{f"fleet {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in range(3)},
     **{f"application {seed}": partial(run, seed, mix=APPLICATION) for seed in range(6)},
     **{f"tenant {seed}": partial(run, seed, mix=Mix(tenant=True)) for seed in range(2)},
+    **{f"canaries {seed}": partial(run, seed, mix=Mix(canaries=True)) for seed in range(2)},
     **{f"alone {seed}": partial(run, seed, mix=ALONE) for seed in range(3)},
     **{f"managers {seed}": partial(run, seed, mix=Mix(only_managers=True)) for seed in range(60)},
 }

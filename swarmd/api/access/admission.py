@@ -49,7 +49,7 @@ OWN_SETTINGS = frozenset(
     for name in """
         autoscale backup backup-command backup-keep backup-mode backup-trial catch-up concurrency
         depends-on early-names ipv6 max min min-running move-after one-shot ordered port-map
-        pre-pull prefer
+        pre-pull prefer canary
         progress-deadline publish-on rebalance restart-max-delay restore-command scale-down-window
         scale-tolerance scale-up-window schedule sticky strategy time-limit time-zone timetable
     """.split()  # noqa: SIM905

@@ -200,7 +200,7 @@ def _of_service(view: View, identity: str) -> Facts | None:
     if spec.mode.kind is ModeKind.REPLICATED:
         changing["replicas"] = str(spec.replicas)
     if service.update_status is not None:
-        changing["updatestate"] = service.update_status.state.value
+        changing["updatestate"] = service.update_status.shown_state.value
     return Facts(name=service.name, changing=changing, seen=service.meta, stack=stack_of(spec))
 
 

@@ -7,6 +7,7 @@ history        past events and past states
 stacks         revisions of stacks, and their rollback
 quotas         what stacks may take, and what they have booked
 saved_plans    saves plans, and applies each in one write
+steering       pauses, resumes, promotes and aborts updates
 job_runs       runs a job with other arguments
 rebalance      spreads running tasks evenly, on request
 volumes        the volumes of all nodes, and their backups

@@ -18,17 +18,20 @@ from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.versions import last_good, missing, with_image_of
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.model.autoscale import policy_of
+from swarmd.model.features import CANARY_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.payload import Payload, PayloadReference, payload_references, with_ids
 from swarmd.model.port_addresses import opened
+from swarmd.model.sameness import is_same_work
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import CANARY
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackObject, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import content_at, live, members, written_since
-from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec
+from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import find_newest
 from swarmd.store.stacks import network_names
 from swarmd.store.view import View
@@ -260,7 +263,8 @@ class RollbackDecision:
                 exact = (
                     stored.spec if spec.mode.kind.is_job else replace(spec, task_template=template)
                 )
-                yield PutSpec(record=_as_before(replace(stored, spec=exact), one.service))
+                restored = _as_before(replace(stored, spec=exact), one.service)
+                yield PutSpec(record=_without_canary(self._view, restored))
             elif isinstance(change, PutService):
                 yield PutService(record=replace(change.record, declined=declined))
             else:
@@ -298,6 +302,18 @@ def _as_before(stored: StoredSpec, former: StoredSpec) -> StoredSpec:
     if former.digest or former.local_images:
         stored = with_image_of(former, stored)
     return replace(stored, proven_at=stored.proven_at or former.proven_at or stored.proven_at)
+
+
+def _without_canary(view: View, stored: StoredSpec) -> StoredSpec:
+    """A rollback waits for no promotion.  A canary that runs already stays one."""
+    service = view.service(stored.service_id)
+    if service is None or CANARY not in stored.spec.labels or level_of(view.cluster) < CANARY_LEVEL:
+        return stored
+    return (
+        stored
+        if is_same_work(view.spec(service), stored.spec)
+        else replace(stored, is_promoted=True)
+    )
 
 
 def _that_worked(view: View, one: StackObject) -> StackObject:

@@ -12,7 +12,7 @@ import msgspec
 
 from swarmd.api.cluster import Decide
 from swarmd.api.proxy.network_views import SERVICE_NETWORKS
-from swarmd.api.writes.levels import check_level, check_port_addresses
+from swarmd.api.writes.levels import check_level, check_nodes, check_port_addresses
 from swarmd.api.writes.payload_refs import check_there
 from swarmd.dispatcher.control.jobs import first_run, updated_job
 from swarmd.dispatcher.control.logins import login_for, registry_for, with_other_logins
@@ -34,6 +34,7 @@ from swarmd.model.autoscale import policy_of, read_policy
 from swarmd.model.constraints import parse
 from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.features import (
+    CANARY_LEVEL,
     CONTAINER_OPTIONS_LEVEL,
     JOBS_LEVEL,
     NAMED_UNITS_LEVEL,
@@ -54,7 +55,7 @@ from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.schedule import overlaps_runs
 from swarmd.model.segments import clear_text_problem
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import PREFER, PUBLISH_ON, STRATEGY, turned_on
+from swarmd.model.settings import CANARY, PREFER, PUBLISH_ON, STRATEGY, turned_on
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
@@ -142,11 +143,12 @@ def update(
         stays_paused = (
             is_scaled and spec.replicas > old.replicas and status and status.state.is_paused
         )
+        kept_pause = status.kept_pause(now) if status and is_scaled else None
         changed = msgspec.structs.replace(
             service,
             spec_version=stored.version,
             previous_spec_version=service.spec_version,
-            update_status=status if stays_paused else None,
+            update_status=status if stays_paused else kept_pause,
             registry_auth=registry_auth or kept_auth,
             registry="" if registry_auth else kept_registry,
             previous_registry=service.registry,
@@ -201,6 +203,11 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
         check_port_addresses(view)
     service = view.service_named(spec.name)
     stored = view.spec(service).labels if service else {}
+    share = spec.labels.get(CANARY)
+    is_new = service and (share != stored.get(CANARY) or not is_same_work(view.spec(service), spec))
+    if share and is_new:
+        check_level(view, CANARY_LEVEL, "canaries")
+        check_nodes(view, CANARY_LEVEL, "canaries")  # each node shares out its own connections
     # These two may predate their meaning.
     kept = {(label, stored.get(label)) for label in (PREFER, STRATEGY)}
     for setting in turned_on(dict(spec.labels.items() - kept)):

@@ -64,12 +64,14 @@ class Progress:
         is_done: the service has converged, or its rollback has ended.
         error: why the wait is over without success; empty while there is hope.
         is_rolled_back: the service runs again as it did before its last update.
+        notice: why the wait is over although the service has not converged.
     """
 
     lines: tuple[Line, ...]
     is_done: bool
     error: str = ""
     is_rolled_back: bool = False
+    notice: str = ""
 
 
 def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Progress:
@@ -79,6 +81,8 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
     """
     status = service.get("UpdateStatus") or {}
     state, message = status.get("State", ""), status.get("Message", "")
+    if status.get("Awaits") == "promotion":
+        return Progress((), is_done=True, notice=f"The {message}")
     if state in _PAUSED:
         return Progress((), is_done=False, error=f"{_PAUSED[state]}: {message}")
     is_rolling_back = state.startswith("rollback")

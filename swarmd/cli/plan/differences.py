@@ -66,7 +66,9 @@ def _object(one: Json) -> Iterator[Line]:
         yield one_line(f"  ! No node for {_tasks(one['Waiting'])}: {one['Reason']}"), "red"
     if one["Remedy"]:
         yield one_line(f"    Try: {one['Remedy']}"), ""
-    if one["Outdated"]:
+    if (share := one.get("CanaryShare")) is not None:
+        yield f"    As a canary with {share}% of connections: old tasks run until a promotion.", ""
+    elif one["Outdated"]:
         why = "The update waits for them: " if one["Waiting"] else ""
         yield f"  ! {why}{_tasks(one['Outdated'])} would stay as before.", "red"
     if one["HasGap"]:

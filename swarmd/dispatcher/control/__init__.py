@@ -18,6 +18,7 @@ preempt          stops tasks of lower priority to make room
 homes            binds the slots of sticky services to nodes
 restart          replaces tasks that ended
 update           rolling updates; decides whether a failed one pauses or rolls back
+canary           starts and stops the tasks that run beside the old version
 outdated         finds the slots that an update has yet to replace
 monitor          judges the tasks of an update
 prove            records that a version has worked

@@ -13,11 +13,10 @@ from swarmd.dispatcher.control.restart import is_given_up
 from swarmd.dispatcher.control.slots import Slot, in_version, new_task, removal, slots_of
 from swarmd.dispatcher.control.step import Portion, Step
 from swarmd.dispatcher.control.versions import slot_version
-from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.constraints import matches, untolerated
 from swarmd.model.node import Availability, Node
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import untolerated
 from swarmd.model.spec import Placement, ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp

@@ -77,7 +77,7 @@ def started_run(
     """The changes that start the next run.  `args` go into a spec that only this run uses."""
     replace, spec = msgspec.structs.replace, view.spec(service)
     newer = outdated(view, spec)
-    *specs, put = renewed(view, service, newer) or (PutService(record=service),)
+    *specs, put = renewed(view, service, newer, now) or (PutService(record=service),)
     assert isinstance(put, PutService)
     job = next_run(service.job, now)
     if args:

@@ -6,7 +6,8 @@ server's task has worked once it has run for the monitor period.  Work that ends
 with 0, however long that takes.
 
 A task of an untried version that crashes after its monitor period fails no update by itself.  The
-update then waits until its restart has outlived it, and fails if that crashes too.
+update then waits until its restart has outlived it, and fails if that crashes too.  The crash
+of a canary counts however late it comes.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,6 +16,7 @@ from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.restart import is_last
 from swarmd.dispatcher.control.slots import Cleanliness, current_tasks
 from swarmd.dispatcher.control.step import Wake, restart_policy
+from swarmd.dispatcher.control.versions import canary_share
 from swarmd.dispatcher.scheduler.quota import is_shut_out
 from swarmd.dispatcher.scheduler.readiness import is_confirmed, may_finish
 from swarmd.model.ids import TaskID
@@ -36,6 +38,7 @@ class Monitor:
     ) -> None:
         self._view, self._service, self._status = view, service, status
         self._is_one_shot = view.spec(service).runs_to_completion
+        self._is_canary = canary_share(view, service) is not None
         period = UPDATE_MONITOR if config.monitor is None else config.monitor
         #: nanoseconds in which a task that ends has failed; the delay after it is among them
         self._period = period if config.delay < period else config.delay + SECOND
@@ -55,7 +58,8 @@ class Monitor:
 
     def _taken_over(self) -> list[Task]:
         view, began = self._view, self._status.started_at
-        if self._status.state.is_rollback or not view.current(self._service).is_untried:
+        is_going_back = self._status.state.is_rollback and not self._is_canary
+        if is_going_back or not view.current(self._service).is_untried:
             return []
         clean = Cleanliness(view, self._service)
         return [
@@ -63,7 +67,12 @@ class Monitor:
             for task in view.tasks_of(self._service.id).values()
             if task.created_at < began
             and (task.observed_at >= began if task.is_terminal else task.is_wanted)
-            and (self._is_one_shot or not task.running_at or task.running_at + self._period > began)
+            and (
+                self._is_one_shot
+                or self._is_canary
+                or not task.running_at
+                or task.running_at + self._period > began
+            )
             and clean.is_clean(task)
         ]
 
@@ -108,7 +117,7 @@ class Monitor:
 
     def _counts(self, task: Task) -> bool:
         if not self._is_one_shot:
-            return task.ended_within(self._period)
+            return self._is_canary or task.ended_within(self._period)
         is_limited = restart_policy(self._view.spec(self._service)).max_attempts
         return not is_limited or is_last(self._view, self._service, task, task.observed_at)
 

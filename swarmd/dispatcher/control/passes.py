@@ -1,6 +1,6 @@
 """The leader's decisions: a sequence of passes over the services affected by a change.
 
-    of a service:  orphan → enforce_options → renew → enforce → drain → restart
+    of a service:  orphan → enforce_options → renew → enforce → stop_canaries → drain → restart
                    → replicated | global → update → prove → release_homes
                    → end_unplaced → release → rebalance → reap
     of a job:      orphan → enforce_options → schedule → retire → expire → enforce → restart
@@ -24,6 +24,7 @@ from swarmd.dispatcher.control.allocate import (
     allocate_nodes,
     allocate_service,
 )
+from swarmd.dispatcher.control.canary import stop_canaries
 from swarmd.dispatcher.control.draft import Draft
 from swarmd.dispatcher.control.drain import drain
 from swarmd.dispatcher.control.enforce import enforce, enforce_options, orphan
@@ -137,7 +138,7 @@ def _row(view: View, service: Service) -> tuple[Pass, ...]:
     tidy = (end_unplaced, release)
     match kind := view.spec(service).mode.kind:
         case ModeKind.REPLICATED:
-            fill = (renew, enforce, drain, restart, replicated)
+            fill = (renew, enforce, stop_canaries, drain, restart, replicated)
             return (*fill, update, prove, release_homes, *tidy, rebalance, reap)
         case ModeKind.GLOBAL:
             return (renew, enforce, restart, global_service, update, prove, *tidy, reap)

@@ -52,10 +52,12 @@ def renew(view: View, service: Service, now: Timestamp) -> Step:
         due = max(due, now + SECOND)  # a client's update is on its way into the log
     if now < due:
         return Step(wake_at=due)
-    return Step(changes=because(Reason(Cause.NEW_REVISION), renewed(view, service, newer)))
+    return Step(changes=because(Reason(Cause.NEW_REVISION), renewed(view, service, newer, now)))
 
 
-def renewed(view: View, service: Service, newer: Mapping[str, Payload]) -> tuple[Change, ...]:
+def renewed(
+    view: View, service: Service, newer: Mapping[str, Payload], now: Timestamp
+) -> tuple[Change, ...]:
     """The changes that move a service to the `newer` revisions; none if that is empty."""
     if not newer:
         return ()
@@ -64,7 +66,7 @@ def renewed(view: View, service: Service, newer: Mapping[str, Payload]) -> tuple
     changed = msgspec.structs.replace(
         service,
         spec_version=stored.version,
-        update_status=None,
+        update_status=service.update_status and service.update_status.kept_pause(now),
         client_version=service.seen_version,
     )
     if not _is_updating(service):

@@ -7,6 +7,8 @@ task's creation until `delay` after that task started running (or ended), and wh
 An update is *held* while a dependency is not ready.  It stops no task then, and fails if the
 dependency does.  An untried version that had no task to replace gets its update with its first task.
 
+An update that *awaits* a user, who has paused it or is to promote its `canary`, still watches its tasks.
+
 Source: swarmkit orchestrator/update/updater.go.
 """
 
@@ -17,6 +19,7 @@ from itertools import chain
 
 import msgspec
 
+from swarmd.dispatcher.control.canary import start_canaries
 from swarmd.dispatcher.control.monitor import Monitor, has_run
 from swarmd.dispatcher.control.outdated import Work, work_of
 from swarmd.dispatcher.control.prove import evidence
@@ -42,7 +45,7 @@ from swarmd.dispatcher.control.step import (
     earliest,
     update_config,
 )
-from swarmd.dispatcher.control.versions import last_good, way_back
+from swarmd.dispatcher.control.versions import canary_count, canary_share, last_good, way_back
 from swarmd.dispatcher.scheduler.place import needs_room_of
 from swarmd.dispatcher.scheduler.quota import is_shut_out
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
@@ -52,8 +55,21 @@ from swarmd.model.ids import NO_NODE, TaskID
 from swarmd.model.port_addresses import opened
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.sameness import is_equivalent
-from swarmd.model.service import UPDATE_IN_PROGRESS, Failure, Service, UpdateState, UpdateStatus
-from swarmd.model.settings import is_ordered, min_running, pre_pull_timeout, progress_deadline
+from swarmd.model.service import (
+    UPDATE_IN_PROGRESS,
+    Awaited,
+    Failure,
+    Service,
+    UpdateState,
+    UpdateStatus,
+)
+from swarmd.model.settings import (
+    CANARY,
+    is_ordered,
+    min_running,
+    pre_pull_timeout,
+    progress_deadline,
+)
 from swarmd.model.spec import FailureAction, UpdateOrder
 from swarmd.model.task import UNPLACED_STATES, Task, TaskState
 from swarmd.ports import Timestamp
@@ -121,6 +137,8 @@ class _Update:
         self._config = update_config(view.spec(service), is_rollback=self._is_rollback)
         self._monitor = Monitor(view, service, status, self._config)
         self._waits = waits(view, view.current(service), status.started_at)
+        self._share = canary_share(view, service)
+        self._is_suspended = status.awaits is Awaited.RESUME
         #: this look has stopped a task to make room
         self._makes_room = False
         spec = view.scaled_spec(service)
@@ -150,8 +168,11 @@ class _Update:
         stalls_at, is_in_doubt = self._stalls_at(work), self._monitor.is_in_doubt
         if stalls_at is not None and stalls_at <= now and not is_in_doubt:
             return self._fail(status, Reason(Cause.UPDATE_STALLED), self._stalled(), now)
+        if self._share is not None:
+            return self._with_canaries(status, work, stalls_at, now)
         step = self._replace(work, now)
-        done_at = None if work.dirty_count or is_in_doubt else self._monitor.done_at()
+        is_open = work.dirty_count or is_in_doubt or self._is_suspended
+        done_at = None if is_open else self._monitor.done_at()
         if done_at is not None and done_at <= now:
             message = f"{self._word} completed"
             status = msgspec.structs.replace(
@@ -167,13 +188,40 @@ class _Update:
             is_waiting=is_in_doubt or bool(self._waits),
         )
 
+    def _with_canaries(
+        self, status: UpdateStatus, work: Work, stalls_at: Wake, now: Timestamp
+    ) -> Step:
+        """Start the canaries.  Once they have shown that they work, await their promotion."""
+        assert self._share is not None
+        name, is_in_doubt = self._service.name, self._monitor.is_in_doubt
+        step, done_at = NOTHING, None
+        if not self._is_suspended:
+            step = start_canaries(self._view, self._service, self._share, work, now)
+            done_at = None if step.changes else self._monitor.done_at()
+            if done_at is not None and done_at <= now and (status.awaits or not is_in_doubt):
+                message = (
+                    f"canary gets {self._share}% of connections "
+                    f"until `swarmd service promote {name}` or `abort`"
+                )
+                status = msgspec.structs.replace(
+                    status, awaits=Awaited.PROMOTION, message=message, is_held=False
+                )
+            elif not status.awaits:
+                status = self._with_hold(status, work)
+        return Step(
+            changes=(*self._put(status, self._reason), *step.changes),
+            wake_at=earliest(*(at for at in (stalls_at, done_at) if at and at > now)),
+            is_unfinished=step.is_unfinished,
+            is_waiting=is_in_doubt or bool(self._waits),
+        )
+
     def _is_held(self, work: Work) -> bool:
         """Whether a dependency keeps the next task from starting."""
         has_more = work.dirty_count or not all(map(has_run, self._monitor.tasks))
         return bool(self._waits and has_more) and not self._is_rollback
 
     def _with_hold(self, status: UpdateStatus, work: Work) -> UpdateStatus:
-        if level_of(self._view.cluster) < GOOD_VERSIONS_LEVEL or self._is_rollback:
+        if level_of(self._view.cluster) < GOOD_VERSIONS_LEVEL or self._is_rollback or status.awaits:
             return status
         is_held = self._is_held(work)
         message = f"update is {waiting_for(self._waits)}" if is_held else UPDATE_IN_PROGRESS
@@ -205,7 +253,8 @@ class _Update:
     def _has_failed(self, status: UpdateStatus) -> bool:
         if self._config.failure_action is FailureAction.CONTINUE or not status.failed_tasks:
             return False
-        return len(status.failed_tasks) / max(1, status.slots) > self._config.max_failure_ratio
+        slots = status.slots if self._share is None else canary_count(self._share, status.slots)
+        return len(status.failed_tasks) / max(1, slots) > self._config.max_failure_ratio
 
     def _stalls_at(self, work: Work) -> Wake:
         """When the update counts as failed unless a task starts to run before.
@@ -216,18 +265,19 @@ class _Update:
             progress_deadline(self._view.spec(self._service).labels),
             self._monitor.tasks,
         )
-        if deadline is None:
+        if deadline is None or self._is_suspended:
             return None
         waiting = [task.created_at for task in made if not has_run(task)]
-        if work.dirty_count:
+        if work.dirty_count and not self._status.awaits:
             waiting += [task.created_at for task in made if _is_awaited(task)]
-        is_begun = any(self._clean.is_clean(task) for slot in work.slots for task in slot.wanted)
+        tasks = (task for slot in work.slots for task in slot.wanted)
+        is_begun = self._share is None and any(map(self._clean.is_clean, tasks))
         if not (waiting or is_begun or self._is_held(work)):
             return None  # what is begun next has all of the time before it
         ran = [task.running_at + self._config.delay for task in made if task.running_at]
         cut_off = [task.observed_at for task in made if task.status.is_interrupted]
         began = (self._status.started_at, self._view.contact.since, min(waiting, default=0))
-        return max([*began, *ran, *cut_off]) + deadline
+        return max([*began, self._status.resumed_at, *ran, *cut_off]) + deadline
 
     def _stalled(self) -> str:
         """Why, with what the first task that waits says."""
@@ -262,7 +312,12 @@ class _Update:
         is_held = reason.cause is Cause.DEPENDENCY_FAILED
         # Docker calls it so of a rollback, too.
         paused = msgspec.structs.replace(
-            status, state=state, message=f"update paused {why}", is_held=is_held, failure=failure
+            status,
+            state=state,
+            awaits=None,
+            message=f"update paused {why}",
+            is_held=is_held,
+            failure=failure,
         )
         # Pending tasks give their slots back to the last good version.
         dropped = self._unplaced(reason) if is_held and last_good(view, service) else ()
@@ -316,6 +371,8 @@ class _Update:
                 return portion.step(wake)
             elif any(isinstance(change, PutTask) for change in changes):
                 busy[slot.key] = None
+        if self._is_suspended:
+            return portion.step()
         room = (self._config.parallelism or work.count) - len(busy)
         spare = self._spare()
         # Slots that an unfinished update has reached go first: the others are known to work.
@@ -348,7 +405,8 @@ class _Update:
         if new is None:
             return None, self._reason
         others = [task for task in slot.wanted if task is not new]
-        if new.is_ready or not self._starts_first:
+        was_canary = CANARY in self._view.spec_of(new).labels
+        if new.is_ready or not (self._starts_first or was_canary):
             return _stop(others), self._reason
         return _stop(others) if self._lacks_room(new, others, now) else [], Reason(
             Cause.NO_ROOM_BESIDE

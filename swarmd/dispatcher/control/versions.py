@@ -10,13 +10,15 @@ or deploying its file again does not change where a rollback leads.
 
 from msgspec.structs import replace
 
-from swarmd.model.features import GOOD_VERSIONS_LEVEL
+from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import ID_LENGTH, ServiceID, Version
 from swarmd.model.payload import payload_references
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import CANARY, value
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task
+from swarmd.model.validate import canary_obstacle
 from swarmd.store.entry import Kind, level_of
 from swarmd.store.rows import ROW_OF
 from swarmd.store.view import View
@@ -42,16 +44,57 @@ def way_back(view: View, service: Service) -> StoredSpec | None:
     return good
 
 
+def canary_share(view: View, service: Service) -> int | None:
+    """The percentage of connections for the current version while it is a canary; else None."""
+    return _share(view, service, view.current(service))
+
+
+def canary_shares(view: View, service: Service) -> dict[Version, int]:
+    """`canary_share` of all versions that are canaries.  Those like the current one follow it."""
+    versions = view.specs_of(service.id).values()
+    if not any(CANARY in one.spec.labels for one in versions):
+        return {}
+    current = view.current(service)
+    return {
+        one.version: share
+        for one in versions
+        for judged in [current if is_equivalent(one.spec, current.spec) else one]
+        if (share := _share(view, service, judged)) is not None
+    }
+
+
+def _share(view: View, service: Service, stored: StoredSpec) -> int | None:
+    """A first version has nothing to run beside, and new data of a secret must not wait."""
+    if CANARY not in stored.spec.labels or stored.is_promoted or not stored.is_untried:
+        return None
+    good = last_good(view, service)
+    if good is None or is_same_work(good.spec, stored.spec):
+        return None
+    if level_of(view.cluster) < CANARY_LEVEL or canary_obstacle(stored.spec):
+        return None  # the label predates its meaning
+    share: int | None = value(stored.spec.labels, CANARY)
+    return share
+
+
+def canary_count(share: int, replicas: int) -> int:
+    """How many canaries a share needs.  At 0% all run, so that they can take over at once."""
+    return -(-share * replicas // 100) if share else replicas
+
+
 def slot_version(view: View, service: Service, old: Task | None) -> Version:
     """The version of a task that no update asks for.  `old` is the outdated task that it follows.
 
     Only the update brings an untried version into a slot, at the pace that its config allows.
-    A new slot gets that version too, unless the update is paused or held.
+    A new slot gets that version too, unless the update is paused or held, or it is a canary.
     """
     status = service.update_status
-    if service.job or view.current(service).proven_at or (status and status.state.is_rollback):
+    is_canary = canary_share(view, service) is not None
+    is_going_back = status and status.state.is_rollback and not is_canary
+    if service.job or view.current(service).proven_at or is_going_back:
         return service.task_version
-    if old is None and not (status and (status.is_held or status.state.is_paused)):
+    if old is None and not (
+        is_canary or (status and (status.is_held or status.shown_state.is_paused))
+    ):
         return service.task_version
     own = view.stored_spec(service.id, old.spec_version) if old else None
     kept = last_good(view, service) if own is None or own.is_untried else own
@@ -88,11 +131,10 @@ def successor(view: View, service: Service, spec: ServiceSpec) -> StoredSpec:
     for source in (view.current(service), last_good(view, service)):
         if source is not None and is_equivalent(source.spec, spec):
             return replace(source, version=made.version, spec=spec)
-    return (
-        with_image_of(view.current(service), made)
-        if is_same_work(view.spec(service), spec)
-        else made
-    )
+    current = view.current(service)
+    if not is_same_work(current.spec, spec):
+        return made
+    return replace(with_image_of(current, made), is_promoted=current.is_promoted)
 
 
 def with_image_of(source: StoredSpec, stored: StoredSpec) -> StoredSpec:

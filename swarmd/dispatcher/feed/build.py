@@ -11,6 +11,7 @@ import msgspec
 
 from swarmd.defaults import TUNNEL_PORT
 from swarmd.dispatcher.assignments import is_assigned
+from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.model.autoscale import policy_of
 from swarmd.model.dataplane import (
     Backend,
@@ -369,6 +370,7 @@ def backend(view: View, task: Task, network_id: NetworkID) -> Backend:
         node_id=task.node_id,
         task_id=task.id,
         names=(task_name(task, service.name), *filter(None, _own_names(view, task, network_id))),
+        canary_share=canary_shares(view, service).get(task.spec_version),
     )
 
 

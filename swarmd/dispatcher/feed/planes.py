@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 import msgspec
 
 from swarmd.defaults import VXLAN_PORT
+from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.dispatcher.feed.build import (
     StandalonePart,
     backend,
@@ -40,7 +41,7 @@ from swarmd.model.dataplane_delta import (
     ServicePart,
     form,
 )
-from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeState
 from swarmd.model.task import Task
 from swarmd.store.apply import Touched
@@ -63,6 +64,7 @@ class _Shown(msgspec.Struct, frozen=True, gc=False):
     endpoints: tuple[NetworkID, ...] = ()
     backends: tuple[NetworkID, ...] = ()
     stack: str = ""
+    canary_share: int | None = None
 
 
 _NOWHERE = _Shown(ServiceID(""))
@@ -80,6 +82,8 @@ class PlaneLog:
         self._standing: dict[NodeID, tuple[Mapping[NetworkID, str], bool]] = {}
         self._networks: dict[NetworkID, NetworkPart] = {}
         self._services: dict[ServiceID, Mapping[NetworkID, ServicePart]] = {}
+        #: of the services that have canaries
+        self._shares: dict[ServiceID, Mapping[Version, int]] = {}
         #: the parts of each standalone container and of each task's early names, by network and kind
         self._containers: dict[
             str, dict[tuple[NetworkID, type[StandalonePart]], StandalonePart]
@@ -104,6 +108,7 @@ class PlaneLog:
             self._services[service.id] = {p.network_id: p for p in service_parts(view, service)}
             if has_early_names(view, service.id):
                 self._early.add(service.id)
+            self._note_shares(view, service.id)
             yield
         for tasks in list(view.services_with_tasks().values()):
             for portion in _portions(tasks):
@@ -203,9 +208,17 @@ class PlaneLog:
         was_early, is_early = service_id in self._early, has_early_names(view, service_id)
         if was_early is not is_early:
             self._early ^= {service_id}
-        if _stacks(before) != _stacks(parts) or was_early or is_early:
+        has_new_shares = self._note_shares(view, service_id)
+        if has_new_shares or _stacks(before) != _stacks(parts) or was_early or is_early:
             for task_id in view.tasks_of(service_id):
                 self._task(view, task_id)
+
+    def _note_shares(self, view: View, service_id: ServiceID) -> bool:
+        """Returns whether the shares of the service's canaries have changed."""
+        service, before = view.service(service_id), self._shares.pop(service_id, {})
+        if shares := canary_shares(view, service) if service else {}:
+            self._shares[service_id] = shares
+        return shares != before
 
     def _task(self, view: View, task_id: TaskID) -> None:
         task = view.task(task_id)
@@ -223,7 +236,8 @@ class PlaneLog:
         kept = old.endpoints if old.stack == new.stack or shown is None else ()
         for network_id in _differing(kept, new.endpoints):
             self._add(endpoint_part(view, task_id, network_id, task if shown else None))
-        for network_id in _differing(old.backends, new.backends):
+        again = new.backends if old.canary_share != new.canary_share else ()
+        for network_id in dict.fromkeys((*_differing(old.backends, new.backends), *again)):
             is_in = network_id in new.backends
             self._add(
                 BackendPart(
@@ -257,7 +271,10 @@ class PlaneLog:
             backends = tuple([network_id for network_id in endpoints if network_id in parts])
         if backends == endpoints:
             backends = endpoints  # one tuple for both
-        return _Shown(task.service_id, endpoints, backends, stack_of(view, task))
+        share = self._shares.get(task.service_id, {}).get(task.spec_version)
+        return _Shown(
+            task.service_id, endpoints, backends, stack_of(view, task), canary_share=share
+        )
 
     # ---- reading
 

@@ -7,7 +7,7 @@ round tests it on every node.
 import contextlib
 import ipaddress
 import operator
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
 from typing import TypeAlias
 
@@ -15,6 +15,7 @@ from swarmd.lib.memo import Memo
 from swarmd.model.constraints import MAX_TERMS, NUMBER, Term, parse, placement_excess
 from swarmd.model.node import Node
 from swarmd.model.patterns import is_like
+from swarmd.model.settings import TAINTS, TOLERATE
 
 NodeTest: TypeAlias = Callable[[Node], bool]
 #: A node's value for one key; None if it lacks that label.
@@ -145,3 +146,12 @@ def _reader(key: str) -> _Read | None:
     if lowered.startswith("engine.labels."):
         return lambda n: n.description.engine.labels.get(label) if n.description else None
     return _FIELDS.get(lowered)
+
+
+def untolerated(node_labels: Mapping[str, str], service_labels: Mapping[str, str]) -> list[str]:
+    """The node's taints that keep the service's new tasks away."""
+    if TAINTS not in node_labels:
+        return []
+    taints = set(node_labels[TAINTS].replace(",", " ").split())
+    tolerated = service_labels.get(TOLERATE, "").replace(",", " ").split()
+    return [] if "*" in tolerated else sorted(taints.difference(tolerated))

@@ -11,7 +11,7 @@ from functools import cache, lru_cache, reduce
 import msgspec
 
 from swarmd.dispatcher.scheduler import refusals
-from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.constraints import matches, untolerated
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
 from swarmd.dispatcher.scheduler.stateful import homes
@@ -24,7 +24,7 @@ from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import Node
-from swarmd.model.settings import home_label, priority, untolerated
+from swarmd.model.settings import home_label, priority
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.store.usage import NodeUsage, reservations

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.step import update_config
-from swarmd.dispatcher.control.versions import way_back
+from swarmd.dispatcher.control.versions import canary_count, canary_share, canary_shares, way_back
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.lib.golang import size_text
 from swarmd.model.autoscale import policy_of, scaled
@@ -152,6 +152,8 @@ def room_for(view: View, service: Service) -> Room | None:
     if not more:
         return None
     count, resource = min(more)
+    if canary_share(view, service) is not None:
+        count //= 2  # each further replica may need a canary
     has = planned_tasks(view, view.scaled_spec(service))
     return Room(has + max(0, count), _bound(stack, quota, resource))
 
@@ -191,6 +193,16 @@ def _holders(view: View, service: Service) -> list[Task]:
     ]
 
 
+def _canaries(view: View, service: Service) -> Amount:
+    """Their room.  Unlike other start-first tasks they may stay for days, so they are not free."""
+    if (share := canary_share(view, service)) is None:
+        return Amount()
+    spec, shares = view.scaled_spec(service), canary_shares(view, service)
+    tasks = view.tasks_of(service.id).values()
+    begun = len({task.slot for task in tasks if task.is_wanted and task.spec_version in shares})
+    return size_of(spec).times(max(min(begun, spec.replicas), canary_count(share, spec.replicas)))
+
+
 class _Booking:
     """The booking of one service.
 
@@ -214,7 +226,8 @@ class _Booking:
             counts = [max(counts[0], len(self._held))]
         self._vacant = counts[0] - len(self._held)
         now, back = ((size_of(specs[i]), counts[i]) for i in (0, -1))
-        self.amount = Amount(*(self._part(resource, now, back) for resource in RESOURCES))
+        slots = Amount(*(self._part(resource, now, back) for resource in RESOURCES))
+        self.amount = total([slots, _canaries(view, service)])
 
     def _part(self, resource: int, now: tuple[Amount, int], back: tuple[Amount, int]) -> int:
         """The most that the slots can take: on the way to one size and count, or back to another."""

@@ -127,7 +127,9 @@ def _way(vip: str, source: _Source, before: Way | None) -> Way:
     (part, counts), name = source, _chain_name(vip)
     targets = (before.targets if before else NO_TARGETS).following(part.backends, family_of(vip))
     if targets.addresses:
-        chain = to_addresses(name, targets.addresses, part.port_map, targets.slots)
+        chain = to_addresses(
+            name, targets.addresses, part.port_map, targets.slots, targets.canaries
+        )
     else:
         chain = Chain(name, ("drop" if part.wakes else f"meta mark set {REFUSED:#x}",))
     port_map = {(vip, port): to for protocol, port, to in part.port_map if protocol == "udp"}

@@ -21,6 +21,7 @@ from swarmd.cli.remove import remove_each
 from swarmd.client.http import Client, filters, path
 from swarmd.client.services import is_scheduled, warnings_of
 from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.lib.printable import one_line
 from swarmd.model.port_addresses import bracketed
 from swarmd.model.settings import MAX, MIN, autoscaled_hint, is_autoscaled
 
@@ -95,7 +96,10 @@ def service_row(service: Json, *, has_state: bool = False) -> Row:
 
 def _update_note(service: Json) -> str:
     """The tasks that are counted may then have another image than the one in the row."""
-    state = (service.get("UpdateStatus") or {}).get("State", "")
+    status = service.get("UpdateStatus") or {}
+    if status.get("Awaits") == "promotion":
+        return " (canary)"
+    state = status.get("State", "")
     return {"paused": " (update paused)", "rollback_paused": " (rollback paused)"}.get(state, "")
 
 
@@ -178,7 +182,7 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
     if not found:
         raise SeveralError(missing)
     wanted = parsed_filters(filter_)
-    wanted.setdefault("service", []).extend(found)
+    wanted.setdefault("service", []).extend(service["ID"] for service in found)
     wanted = {**wanted, **_own_node(session.client, wanted)}
     print_tasks(
         session.client.list("/tasks", filters(wanted)),
@@ -188,6 +192,9 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
         is_quiet=bool(shape["quiet"]),
         is_truncating=not (shape["no_trunc"] or shape["quiet"]),
     )
+    for service in () if shape["quiet"] or shape["format_"] else found:
+        if (status := service.get("UpdateStatus") or {}).get("Awaits"):
+            click.echo(one_line(f"{service['Spec']['Name']}: {status['Message']}"), err=True)
     if missing:
         raise SeveralError(missing)
 
@@ -200,16 +207,16 @@ def _own_node(client: Client, wanted: Mapping[str, list[str]]) -> dict[str, list
     return {"node": [own if name == "self" else name for name in wanted["node"]]}
 
 
-def _services_named(client: Client, references: Sequence[str]) -> tuple[list[str], list[str]]:
-    """The ids of the services that answer to a full id, a name or an id's beginning; complaints."""
+def _services_named(client: Client, references: Sequence[str]) -> tuple[list[Json], list[str]]:
+    """The services that answer to a full id, a name or an id's beginning; complaints."""
     by_id = client.list("/services", filters({"id": list(references)}))
     by_name = client.list("/services", filters({"name": list(references)}))
-    found: list[str] = []
+    found: list[Json] = []
     missing: list[str] = []
     for reference in references:
-        exact = [service["ID"] for service in by_id if service["ID"] == reference]
-        exact += [service["ID"] for service in by_name if service["Spec"]["Name"] == reference]
-        begun = exact or [service["ID"] for service in by_id if service["ID"].startswith(reference)]
+        exact = [service for service in by_id if service["ID"] == reference]
+        exact += [service for service in by_name if service["Spec"]["Name"] == reference]
+        begun = exact or [service for service in by_id if service["ID"].startswith(reference)]
         if len(begun) > 1 and not exact:
             raise InvalidArgumentError(f"multiple services found with provided prefix: {reference}")
         if not begun:

@@ -136,7 +136,7 @@ class _Wait:
         return str(((self._revision or {}).get("Atomic") or {}).get("State", ""))
 
     def _is_settled(self) -> bool:
-        return all(one["State"] in ("done", "failed") for one in self._services)
+        return all(one["State"] in ("done", "waiting", "failed") for one in self._services)
 
     def _is_late(self) -> bool:
         return self._until is not None and time.perf_counter() >= self._until
@@ -198,6 +198,8 @@ class _Wait:
         return f"Revision {self._revision['Number']}" if self._revision else "The deployment"
 
     def _success(self) -> str:
+        if waiting := [one["Name"] for one in self._services if one["State"] == "waiting"]:
+            return f"{self._title()} waits for your decision on {', '.join(waiting)}."
         return f"{self._title()} is deployed." if self._sent.revision else "Nothing had to change."
 
     def _summary(self, *sentences: str) -> str:

@@ -1,0 +1,105 @@
+"""Writes that steer an update: pause, resume, promote and abort.  Pure."""
+
+from collections.abc import Callable, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.api.cluster import Decide
+from swarmd.api.writes.levels import check_level
+from swarmd.dispatcher.control.rollback import obstacle, rolled_back
+from swarmd.dispatcher.control.versions import canary_share, way_back
+from swarmd.errors import PreconditionError
+from swarmd.model.features import CANARY_LEVEL
+from swarmd.model.sameness import is_equivalent
+from swarmd.model.service import Awaited, Failure, Service, UpdateState, UpdateStatus
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutService, PutSpec
+from swarmd.store.find import find_service
+from swarmd.store.view import View
+
+
+def _pause(_view: View, service: Service, _now: Timestamp) -> list[Change]:
+    status = service.update_status
+    if status is None or not status.state.is_under_way:
+        raise PreconditionError(f"service {service.name} has no update under way to pause")
+    message = f"paused by a user until `swarmd service resume {service.name}`"
+    return [_with(service, replace(status, awaits=Awaited.RESUME, message=message))]
+
+
+def _resume(_view: View, service: Service, now: Timestamp) -> list[Change]:
+    status = service.update_status
+    if status and status.state.is_paused:  # it has failed, and is judged anew
+        is_back = status.state.is_rollback
+        state = UpdateState.ROLLBACK_STARTED if is_back else UpdateState.UPDATING
+        failure = status.failure if is_back else None
+        status = UpdateStatus(state=state, started_at=now, failure=failure)
+    elif status and status.awaits is Awaited.PROMOTION:
+        raise PreconditionError(f"service {service.name} is not paused: its {status.message}")
+    elif not (status and status.awaits):
+        raise PreconditionError(f"service {service.name} has no paused update to resume")
+    return [_with(service, _going_on(status, "resumed", now))]
+
+
+def _promote(view: View, service: Service, now: Timestamp) -> list[Change]:
+    name, status, spec = service.name, service.update_status, view.spec(service)
+    if canary_share(view, service) is None:
+        raise PreconditionError(
+            f"service {name} has no canary. To start one: "
+            f"swarmd service update --canary 10% --image IMAGE {name}"
+        )
+    if status and status.state.is_paused:
+        raise PreconditionError(
+            f"the canary of {name} has failed. Try it again with `swarmd service resume {name}`, "
+            f"or take it back with `swarmd service abort {name}`"
+        )
+    # Scaling and a new share have made further versions of the same tasks.
+    same = [one for one in view.specs_of(service.id).values() if is_equivalent(one.spec, spec)]
+    changes: list[Change] = [PutSpec(record=replace(one, is_promoted=True)) for one in same]
+    if status and status.state.is_under_way:
+        changes.append(_with(service, _going_on(status, "canary promoted", now)))
+    return changes
+
+
+def _abort(view: View, service: Service, now: Timestamp) -> list[Change]:
+    status = service.update_status
+    is_open = status and status.state in (UpdateState.UPDATING, UpdateState.PAUSED)
+    if not is_open and canary_share(view, service) is None:
+        raise PreconditionError(
+            f"service {service.name} has no canary or unfinished update to abort. To return to "
+            f"its previous spec: swarmd service rollback {service.name}"
+        )
+    to = way_back(view, service)
+    if why := obstacle(view, service, to):
+        raise PreconditionError(f"service {service.name} cannot be rolled back: {why}")
+    assert to is not None
+    # As after a failure: a deployment that waits for this update fails with it.
+    back = rolled_back(view, service, to, now, message="update aborted", is_manual=False)
+    assert back.update_status is not None, "only a job has none"
+    failure = (status and status.failure) or Failure(cause="a user aborted the update")
+    return [_with(back, replace(back.update_status, failure=failure))]
+
+
+def _going_on(status: UpdateStatus, message: str, now: Timestamp) -> UpdateStatus:
+    return replace(status, awaits=None, resumed_at=now, message=message)
+
+
+def _with(service: Service, status: UpdateStatus) -> Change:
+    return PutService(record=replace(service, update_status=status))
+
+
+VERBS: Mapping[str, Callable[[View, Service, Timestamp], list[Change]]] = {
+    "pause": _pause,
+    "resume": _resume,
+    "promote": _promote,
+    "abort": _abort,
+}
+
+
+def steer(verb: str, reference: str) -> Decide:
+    """The write of one of the `VERBS`."""
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        check_level(view, CANARY_LEVEL, f"`service {verb}`")
+        return VERBS[verb](view, find_service(view, reference), now)
+
+    return decide

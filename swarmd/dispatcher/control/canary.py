@@ -1,0 +1,67 @@
+"""Canaries: tasks of a new version that run beside the old ones until somebody promotes it.
+
+A canary is a start-first task whose predecessor is not stopped.  So promoting lets the update go
+on, and aborting is a rollback that finds the old tasks still running.  `versions.canary_share`
+says which versions are canaries.
+"""
+
+from collections.abc import Iterator
+from itertools import chain
+
+from swarmd.dispatcher.control.outdated import Work
+from swarmd.dispatcher.control.restart import is_lost
+from swarmd.dispatcher.control.slots import Cleanliness, alone, new_task, roster
+from swarmd.dispatcher.control.step import NOTHING, Portion, Step
+from swarmd.dispatcher.control.versions import canary_count, canary_shares
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.service import Service
+from swarmd.model.task import Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import PatchTask, PutTask
+from swarmd.store.view import View
+
+
+def start_canaries(view: View, service: Service, share: int, work: Work, now: Timestamp) -> Step:
+    """Start the missing canaries, all at once: they take no task away."""
+    clean, listed = Cleanliness(view, service), roster(view, service)
+    wanted = chain(listed.quiet_tasks(), *(slot.wanted for slot in listed.slots.values()))
+    begun = {task.slot for task in wanted if clean.is_clean(task)}
+    missing = canary_count(share, view.scaled_spec(service).replicas) - len(begun)
+    free = [
+        slot.number
+        for slot in chain(map(alone, work.quiet), work.slots)
+        if len(slot.wanted) == 1 and not is_lost(view, slot.wanted[0])
+    ]
+    portion = Portion()
+    for number in free[: max(0, missing)]:
+        task = new_task(view, service, now, slot=number)
+        if not portion.takes([PutTask(record=task)], Reason(Cause.CANARY)):
+            break
+    return portion.step()
+
+
+def stop_canaries(view: View, service: Service, _now: Timestamp) -> Step:
+    """Stop the canaries that have failed or were superseded, and those that hinder a drain."""
+    if not canary_shares(view, service):
+        return NOTHING
+    portion = Portion()
+    for task, why in _unwanted(view, service):
+        stop = PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
+        if not portion.takes([stop], Reason(Cause.CANARY_ENDED, why)):
+            break
+    return portion.step()
+
+
+def _unwanted(view: View, service: Service) -> Iterator[tuple[Task, str]]:
+    shares, clean = canary_shares(view, service), Cleanliness(view, service)
+    status = service.update_status
+    for slot in roster(view, service).slots.values():
+        old = [task for task in slot.wanted if task.spec_version not in shares]
+        for task in (task for task in slot.wanted if old and task.spec_version in shares):
+            if not clean.is_clean(task):
+                yield task, "another version took its place"
+            elif status and status.state.is_paused:
+                yield task, "its update failed"
+            elif any(one.is_running and is_lost(view, one) for one in old):
+                # `drain` moves a task without a gap only if its slot has one version.
+                yield task, "the old task of its slot had to move"
