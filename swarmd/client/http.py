@@ -111,6 +111,9 @@ class Client:
     With a `patience_s` it gives up (an OSError) when nothing comes for so long.
     """
 
+    #: sent with every request
+    own_headers: Mapping[str, str] = {}
+
     def __init__(self, host: str, patience_s: float | None = None) -> None:
         self.host = host
         self._patience_s = patience_s
@@ -174,7 +177,7 @@ class Client:
             ApiError: any status from 400.
             UnavailableError: no daemon answers.
         """
-        data = _encoded(body)
+        data, headers = _encoded(body), {**(headers or {}), **self.own_headers}
         for mark, complaint in _IGNORED_BEFORE.items():
             if mark in data:
                 self._check_level(complaint)
@@ -182,7 +185,7 @@ class Client:
             from swarmd.client import https  # noqa: PLC0415 - slow to import
 
             connection = https.connected(self.host, self._patience_s)
-            headers = {**(headers or {}), "Authorization": f"Bearer {https.token()}"}
+            headers = {**headers, "Authorization": f"Bearer {https.token()}"}
         else:
             connection = _connected(self.host, self._patience_s)
         try:

@@ -1,6 +1,7 @@
 """The web console: a process of its own that sees only the daemon's HTTP API.
 
 The browser never reaches that API.  It gets the few calls of `server`, each with a required role.
+For a user who is limited to stacks or has the role deploy, it asks with that user's rights.
 
     main       binds the port, limits its connections, and runs until it is stopped
     server     the table of routes, with the guards in front of them

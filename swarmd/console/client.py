@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import copy
 from collections.abc import AsyncIterator, Mapping
 from typing import Any, TypeAlias
 from urllib.parse import urlsplit
@@ -9,8 +10,9 @@ from urllib.parse import urlsplit
 import aiohttp
 import msgspec
 
-from swarmd.defaults import USER_HEADER
+from swarmd.defaults import AS_HEADER, USER_HEADER
 from swarmd.errors import SwarmError
+from swarmd.model.user import User, UserRole
 
 Json: TypeAlias = dict[str, Any]
 
@@ -29,11 +31,24 @@ class HttpError(SwarmError):
         self.status = status
 
 
+def is_limited(user: User) -> bool:
+    """Whether only the API can decide what the user may do.
+
+    The console enforces the other roles itself, because an older daemon knows no roles.
+    """
+    return not user.rights.is_root and (bool(user.stacks) or user.role is UserRole.DEPLOY)
+
+
 class Client:
-    """Calls the daemon at `host`.  Every failure raises HttpError."""
+    """Calls the daemon at `host`.  Every failure raises HttpError.
+
+    Attributes:
+        headers: sent with every request.
+    """
 
     def __init__(self, host: str) -> None:
         self.host = host
+        self.headers: Mapping[str, str] = {}
         self._address = urlsplit(host)
         self._is_unix = self._address.scheme == "unix"
         self._path = host.removeprefix("unix://")
@@ -45,6 +60,12 @@ class Client:
             timeout=_TIMEOUT,
         )
 
+    def of(self, user: User, *, with_limits: bool = True) -> "Client":
+        """A client on the same connections that asks in the user's name, and within its limits."""
+        client = copy.copy(self)
+        client.headers = {AS_HEADER if with_limits and is_limited(user) else USER_HEADER: user.name}
+        return client
+
     async def aclose(self) -> None:
         """Close all connections."""
         await self._session.close()
@@ -54,14 +75,9 @@ class Client:
         async with self._request("GET", path, params=query) as response:
             return msgspec.json.decode(await response.read(), type=kind)
 
-    async def post(
-        self, path: str, body: object = None, query: Mapping[str, str] = {}, user: str = ""
-    ) -> Any:
-        """Post JSON, in the history as `user`.  Returns the response, or None if it is empty."""
-        headers = {USER_HEADER: user}
-        async with self._request(
-            "POST", path, params=query, json=body, headers=headers
-        ) as response:
+    async def post(self, path: str, body: object = None, query: Mapping[str, str] = {}) -> Any:
+        """Post JSON.  Returns the response, or None if it is empty."""
+        async with self._request("POST", path, params=query, json=body) as response:
             data = await response.read()
         return msgspec.json.decode(data) if data.strip() else None
 
@@ -77,9 +93,10 @@ class Client:
     ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
         """Post JSON, then use the connection as a raw stream, which aiohttp's client cannot."""
         data = msgspec.json.encode(body)
+        own = "".join(f"{name}: {value}\r\n" for name, value in self.headers.items())
         head = (
             f"POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
-            f"Content-Type: application/json\r\nContent-Length: {len(data)}\r\n\r\n"
+            f"{own}Content-Type: application/json\r\nContent-Length: {len(data)}\r\n\r\n"
         )
         try:
             reader, writer = await (
@@ -102,7 +119,7 @@ class Client:
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         try:
             async with self._session.request(
-                method, path, allow_redirects=False, **options
+                method, path, headers=self.headers, allow_redirects=False, **options
             ) as response:
                 if response.status >= 300:
                     raise _refusal(response.status, await response.read())

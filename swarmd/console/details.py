@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from swarmd.console.client import Client, Json
 from swarmd.console.summary import ListedTask, task_row
+from swarmd.model.reason import Cause
 from swarmd.model.task import TaskState
 from swarmd.model.user import User, UserRole
 
@@ -71,12 +72,17 @@ async def specs(client: Client, service: str) -> Json:
 
 
 async def history(client: Client, user: User, query: Mapping[str, str]) -> Json:
-    """A page of events.  The changed fields are parts of specs, which need the role operate."""
+    """A page of events.  Changed fields and refusals quote specs, which need the role operate."""
     asked = {key: query.get(key, "") for key in ("object", "node", "kind", "before")}
     page: Json = await client.get("/swarmd/history", {**asked, "limit": str(_EVENTS_PER_PAGE)})
     if not user.role.includes(UserRole.OPERATE):
-        page["Events"] = [{**event, "Fields": []} for event in page["Events"]]
+        page["Events"] = [_without_specs(event) for event in page["Events"]]
     return page
+
+
+def _without_specs(event: Json) -> Json:
+    text = "refused" if event["Action"] == Cause.REFUSAL else event["Text"]
+    return {**event, "Fields": [], "Text": text}
 
 
 async def revisions(client: Client, user: User, stack: str) -> list[Json]:

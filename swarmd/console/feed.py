@@ -1,14 +1,14 @@
 """One copy of the swarm's state for all open pages.  Without a page it makes no request."""
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Collection
 
 import msgspec
 
 from swarmd.console.client import Client, HttpError
 from swarmd.console.mirror import Mirror
 from swarmd.console.shortages import Shortages
-from swarmd.console.summary import Tables, delta, summarize, unplaced
+from swarmd.console.summary import Tables, delta, limited, summarize, unplaced
 from swarmd.lib.bell import Bell
 
 _POLL_S = 0.5
@@ -57,9 +57,13 @@ class Feed:
                 self._publish(self._tables, str(error))
             await asyncio.sleep(min(max(_POLL_S, taken_s * _PAUSE_FACTOR), _MAX_PAUSE_S))
 
-    async def messages(self) -> AsyncGenerator[str, None]:
-        """The whole state, then changes.  A page that falls behind gets the whole state again."""
+    async def messages(self, stacks: Collection[str] = ()) -> AsyncGenerator[str, None]:
+        """The whole state, or that of `stacks`, then changes.
+
+        A page that falls behind gets the whole state again.
+        """
         bell, seen = Bell(), None
+        sent: Tables = {}
         self._pages.add(bell)
         self._wanted.ring()
         try:
@@ -67,7 +71,12 @@ class Feed:
                 if seen != self._serial and (self._tables or self._error):
                     is_next = seen == self._serial - 1
                     seen = self._serial
-                    yield self._change if is_next else self._snapshot()
+                    if stacks and self._tables:
+                        before, sent = sent, limited(self._tables, stacks)
+                        news = {"changes": delta(before, sent)} if before else {"tables": sent}
+                        yield _json(**news, error=self._error)
+                    else:
+                        yield self._change if is_next else self._snapshot()
                 if not await bell.wait(_KEEPALIVE_S):
                     yield "{}"
         finally:

@@ -5,6 +5,7 @@ large file thousands of times.  And a file on the host, such as a named pipe, ca
 """
 
 import json
+import os
 import resource
 import sys
 from collections.abc import Callable
@@ -16,22 +17,24 @@ from swarmd.client.planned import PlannedClient
 from swarmd.deploy.files import load_files
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.steps import Options, prepare, send
-from swarmd.errors import SwarmError
+from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import in_lines
 
 
 def main() -> None:
-    """Read `memory_bytes` and the arguments of `_plan` as JSON, and write the outcome as JSON.
+    """Read `memory_bytes`, `host`, `headers` and the options of `_plan`; write the outcome.  As JSON.
 
     The upload is the current directory.  After an error the plan is null, and the last note says why.
     """
     asked = json.load(sys.stdin)
     limit = asked.pop("memory_bytes")
     resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
+    client = PlannedClient(asked.pop("host"))
+    client.own_headers = asked.pop("headers")
     notes: list[str] = []
     plan = None
     try:
-        plan = _plan(notes.append, **asked)
+        plan = _plan(client, notes.append, **asked)
     except SwarmError as error:
         notes.append(in_lines(str(error)))
     except OSError as error:
@@ -43,12 +46,35 @@ def main() -> None:
     json.dump({"plan": plan, "notes": shown}, sys.stdout)
 
 
-def _plan(warn: Callable[[str], None], *, host: str, stack: str, file: str, prune: bool) -> Json:
+def _uploaded(name: str) -> str:
+    """The path of a file in the upload, which has no links.  Raises InvalidArgumentError."""
+    path = Path(os.path.normpath(Path.cwd() / name))
+    if not path.is_relative_to(Path.cwd()):
+        raise InvalidArgumentError(
+            f"{path} is outside the upload, and only the role administer may read the manager's "
+            "files: upload the file too, and name it by a relative path"
+        )
+    return str(path)
+
+
+def _plan(
+    client: PlannedClient,
+    warn: Callable[[str], None],
+    *,
+    may_read_host: bool,
+    stack: str,
+    file: str,
+    prune: bool,
+) -> Json:
     """Save the plan.  It uses no variables and no registry logins of this host."""
     messages = Messages(progress=lambda _: None, warn=warn)
     folder = Path(file).absolute().parent
-    loaded, files = load_files([file], (), variables={}, folder=folder, read_text=text)
-    client = PlannedClient(host)
-    specs = prepare(client, stack, loaded, payload_data, messages)
+    checked: Callable[[str], str] = str if may_read_host else _uploaded
+    loaded, files = load_files(
+        [file], (), variables={}, folder=folder, read_text=lambda name: text(checked(name))
+    )
+    specs = prepare(
+        client, stack, loaded, lambda name, kind: payload_data(checked(name), kind), messages
+    )
     send(client, specs, Options(prune=prune), messages)
     return client.save(stack, files, warn)

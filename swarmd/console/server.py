@@ -35,9 +35,9 @@ _RECHECK_S = 2
 _UNCONFIRMED_S = 60
 #: With any port, for `ssh -L`.
 _LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:\d+)?")
-_ROLES = (UserRole.READ, UserRole.OPERATE, UserRole.ADMINISTER)
+_ROLES = (UserRole.READ, UserRole.OPERATE, UserRole.DEPLOY, UserRole.ADMINISTER)
 _ID = f"{{id:{ID}}}"
-#: Endpoints below `/swarmd` that every user may read.
+#: Endpoints below `/swarmd` that need only the role read.  The API limits them to a user's stacks.
 _FORWARDED = (
     "/usage",
     "/stacks",
@@ -60,10 +60,12 @@ class Console:
         self._client, self._access, self._feed, self._volumes = client, access, feed, volumes
         self._headers = assets.security_headers()
         self._log_streams: Counter[str] = Counter()
+        #: the users whose upload is being planned
+        self._planning: set[str] = set()
 
     def application(self) -> web.Application:
         """All routes behind the guards."""
-        read, operate, administer = UserRole.READ, UserRole.OPERATE, UserRole.ADMINISTER
+        read, operate, deploy = UserRole.READ, UserRole.OPERATE, UserRole.DEPLOY
         volumes = self._volumes
         calls: list[tuple[str, str, UserRole, _Call]] = [
             ("GET", "/session", read, self._session),
@@ -71,32 +73,27 @@ class Console:
             ("GET", "/history", read, self._history),
             ("GET", f"/stacks/{_ID}/revisions", read, self._revisions),
             *(("GET", path, read, self._forward) for path in _FORWARDED),
-            ("GET", "/volumes", read, lambda *_: volumes.listed.get()),
-            ("GET", "/volumes/sizes", read, lambda *_: volumes.measured.get()),
-            ("GET", "/operations", read, lambda *_: volumes.operations.get()),
+            ("GET", "/volumes", read, _of_swarm(volumes.listed.get)),
+            ("GET", "/volumes/sizes", read, _of_swarm(volumes.measured.get)),
+            ("GET", "/operations", read, _of_swarm(volumes.operations.get)),
             ("GET", f"/services/{_ID}/tasks", read, self._detail(details.tasks)),
             ("GET", f"/services/{_ID}/specs", operate, self._detail(details.specs)),
             ("POST", "/actions/plan", operate, self._change(actions.plan, actions.Action)),
             ("POST", "/actions/apply", operate, self._change(actions.apply, actions.Action)),
-            ("POST", "/stacks/plan", administer, self._change(stacks.plan, stacks.Upload)),
-            ("POST", "/stacks/apply", administer, self._change(stacks.deploy, stacks.StackChange)),
+            ("POST", "/stacks/plan", deploy, self._plan_upload),
+            ("POST", "/stacks/apply", deploy, self._change(stacks.deploy, stacks.StackChange)),
             (
                 "POST",
                 "/revert/plan",
-                administer,
+                deploy,
                 self._change(stacks.plan_rollback, stacks.StackRollback),
             ),
-            (
-                "POST",
-                "/revert/apply",
-                administer,
-                self._change(stacks.roll_back, stacks.StackRollback),
-            ),
+            ("POST", "/revert/apply", deploy, self._change(stacks.roll_back, stacks.StackRollback)),
         ]
         streams: list[tuple[str, UserRole, _Stream]] = [
             ("/state", read, self._state),
             (f"/services/{_ID}/logs", read, self._logs),
-            (f"/tasks/{_ID}/terminal", administer, self._terminal),
+            (f"/tasks/{_ID}/terminal", deploy, self._terminal),
         ]
         app = web.Application(middlewares=[self._guard], client_max_size=_MAX_BODY_BYTES)
         app.on_response_prepare.append(self._add_headers)
@@ -191,49 +188,72 @@ class Console:
 
     async def _session(self, _request: web.Request, user: User) -> object:
         roles = [role for role in _ROLES if user.role.includes(role)]
-        return {"name": user.name, "roles": roles}
+        return {"name": user.name, "roles": roles, "stacks": user.stacks}
 
     async def _log_out(self, request: web.Request, _user: User) -> None:
         self._access.log_out(_token(request))
 
-    async def _forward(self, request: web.Request, _user: User) -> object:
-        return await self._client.get(
+    async def _forward(self, request: web.Request, user: User) -> object:
+        return await self._client.of(user).get(
             "/swarmd" + request.path.removeprefix("/api"), kind=msgspec.Raw
         )
 
     async def _history(self, request: web.Request, user: User) -> object:
-        return await details.history(self._client, user, request.query)
+        return await details.history(self._client.of(user), user, request.query)
 
     async def _revisions(self, request: web.Request, user: User) -> object:
-        return await details.revisions(self._client, user, request.match_info["id"])
+        return await details.revisions(self._client.of(user), user, request.match_info["id"])
+
+    async def _plan_upload(self, request: web.Request, user: User) -> object:
+        """Each plan may take much of the manager's memory, so only root gets several at once."""
+        upload = await _body(request, stacks.Upload)
+        if user.name in self._planning and not user.rights.is_root:
+            raise HttpError(429, "Another upload of yours is being planned. Try again after it.")
+        self._planning.add(user.name)
+        try:
+            return await stacks.plan(self._client.of(user), user, upload)
+        finally:
+            self._planning.discard(user.name)
 
     def _detail(self, load: Callable[[Client, str], Awaitable[object]]) -> _Call:
-        return lambda request, _user: load(self._client, request.match_info["id"])
+        return lambda request, user: load(self._client.of(user), request.match_info["id"])
 
     def _change(self, change: Callable[[Client, User, Any], Awaitable[object]], kind: Any) -> _Call:
         async def call(request: web.Request, user: User) -> object:
-            return await change(self._client, user, await _body(request, kind))
+            return await change(self._client.of(user), user, await _body(request, kind))
 
         return call
 
     # ---- streams
 
-    async def _state(self, _request: web.Request, _user: User, page: web.WebSocketResponse) -> None:
-        await _send_all(self._feed.messages(), page)
+    async def _state(self, _request: web.Request, user: User, page: web.WebSocketResponse) -> None:
+        await _send_all(self._feed.messages(user.stacks), page)
 
     async def _logs(self, request: web.Request, user: User, page: web.WebSocketResponse) -> None:
         if self._log_streams[user.name] >= MAX_LOG_STREAMS:
             raise HttpError(429, f"You already follow {MAX_LOG_STREAMS} logs. Close one first.")
         self._log_streams[user.name] += 1
         try:
-            await _send_all(logs.messages(self._client, request.match_info["id"]), page)
+            await _send_all(logs.messages(self._client.of(user), request.match_info["id"]), page)
         finally:
             self._log_streams -= Counter([user.name])
 
     async def _terminal(
         self, request: web.Request, user: User, page: web.WebSocketResponse
     ) -> None:
-        await terminal.run(self._client, user, request.match_info["id"], page)
+        await terminal.run(self._client.of(user), user, request.match_info["id"], page)
+
+
+def _of_swarm(load: Callable[[], Awaitable[object]]) -> _Call:
+    """A call whose answer all pages share, so that the API cannot limit it to a user's stacks."""
+
+    async def call(_request: web.Request, user: User) -> object:
+        if user.stacks:
+            own = ", ".join(user.stacks)
+            raise HttpError(403, f"This concerns the whole swarm, and you are limited to {own}.")
+        return await load()
+
+    return call
 
 
 def _check_origin(request: web.Request) -> None:

@@ -60,10 +60,10 @@ class StackRollback(StackChange, frozen=True, kw_only=True):
     to: int
 
 
-async def plan(client: Client, _user: User, upload: Upload) -> Json:
+async def plan(client: Client, user: User, upload: Upload) -> Json:
     """What deploying would change."""
     with _unpacked(upload) as folder:
-        found = msgspec.json.decode(await _run_planner(client.host, upload, folder))
+        found = msgspec.json.decode(await _run_planner(client, user, upload, folder))
     notes = "\n".join(found["notes"]).replace(f"{folder}/", "").strip()
     if found["plan"] is None:
         raise HttpError(400, notes)
@@ -84,14 +84,16 @@ async def plan(client: Client, _user: User, upload: Upload) -> Json:
 async def deploy(client: Client, user: User, planned: StackChange) -> None:
     """Apply a saved plan.  The daemon refuses one that is out of date."""
     path = f"/swarmd/stacks/{planned.stack}/apply"
-    await client.post(path, query={"plan": planned.version}, user=user.name)
+    await client.post(path, query={"plan": planned.version})
     log.info("%s deployed the stack %s", user.name, planned.stack)
 
 
-async def plan_rollback(client: Client, _user: User, asked: StackRollback) -> Json:
+async def plan_rollback(client: Client, user: User, asked: StackRollback) -> Json:
     """What the rollback would change.  Raises HttpError if one of its images is gone."""
     found = await client.get(f"/swarmd/stacks/{asked.stack}/rollback", {"to": str(asked.to)})
-    images = [note for one in found["Images"] if (note := await _check_image(client, asked, one))]
+    images = [
+        note for one in found["Images"] if (note := await _check_image(client, user, asked, one))
+    ]
     # Tasks move all the time; the user agrees to the changes of objects.
     keys = ("Kind", "Name", "Action", "Fields")
     changes = [[one[key] for key in keys] for one in found["Differences"] if one["Action"]]
@@ -102,12 +104,15 @@ async def plan_rollback(client: Client, _user: User, asked: StackRollback) -> Js
     }
 
 
-async def _check_image(client: Client, asked: StackRollback, image: str) -> str:
+async def _check_image(client: Client, user: User, asked: StackRollback, image: str) -> str:
     """A warning if only this manager has the image; empty if its registry has it."""
     name = quote(image, safe="/:@")
+    warning = f"The image {image} was not found on a registry. Only nodes that have it can run it."
     try:
         await client.get(f"/distribution/{name}/json")
     except HttpError as refusal:
+        if not user.rights.is_root:  # it may not look at the manager's images
+            return warning
         try:
             await client.get(f"/images/{name}/json")
         except HttpError as error:
@@ -120,7 +125,7 @@ async def _check_image(client: Client, asked: StackRollback, image: str) -> str:
                 f"`swarmd stack rollback {asked.stack} {asked.to}`. "
                 "Add --no-resolve-image if the nodes still have the image.",
             ) from None
-        return f"The image {image} was not found on a registry. Only nodes that have it can run it."
+        return warning
     return ""
 
 
@@ -129,7 +134,7 @@ async def roll_back(client: Client, user: User, asked: StackRollback) -> None:
     if (await plan_rollback(client, user, asked))["version"] != asked.version:
         raise HttpError(409, "The stack has changed since this plan. Cancel and start again.")
     path = f"/swarmd/stacks/{asked.stack}/rollback"
-    await client.post(path, query={"to": str(asked.to)}, user=user.name)
+    await client.post(path, query={"to": str(asked.to)})
     log.info("%s rolled the stack %s back to revision %d", user.name, asked.stack, asked.to)
 
 
@@ -161,10 +166,12 @@ def _environment() -> dict[str, str]:
     return {"PYTHONPATH": os.pathsep.join(str(Path(one).absolute()) for one in sys.path)}
 
 
-async def _run_planner(host: str, upload: Upload, folder: str) -> bytes:
+async def _run_planner(client: Client, user: User, upload: Upload, folder: str) -> bytes:
     """What `planner.main` prints."""
     asked = {
-        "host": _absolute(host),
+        "host": _absolute(client.host),
+        "headers": client.headers,
+        "may_read_host": user.rights.is_root,
         "stack": upload.stack,
         "file": upload.main,
         "prune": upload.prune,

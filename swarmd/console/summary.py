@@ -4,7 +4,7 @@ Every role sees these rows.  They hold no variables, commands, or data of config
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TypeAlias
 
 import msgspec
@@ -110,6 +110,33 @@ def summarize(
         "secrets": {one["ID"]: _payload(one) for one in lists["secrets"]},
         "configs": {one["ID"]: _payload(one) for one in lists["configs"]},
         "problems": dict(_problems(nodes, services, by_service, shortages)),
+    }
+
+
+def limited(tables: Tables, stacks: Collection[str]) -> Tables:
+    """The rows of some stacks, and the nodes without what other stacks have on them."""
+    own = {
+        name: {key: row for key, row in tables[name].items() if row["stack"] in stacks}
+        for name in ("services", "networks", "secrets", "configs")
+    }
+    services, nodes = own["services"], tables["nodes"]
+    names = {"", *(row["name"].lower() for row in services.values())}
+
+    def node(row: Json) -> Json:
+        labels = {
+            label: value
+            for label, value in row["labels"].items()
+            if settings.home_service(label).lower() in names
+        }
+        return {**row, "labels": labels, "reservedCpus": None, "reservedMemory": None}
+
+    return {
+        **own,
+        "nodes": {key: node(row) for key, row in nodes.items()},
+        "tasks": {key: row for key, row in tables["tasks"].items() if row["service"] in services},
+        "problems": {
+            key: row for key, row in tables["problems"].items() if key in services or key in nodes
+        },
     }
 
 

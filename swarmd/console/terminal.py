@@ -50,13 +50,14 @@ async def run(client: Client, user: User, task_id: str, page: web.WebSocketRespo
                 output.cancel()
         finally:
             if not reader.at_eof():
-                await _hang_up(client, container, int(pid))
+                # The user may just have lost its rights.
+                await _hang_up(client.of(user, with_limits=False), container, int(pid))
 
 
 async def _record(client: Client, user: User, task_id: str) -> None:
     """No shell starts without its record, unless the swarm is too old to keep one."""
     try:
-        await client.post(f"/swarmd/tasks/{task_id}/terminal", user=user.name)
+        await client.post(f"/swarmd/tasks/{task_id}/terminal")
     except HttpError as error:
         if not str(error).startswith(_TOO_OLD):
             raise

@@ -16,6 +16,7 @@ from tests.real.swarm import LONGEST_S, SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
 
+PASSWORD = "correct horse battery"
 MARKUP = "<img src=x> says"
 STACK = f"""
 services:
@@ -56,6 +57,12 @@ def page(browser: Browser) -> Iterator[Page]:
         yield opened
 
 
+def tls_flags(folder: Path) -> tuple[str, str]:
+    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=console -keyout key -out cert"
+    subprocess.run(request.split(), cwd=folder, check=True)
+    return f"--tls-cert={folder}/cert", f"--tls-key={folder}/key"
+
+
 def test_a_daemon_opens_no_port_for_the_console_or_metrics(swarm: RealSwarm) -> None:
     listening = swarm.lab.run(swarm.host(1), ["ss", "-Hltnp"]).splitlines()
     ports = [
@@ -68,18 +75,14 @@ def test_a_daemon_opens_no_port_for_the_console_or_metrics(swarm: RealSwarm) -> 
 def test_a_reader_logs_in_over_tls_until_removed(
     swarm: RealSwarm, page: Page, tmp_path: Path
 ) -> None:
-    password = "correct horse battery"
     user = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url, "user"]
     subprocess.run(
-        [*user, "create", "--password-stdin", "bob"], input=password.encode(), check=True
+        [*user, "create", "--password-stdin", "bob"], input=PASSWORD.encode(), check=True
     )
-    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=console -keyout key -out cert"
-    subprocess.run(request.split(), cwd=tmp_path, check=True)
-    flags = (f"--tls-cert={tmp_path}/cert", f"--tls-key={tmp_path}/key")
-    with console(swarm.daemons[2].url, *flags) as served:
+    with console(swarm.daemons[2].url, *tls_flags(tmp_path)) as served:
         page.goto(served.url)
         page.get_by_label("Name").fill("bob")
-        for attempt, answer in (("wrong", "password is wrong"), (password, "3 nodes")):
+        for attempt, answer in (("wrong", "password is wrong"), (PASSWORD, "3 nodes")):
             page.get_by_label("Password").fill(attempt)
             page.keyboard.press("Enter")
             sees(page, answer)
@@ -88,6 +91,53 @@ def test_a_reader_logs_in_over_tls_until_removed(
         expect(page.get_by_role("button", name=re.compile("Drain|Deploy"))).to_have_count(0)
         subprocess.run([*user, "rm", "bob"], check=True)
         sees(page, "Your session has ended.")
+
+
+def test_a_limited_user_deploys_and_sees_only_its_stack(
+    swarm: RealSwarm, page: Page, tmp_path: Path
+) -> None:
+    command = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url]
+    rights = ("--role=deploy", "--stack=own", "--grant=managers", "--password-stdin")
+    subprocess.run(
+        [*command, "user", "create", *rights, "eve"], input=PASSWORD.encode(), check=True
+    )
+    subprocess.run([*command, "stack", "limit", "own", "--tasks=9"], check=True)
+    swarm.docker(
+        1, "service", "create", "-d", "--no-resolve-image", "--name=foreign", "busybox", *SLEEP
+    )
+    with console(swarm.daemons[2].url, *tls_flags(tmp_path)) as served:
+        page.goto(served.url)
+        page.get_by_label("Name").fill("eve")
+        page.get_by_label("Password").fill(PASSWORD)
+        page.keyboard.press("Enter")
+        sees(page, "0 services")
+        page.evaluate(DROP, STACK + "    volumes: [/srv:/srv]\n    cap_add: [NET_ADMIN]\n")
+        press(page, "Show plan")
+        expect(page.get_by_role("alert")).to_contain_text("needs the grant bind=/srv")
+        press(page, "Cancel")
+        page.evaluate(DROP, STACK)
+        press(page, "Show plan")
+        expect(page.get_by_role("dialog")).to_contain_text("Quota: afterwards")
+        confirm(page, "Quota: afterwards", "Deploy")
+        sees(page, "2 tasks running")
+        expect(page.locator("body")).not_to_contain_text(re.compile("foreign|Volumes|Memory"))
+        follow(page, swarm.host(3))
+        sees(page, "Events")
+        expect(page.get_by_role("button", name="Drain")).to_have_count(0)
+        follow(page, "Services")
+        follow(page, "own_web")
+        follow(page, "Logs")
+        sees(page, MARKUP)
+        follow(page, "Terminal")
+        page.get_by_role("button", name="Open a shell in own_web.1").click()
+        sees(page, "/ #")
+        page.keyboard.type("echo $WORD$WORD\n")
+        sees(page, "oneone")
+        follow(page, "History")
+        sees(page, "eve via")
+        expect(page.get_by_role("main")).not_to_contain_text("foreign")
+    swarm.docker(1, "service", "rm", "foreign")
+    swarm.docker(1, "stack", "rm", "own")
 
 
 def test_a_hidden_tab_disconnects_and_catches_up(swarm: RealSwarm, page: Page) -> None:

@@ -102,12 +102,13 @@ export function useStream(path, onMessage, silenceMs) {
   }, [path]);
 }
 
-/** `{data, error}` of a GET. Reloads when `stamp` changes and every `everyMs`, one at a time. */
+/** `{data, error}` of a GET. Reloads when `stamp` changes and every `everyMs`, one at a time. No `path`, no request. */
 export function useLoaded(path, { stamp, everyMs } = {}) {
   const [state, setState] = useState({});
   const reload = useRef();
   useEffect(() => void reload.current?.(), [String(stamp)]);
   useVisibleEffect(() => {
+    if (!path) return undefined;
     let timer, isBusy, isStale, isStopped;
     async function load() {
       isStale = isBusy;

@@ -16,7 +16,7 @@ const PAGES = [
   { path: "services", title: "Services", List: Services, Detail: Service },
   { path: "nodes", title: "Nodes", List: Nodes, Detail: Node },
   { path: "stacks", title: "Stacks", List: Stacks, Detail: Stack },
-  { path: "volumes", title: "Volumes", List: Volumes },
+  { path: "volumes", title: "Volumes", List: Volumes, isOfSwarm: true },
   { path: "networks", title: "Networks", List: Networks },
   { path: "secrets", title: "Secrets", List: Secrets },
   { path: "configs", title: "Configs", List: Configs },
@@ -57,14 +57,16 @@ function Login({ reason, onLogin }) {
 }
 
 function Console() {
-  const [swarm, error] = useSwarm();
   const user = useLoaded("/session").data;
+  const [swarm, error] = useSwarm(user);
   const [hash, setHash] = useState(location.hash);
   const [upload, setUpload] = useState(null);
   const main = useRef();
-  const may = (role) => Boolean(user?.roles.includes(role));
+  // Only an administrator deploys what belongs to no stack.
+  const may = (role, object) => Boolean(user?.roles.includes(role === "deploy" && object?.stack === "" ? "administer" : role));
   const [path = "", id, tab] = hash.split("/").slice(1);
-  const page = PAGES.find((one) => one.path === path);
+  const pages = PAGES.filter((one) => !one.isOfSwarm || !user?.stacks.length);
+  const page = pages.find((one) => one.path === path);
   const Page = (id ? page?.Detail : page?.List) ?? Missing;
 
   useEvent("hashchange", () => setHash(location.hash));
@@ -72,7 +74,7 @@ function Console() {
   useEvent("drop", async (event) => {
     if (!event.dataTransfer.files.length) return;
     event.preventDefault();
-    if (may("administer")) setUpload(await dropped(event.dataTransfer));
+    if (may("deploy")) setUpload(await dropped(event.dataTransfer));
   });
   useEffect(() => {
     main.current.focus();
@@ -85,14 +87,14 @@ function Console() {
 
   return html`<header>
       <a class="brand" href="#/">${brand()}</a>
-      <nav class="tabs" aria-label="Pages">${PAGES.map((one) => html`
+      <nav class="tabs" aria-label="Pages">${pages.map((one) => html`
         <a href=${href(one.path)} aria-current=${one === page && "page"}>${one.title}</a>`)}
       </nav>
       <div class="row">
-        <span class="muted user" title=${user?.roles.at(-1)}>${user?.name}</span>
+        <span class="muted user" title=${user && [user.roles.at(-1), ...user.stacks].join(", ")}>${user?.name}</span>
         <button class="quiet" onClick=${switchTheme} aria-label="Switch between dark and light"><i class="theme" /></button>
         <button class="quiet" onClick=${logOut}>Log out</button>
-        ${may("administer") && html`<button class="primary" onClick=${() => setUpload([])}>Deploy</button>`}
+        ${may("deploy") && html`<button class="primary" onClick=${() => setUpload([])}>Deploy</button>`}
       </div>
     </header>
     <div role="status" class="banner">${error && html`<p>
@@ -102,7 +104,7 @@ function Console() {
       ? html`<${Page} key="${path}/${id}" kind="page" ...${{ swarm, may, id, tab }} />`
       : error ? html`<h1>Waiting for the swarm</h1>` : html`<${Loading} />`}
     </main>
-    ${upload && html`<${Deploy} key=${upload} files=${upload} onFiles=${setUpload} onClose=${() => setUpload(null)} />`}`;
+    ${upload && html`<${Deploy} key=${upload} files=${upload} stacks=${user.stacks} onFiles=${setUpload} onClose=${() => setUpload(null)} />`}`;
 }
 
 function App({ linkError }) {

@@ -42,10 +42,11 @@ function suggestedName({ path, file }) {
   return USUAL_NAME.test(file.name) ? (path.split("/").at(-2) ?? "") : file.name.split(".")[0];
 }
 
-export function Deploy({ files, onFiles, onClose }) {
+export function Deploy({ files, stacks, onFiles, onClose }) {
   const candidates = files
     .filter(({ path }) => /\.ya?ml$/.test(path))
     .sort((a, b) => USUAL_NAME.test(b.file.name) - USUAL_NAME.test(a.file.name));
+  const suggested = candidates[0] && suggestedName(candidates[0]);
   async function build({ stack, main, prune }) {
     if (!main) throw new Error("Choose a Compose file. Its name must end in .yml or .yaml.");
     if (files.length > MAX_FILES || files.reduce((sum, { file }) => sum + file.size, 0) > MAX_BYTES) {
@@ -65,7 +66,10 @@ export function Deploy({ files, onFiles, onClose }) {
       <label hidden=${candidates.length < 2}>Compose file
         <select name="main">${candidates.map(({ path }) => html`<option value=${path}>${path}</option>`)}</select>
       </label>
-      <label>Stack name<input name="stack" required autofocus defaultValue=${suggestedName(candidates[0])} /></label>
+      <label>Stack name${stacks.length
+        ? html`<select name="stack">${stacks.toSorted((a, b) => (b === suggested) - (a === suggested))
+            .map((name) => html`<option value=${name}>${name}</option>`)}</select>`
+        : html`<input name="stack" required autofocus defaultValue=${suggested} />`}</label>
       <label class="row"><input type="checkbox" name="prune" />Remove the stack's services that are not in the file</label>`}
   <//>`;
 }

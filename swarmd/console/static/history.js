@@ -62,7 +62,7 @@ export function Revisions({ stack, stamp, may }) {
         ? count(one.Changed.length, "object")
         : one.Changed.map(({ Name }) => Name).join(", ")),
       Outcome: (one) => one.Outcome,
-      ...(may("administer") && { Action: rollback }),
+      ...(may("deploy") && { Action: rollback }),
     }} />
     ${to && html`<${Change} title="Roll ${stack} back to revision ${to}" verb="Roll back"
       endpoint="/api/revert" build=${() => ({ stack, to })} onClose=${() => setTo()} />`}`;

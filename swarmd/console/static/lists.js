@@ -13,7 +13,7 @@ function List({ noun, rows, columns }) {
       <${Search} label="Filter by name" value=${search} onChange=${setSearch} />
     <//>
     <${Table} rows=${rows.filter((row) => includes(row.name, search))} columns=${columns}
-      empty=${rows.length ? `No ${noun} matches.` : `The swarm has no ${noun}s.`} />`;
+      empty=${rows.length ? `No ${noun} matches.` : `There are no ${noun}s.`} />`;
 }
 
 function ServiceLinks({ services }) {
@@ -66,8 +66,8 @@ export const Nodes = ({ swarm }) => html`<${List} noun="node" rows=${swarm.nodes
   Role: (node) => node.role,
   Address: (node) => html`<code>${node.address}</code>`,
   Tasks: (node) => String(node.tasks.length),
-  "CPUs reserved": (node) => `${cores(node.reservedCpus)} / ${cores(node.cpus)}`,
-  "Memory reserved": (node) => `${bytes(node.reservedMemory)} / ${bytes(node.memory)}`,
+  "CPUs reserved": (node) => swarm.isWhole && `${cores(node.reservedCpus)} / ${cores(node.cpus)}`,
+  "Memory reserved": (node) => swarm.isWhole && `${bytes(node.reservedMemory)} / ${bytes(node.memory)}`,
 }} />`;
 
 /** Also the removed stacks whose revisions are kept. */

@@ -18,7 +18,7 @@ export const usagePeriodMs = (swarm) => Math.max(5000, 30 * swarm.nodes.length);
 
 /** Usage by node id, and a notice that says why some of `nodes` have none. */
 export function useUsage(swarm, nodes) {
-  const { data, error } = useLoaded("/usage", { everyMs: usagePeriodMs(swarm) });
+  const { data, error } = useLoaded(swarm.isWhole && "/usage", { everyMs: usagePeriodMs(swarm) });
   if (error) return [{}, html`<${Alert} text="Usage cannot be loaded. ${error} Retrying…" />`];
   const missing = new Set(data?.Missing);
   const silent = nodes.filter((node) => node.state === "ready" && missing.has(node.id));
@@ -72,18 +72,18 @@ export function Node({ swarm, may, id }) {
   const verbs = Object.entries({ active: "Activate", pause: "Pause", drain: "Drain" });
   return html`<${Heading} title=${node.name} badge=${html`<${NodeState} node=${node} />`}
       facts=${[node.role, node.address, node.engine && `engine ${node.engine}`, ...labels]}>
-      ${may("operate") && verbs.map(([availability, verb]) => availability !== node.availability && html`
+      ${may("operate") && swarm.isWhole && verbs.map(([availability, verb]) => availability !== node.availability && html`
         <${Action} key=${verb} verb=${verb} target=${node} request=${{ action: "availability", availability }} />`)}
     <//>
     <${Alert} text=${(node.state === "down" || node.unreachable) &&
       `This node does not answer the leader. Check that its host and its swarmd run, then run "swarmd doctor" there.`} />
-    <section class="card">${notice}<${Meters} node=${node} usage=${usage[id]} /><${MeterKey} /></section>
+    ${swarm.isWhole && html`<section class="card">${notice}<${Meters} node=${node} usage=${usage[id]} /><${MeterKey} /></section>`}
     <div class="halves">
-      <section><h2>Tasks</h2><${Table} rows=${node.tasks} empty="No task runs here." columns=${{
+      <section><h2>Tasks</h2><${Table} rows=${node.tasks} empty="No task ${swarm.isWhole ? "" : "of yours "}runs here." columns=${{
         Task: (task) => html`<${ServiceLink} service=${task.service} text=${task.name} />`,
         State: (task) => html`<${Badge} text=${task.state} />`,
       }} /></section>
-      <section><h2>What fits</h2><${Room} node=${node} services=${swarm.services} /></section>
+      ${swarm.isWhole && html`<section><h2>What fits</h2><${Room} node=${node} services=${swarm.services} /></section>`}
     </div>
     <section><h2>Events</h2><${History} query=${{ node: id }} /></section>`;
 }

@@ -23,20 +23,20 @@ const Squares = ({ tasks }) => html`<div class="squares" role="img" aria-label=$
   ${tasks.map((task) => html`<i class=${phase(task)} style=${task.service.colour} title="${task.name}: ${task.state}" />`)}
 </div>`;
 
-const Column = ({ node, tasks, usage }) => html`<section class="card node ${node.state}" aria-label=${node.name}>
+const Column = ({ node, tasks, usage, hasMeters }) => html`<section class="card node ${node.state}" aria-label=${node.name}>
   <div class="row">
     <h2><a href=${href("nodes", node.id)}>${node.name}</a></h2>
     <span class="muted grow">${node.role}</span>
     <${NodeState} node=${node} />
   </div>
-  <${Meters} node=${node} usage=${usage} />
+  ${hasMeters && html`<${Meters} node=${node} usage=${usage} />`}
   ${tasks.length > MAX_NAMED ? html`<${Squares} tasks=${tasks} />` : html`<div class="blocks">
     ${tasks.map((task) => html`<a key=${task.id} class="block ${phase(task)}" style=${task.service.colour}
       href=${href("services", task.service.id)} title="${task.name}: ${task.state}">
       <span>${task.service.name}</span>${task.slot ? `.${task.slot}` : ""}
       ${phase(task) && html`<small>${task.state}</small>`}
     </a>`)}
-    ${!tasks.length && html`<span class="muted">No tasks</span>`}
+    ${!tasks.length && html`<span class="muted">No tasks${!hasMeters && " of yours"}</span>`}
   </div>`}
 </section>`;
 
@@ -59,20 +59,20 @@ function Tile({ node, tasks, usage }) {
 }
 
 /** The sum of all nodes that are up, then a tile for each node. */
-function Tiles({ shown, usage }) {
+function Tiles({ shown, usage, hasMeters }) {
   const up = shown.map((one) => one.node).filter((node) => node.state === "ready");
   const measured = up.map((node) => usage[node.id]).filter(Boolean);
   const letters = Math.max(...shown.map((one) => one.node.name.split(".")[0].length));
   const sum = (rows, ...keys) =>
     Object.fromEntries(keys.map((key) => [key, rows.reduce((total, row) => total + row[key], 0)]));
-  return html`<section class="card" aria-label="Total usage">
+  return html`${hasMeters && html`<section class="card" aria-label="Total usage">
     <${Meters} node=${sum(up, "cpus", "memory", "reservedCpus", "reservedMemory")}
       usage=${measured.length ? sum(measured, "Cores", "MemoryBytes", "DiskBytes", "DiskTotalBytes") : null} />
     <div class="row">
       <small class="muted grow">Usage of ${count(measured.length, "node")}. Each tile's bars show CPU, memory and disk.</small>
       <${MeterKey} />
     </div>
-  </section>
+  </section>`}
   <div class="tiles" style="--letters:${letters}">${shown.map((one) => html`
     <${Tile} key=${one.node.id} ...${one} usage=${usage[one.node.id]} />`)}</div>`;
 }
@@ -80,12 +80,12 @@ function Tiles({ shown, usage }) {
 function Nodes({ swarm, shown }) {
   const [usage, notice] = useUsage(swarm, shown.map((one) => one.node));
   if (!shown.length) return html`<${Empty}>No node or task matches.<//>`;
-  if (shown.length > MAX_COLUMNS) return html`${notice}<${Tiles} shown=${shown} usage=${usage} />`;
+  if (shown.length > MAX_COLUMNS) return html`${notice}<${Tiles} shown=${shown} usage=${usage} hasMeters=${swarm.isWhole} />`;
   const letters = Math.max(0, ...shown.flatMap((one) => one.tasks.map((task) => task.name.length)));
   return html`${notice}<div class="columns" style="--letters:${letters}">${shown.map((one) => html`
-    <${Column} key=${one.node.id} ...${one} usage=${usage[one.node.id]} />`)}
+    <${Column} key=${one.node.id} ...${one} usage=${usage[one.node.id]} hasMeters=${swarm.isWhole} />`)}
   </div>
-  <${MeterKey} />`;
+  ${swarm.isWhole && html`<${MeterKey} />`}`;
 }
 
 export function Overview({ swarm, may }) {
@@ -107,7 +107,7 @@ export function Overview({ swarm, may }) {
     <//>
     <${Problems} problems=${swarm.problems} />
     ${!swarm.services.length && html`<${Empty}>
-      There are no services yet. ${may("administer") && "Drop a Compose file on this page to deploy it."}
+      There are no services yet. ${may("deploy") && "Drop a Compose file on this page to deploy it."}
     <//>`}
     <div class="links legend">${legend.map((service) => html`<span key=${service.id}>
       <${ServiceLink} service=${service} />${" "}

@@ -65,6 +65,7 @@ export function Change({ title, verb, endpoint, build, onClose, children }) {
     <section aria-live="polite">${plan && html`
       <p class="muted">This is the plan. Nothing has changed yet. ${plan.notes && "See the warnings at its end."}</p>
       ${plan.differences.map((one) => html`<${Difference} one=${one} />`)}
+      ${[...new Set(plan.differences.map((one) => one.Quota))].filter(Boolean).map((text) => html`<p>Quota: afterwards, ${text}.</p>`)}
       ${plan.notes && html`<p class="alert warn">${plan.notes}</p>`}
       ${!plan.differences.length && html`<${Empty}>Nothing would change.<//>`}`}
     </section>

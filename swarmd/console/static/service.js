@@ -73,7 +73,7 @@ const Actions = ({ service, may }) => html`
     request=${({ replicas }) => ({ action: "scale", replicas: Number(replicas) })}>
     <label>Replicas<input name="replicas" type="number" min="0" required defaultValue=${service.desired} /></label>
   <//>`}
-  ${may("administer") && html`<${Action} verb="Update" target=${service} request=${updateRequest}>
+  ${may("deploy", service) && html`<${Action} verb="Update" target=${service} request=${updateRequest}>
     <${UpdateForm} service=${service} />
   <//>`}
   <${Action} verb="Restart" target=${service} request=${{ action: "restart" }} />
@@ -98,12 +98,12 @@ const TABS = [
   { path: "logs", title: "Logs", role: "read", View: Logs },
   { path: "spec", title: "Spec", role: "operate", View: Spec },
   { path: "history", title: "Changes", role: "read", View: Changes },
-  { path: "terminal", title: "Terminal", role: "administer", View: Terminal },
+  { path: "terminal", title: "Terminal", role: "deploy", View: Terminal },
 ];
 
 function Tabs({ swarm, service, may, tab }) {
   const { data, error } = useLoaded(`/services/${service.id}/tasks`, { stamp: service.stamp });
-  const tabs = TABS.filter((one) => may(one.role));
+  const tabs = TABS.filter((one) => may(one.role, service));
   const current = tabs.find((one) => one.path === tab) ?? tabs[0];
   const tasks = data?.map((task) => {
     const node = swarm.byId.get(task.node);

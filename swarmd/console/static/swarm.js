@@ -15,8 +15,8 @@ function applied(tables, changes) {
   return next;
 }
 
-function linked(tables) {
-  const swarm = { byId: new Map() };
+function linked(tables, isWhole) {
+  const swarm = { byId: new Map(), isWhole };
   for (const [name, rows] of Object.entries(tables)) {
     swarm[name] = Object.keys(rows).map((id) => ({ id, ...rows[id] }));
   }
@@ -37,8 +37,8 @@ function linked(tables) {
   return swarm;
 }
 
-/** The last known state, if any, and why it is out of date, if it is. */
-export function useSwarm() {
+/** The last known state, if any, and why it is out of date, if it is. `isWhole` unless the user is limited to stacks. */
+export function useSwarm(user) {
   const [tables, setTables] = useState();
   const [error, setError] = useState("");
   useStream("/state", (message) => {
@@ -46,5 +46,6 @@ export function useSwarm() {
     if (message.changes) setTables((old) => applied(old, message.changes));
     if ("error" in message) setError(message.error);
   }, SILENCE_MS);
-  return [useMemo(() => tables && linked(tables), [tables]), error];
+  const isWhole = user?.stacks.length === 0;
+  return [useMemo(() => tables && linked(tables, isWhole), [tables, isWhole]), error];
 }

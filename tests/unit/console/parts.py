@@ -10,8 +10,10 @@ import msgspec
 from aiohttp import web
 
 from swarmd.api import respond, routes
+from swarmd.api.access.credentials import as_user
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Request, Response
+from swarmd.defaults import AS_HEADER
 from swarmd.engine.version import NEWEST_API
 from swarmd.ports import Volume
 from swarmd.store.view import View
@@ -62,6 +64,7 @@ class Daemon:
 
     async def _serve(self, raw: web.BaseRequest) -> web.StreamResponse:
         match = routes.find(raw.method, raw.path)
+        user = raw.headers.get(AS_HEADER)
         request = Request(
             method=raw.method,
             target=raw.raw_path,
@@ -70,7 +73,8 @@ class Daemon:
             query=dict(raw.query),
             headers={name.lower(): value for name, value in raw.headers.items()},
             body=await raw.content.read(),
-            principal="uid=0",
+            principal=f"{user} via uid=0" if user else "uid=0",
+            caller=as_user(self.cluster.view().cluster, user) if user else None,
             origin="unix",
         )
         self.requests.append(request)

@@ -54,13 +54,14 @@ async def test_no_route_reaches_the_daemon_without_a_session(
     ("fields", "status", "text"),
     [
         ({"Role": "discover"}, 403, "needs the role read"),
-        ({"Stacks": ["shop"]}, 403, "cannot limit"),
+        ({"Stacks": ["shop"]}, 403, "too old for your rights"),
         ({"PasswordHash": ""}, 401, "is wrong"),
     ],
 )
 async def test_some_users_cannot_log_in(
     daemon: Daemon, shared: SimpleNamespace, fields: dict[str, object], status: int, text: str
 ) -> None:
+    daemon.unknown.add("caller")
     await daemon.api.ask("user_create", body=account() | fields)
     found, body = await shared.page.call("/login", {"name": "bob", "password": PASSWORD})
     assert (found, text in body["message"]) == (status, True)

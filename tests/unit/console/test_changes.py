@@ -11,6 +11,7 @@ from swarmd.explain.history import rewind
 from swarmd.model.features import TERMINALS_LEVEL
 from swarmd.model.service import Scaling
 from swarmd.model.task import TaskState, TaskStatus
+from swarmd.model.user import User, UserRole
 from swarmd.store.entry import PatchTask, PutCluster, PutService
 from tests.unit.api.fake_cluster import service
 from tests.unit.console.parts import Daemon, Page
@@ -203,7 +204,7 @@ async def test_a_terminal_is_recorded_and_changes_nothing(daemon: Daemon, page: 
     (task,) = before.tasks()
     path = f"/swarmd/tasks/{task.id}/terminal"
     async with contextlib.aclosing(Client(daemon.host)) as client:
-        await client.post(path, user="bob")
+        await client.of(User(name="bob", role=UserRole.ADMINISTER, password_hash="")).post(path)
         event = (await page.ok("/api/history?kind=service&object=web"))["Events"][-1]
         assert event["Text"] == "terminal opened in web.1 on host-n1"
         assert (event["Action"], event["Principal"]) == ("terminal", "bob via uid=0@unix")
