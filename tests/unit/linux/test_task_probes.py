@@ -3,8 +3,15 @@
 import asyncio
 import os
 import socket
+import ssl
+from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from swarmd.linux import task_probes
 from swarmd.ports.task_probes import ProbeRequest
@@ -71,6 +78,28 @@ async def test_a_server_that_hangs_passes_only_a_tcp_probe() -> None:
         assert await ask(request(port, "tcp")) == ""
         for scheme in ("http", "https"):
             assert await ask(request(port, scheme, 0.05)) == "no answer within 0.05s"
+
+
+@pytest.mark.usefixtures("here")
+async def test_https_takes_any_certificate(tmp_path: Path) -> None:
+    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=other")
+    past = datetime(2020, 1, 1, tzinfo=UTC)
+    expired = x509.CertificateBuilder(name, name, key.public_key(), 1, past, past)
+    (pem := tmp_path / "pem").write_bytes(
+        expired.sign(key, SHA256()).public_bytes(Encoding.PEM)
+        + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    )
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(pem)
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(OK)
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context) as server:
+        port = server.sockets[0].getsockname()[1]
+        assert await task_probes.NamespaceProbes().ask(request(port, "https")) == ""
 
 
 async def test_a_process_that_is_not_the_containers_is_not_probed() -> None:
