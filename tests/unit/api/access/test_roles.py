@@ -5,8 +5,10 @@ import pytest
 
 from swarmd.api.access.roles import check_role
 from swarmd.api.routes import BY_NAME, ROUTES, Kind, Scope
+from swarmd.dispatcher.control.versions import canary_share
 from swarmd.errors import NotPermittedError
 from swarmd.model.user import UserRole
+from swarmd.store.entry import PutSpec
 from tests.unit.api.access.parts import Client, caller, spec
 from tests.unit.api.fake_cluster import request
 
@@ -130,3 +132,17 @@ async def test_a_grant_shows_a_shared_secret_and_lets_nobody_change_it(root: Cli
     names = [one["Spec"]["Name"] for one in await ci.ok("GET /secrets")]
     assert names == ["shop_key", "bank_key"]
     assert "secret bank_key is none" in await ci.refused("DELETE /secrets/bank_key")
+
+
+@pytest.mark.parametrize("verb", ["promote", "abort"])
+async def test_an_operator_of_the_stack_decides_on_its_canary(root: Client, verb: str) -> None:
+    cluster, labels = root.api.cluster, {"swarmd.canary": "10%"}
+    await root.of().ok("POST /services/create", spec(labels=labels))
+    good = cluster.view().current(cluster.view().service_named("shop_web"))
+    await cluster.commit(PutSpec(record=msgspec.structs.replace(good, proven_at=1)))
+    new = spec(container={"Image": "web:2"}, labels=labels)
+    await root.of().ok("POST /services/shop_web/update", new, version=root.version)
+    line = f"POST /swarmd/services/shop_web/{verb}"
+    assert (await root.of("operate", "bank").ask(line)).status == 404
+    await root.of("operate").ok(line)
+    assert canary_share(cluster.view(), cluster.view().service_named("shop_web")) is None
