@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from io import BufferedReader
 from typing import Any
 
-from swarmd.defaults import LEVEL_HEADER
+from swarmd.defaults import AS_HEADER, LEVEL_HEADER
 from swarmd.errors import (
     InvalidArgumentError,
     NotFoundError,
@@ -147,6 +147,11 @@ class Client:
         return any(
             part["Name"] == "swarmd" for part in self.get("/version").get("Components") or ()
         )
+
+    def is_limited(self) -> bool:
+        """Whether this client has less than root's rights, and so cannot ask the engine."""
+        has_caller = self.host.startswith("https://") or AS_HEADER in self.own_headers
+        return has_caller and self.get("/swarmd/caller")["Role"] != "administer"
 
     def post(
         self,

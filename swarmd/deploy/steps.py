@@ -57,9 +57,14 @@ def send(
 ) -> list[str]:
     """Write the specs, and return the ids of the services that were made or changed."""
     _check_manager(client)
-    operations = compose.stack_plan(
-        specs, _existing(client, specs), prune=options.prune, resolve_image=options.resolve_image
-    )
+
+    def plan() -> Sequence[compose.Operation]:
+        existing = _existing(client, specs)
+        return compose.stack_plan(
+            specs, existing, prune=options.prune, resolve_image=options.resolve_image
+        )
+
+    operations = plan()
     # The wait shows the services that really change.
     names_services = not options.is_awaited or not has_progress(client, specs.stack)
     deployer = _Deployer(client, specs, options, messages, names_services=names_services)
@@ -68,8 +73,25 @@ def send(
     for _, group in groupby(operations, _is_for_service):
         batch = list(group)
         deployer.foresee(batch)
-        service_ids += [found for operation in batch if (found := deployer.carry_out(operation))]
+        service_ids += [found for one in batch if (found := _carried_out(deployer, one, plan))]
     return service_ids
+
+
+def _carried_out(
+    deployer: "_Deployer",
+    operation: compose.Operation,
+    plan: Callable[[], Sequence[compose.Operation]],
+) -> str | None:
+    """An update is planned once more if the leader has rolled its service back since it was read."""
+    try:
+        return deployer.carry_out(operation)
+    except SwarmError as error:
+        if not (isinstance(operation, compose.UpdateService) and "out of sequence" in str(error)):
+            raise
+        for again in plan():
+            if isinstance(again, compose.UpdateService) and again.id == operation.id:
+                return deployer.carry_out(again)
+        raise
 
 
 def _is_for_service(operation: compose.Operation) -> bool:
@@ -238,14 +260,9 @@ class _Deployer:
         A scheduled job's next run takes the new build anyway.
         """
         image = spec["TaskTemplate"]["ContainerSpec"]["Image"]
-        if "@" in image or is_scheduled(spec):
+        if "@" in image or is_scheduled(spec) or self._client.is_limited():
             return False
-        try:
-            local = self._client.find(path("images", image, "json"))
-        except ApiError as error:
-            if error.status == 403:  # a limited caller builds nothing on a manager
-                return False
-            raise
+        local = self._client.find(path("images", image, "json"))
         versions = local and self._client.find(path("swarmd", "services", service_id, "versions"))
         if not (local and versions and versions["Current"]["Image"] == image):
             return False

@@ -119,6 +119,21 @@ def test_a_second_deployment_updates_and_prunes(cli: Cli, compose_file: str) -> 
     assert image == "nginx:1@sha256:" + "a" * 64  # unchanged in the file: its digest stays
 
 
+def test_a_service_that_was_rolled_back_meanwhile_is_read_and_updated_again(
+    cli: Cli, compose_file: str
+) -> None:
+    deployable(cli)
+    web, late = service("shop_web"), Answer({"message": "update out of sequence"}, 500)
+    update = f"POST /services/{web['ID']}/update"
+    versions = [Answer([{**web, "Version": {"Index": index}}]) for index in (7, 9)]
+    cli.answers({"GET /services": versions, update: [late, Answer({})]})
+    deploy = ("stack", "deploy", "-d", "-c", compose_file, "--resolve-image", "never", "shop")
+    assert cli(*deploy).code == 0
+    assert cli.canned.queries(update) == [{"version": "7"}, {"version": "9"}]
+    cli.answers({update: late})
+    assert cli(*deploy).err.endswith("update out of sequence\n")
+
+
 def test_a_call_that_fails_says_what_it_was_for_and_where_that_is_declared(
     cli: Cli, compose_file: str
 ) -> None:
