@@ -21,6 +21,7 @@ Each package's `__init__.py` lists its modules.
     usage       measures what tasks and nodes use
     images      pulls, copies and prunes images
     volumes     lists the volumes of all nodes, and who uses them
+    routes      HTTP routes and their certificates, for each node's proxy
 
     dataplane   applies a node's networks, with the next three
     overlay     bridges and VXLAN
@@ -32,6 +33,7 @@ Each package's `__init__.py` lists its modules.
     ca          rules of tokens and certificates
     peers net   calls between nodes, and their connections
     engine      the client of the Docker Engine
+    haproxy     configures and supervises HAProxy
     wire        Docker's JSON
     model       the records and specs; `model.settings` has the settings that Docker lacks
     ports       the Protocols of all I/O; published ports are in `ingress`

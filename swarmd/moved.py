@@ -344,6 +344,7 @@ OLD_NAMES = {
     "raft.kernel:Kernel": "raft.syncobj:SyncObjAdapter",
     "raft.kernel:KernelHooks": "raft.syncobj:SyncObjHooks",
     "raft.questions": "raft.prevote_readindex",
+    "sim.prometheus": "sim.meters",
     "usage.reports": "model.usage",
     "wire.plain": "wire.standalone",
 }

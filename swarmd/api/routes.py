@@ -108,6 +108,7 @@ _OURS = """
     GET    /swarmd/operations                      operation_list       read        own
     POST   /swarmd/operations                      operation_create     deploy      own
     DELETE /swarmd/operations/{id}                 operation_cancel     deploy      own
+    GET    /swarmd/routes                          route_list           read        own
     GET    /swarmd/usage                           usage                read        swarm
     GET    /swarmd/services/{id}/usage             service_usage        read        service
     GET    /swarmd/logs                            any_logs             read        own

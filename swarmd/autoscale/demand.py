@@ -45,11 +45,15 @@ def measured(view: View, service: Service, policy: Policy, usage: Usage) -> Iter
     loads = {node_id: one.services.get(service.id, _NO_LOAD) for node_id, one in usage.items()}
     if policy.counts_connections:
         yield _connections(view, policy, loads)
+    if "requests" in policy.targets:
+        yield _requests(view, policy.targets["requests"], loads)
+    elif view.scaled_spec(service).replicas and any(load.requests for load in loads.values()):
+        yield Demand(0, 1, "requests arrived")
     # Packets never wake a service: clients still send some after its last task has stopped.
     if view.scaled_spec(service).replicas and any(load.packets for load in loads.values()):
         yield Demand(0, 1, "open connections were in use")
     for metric, target in policy.targets.items():
-        if metric != "connections" and view.scaled_spec(service).replicas:
+        if metric in _IDLE and view.scaled_spec(service).replicas:
             yield _resource(view, service, metric, target, loads)
 
 
@@ -65,6 +69,14 @@ def _connections(view: View, policy: Policy, loads: Mapping[NodeID, Load]) -> De
         return Demand(int(rate > 0), int(rate > 0 or bool(problem)), text, problem)
     high = math.inf if problem else rate / target
     return Demand(rate / target, high, f"{text} (target: {target:g} per task)", problem)
+
+
+def _requests(view: View, target: float, loads: Mapping[NodeID, Load]) -> Demand:
+    rate = sum(load.requests for load in loads.values())
+    ready = (node.id for node in view.nodes().values() if node.status.state is NodeState.READY)
+    problem = _unanswered(view, ready, loads)
+    text = f"{rate:.1f} requests arrived per second (target: {target:g} per task)"
+    return Demand(rate / target, math.inf if problem else rate / target, text, problem)
 
 
 def _resource(

@@ -10,6 +10,7 @@
     cfssl       requests to an external CA, and its responses (pure)
     own_root    validates a user's root certificate (pure)
     api_certificates  those of the remote API's servers and clients
+    sites       certificates for the hosts of routes
     crypto      the Crypto port: keys, certificates, encryption
 
 The CA's key is stored only in the encrypted replicated state.

@@ -23,11 +23,12 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID, ObjectIdentifier
 
-from swarmd.ca import own_root
+from swarmd.ca import own_root, sites
 from swarmd.ca.issue import BACK_DATE
 from swarmd.ca.own_root import MALFORMED
 from swarmd.errors import InvalidArgumentError, WireError
 from swarmd.ports import SINCE, CertificateFacts, Timestamp
+from swarmd.ports.crypto import SiteFacts
 
 ROOT_NAME = "swarm-ca"
 MANAGER_UNIT = "swarm-manager"
@@ -40,10 +41,10 @@ _SECOND = 1_000_000_000
 class X509Crypto:
     """The production implementation of `ports.Crypto`."""
 
-    def new_root(self, cluster_id: str, now: Timestamp) -> tuple[str, str]:
+    def new_root(self, cluster_id: str, now: Timestamp, title: str = ROOT_NAME) -> tuple[str, str]:
         """(certificate PEM, key PEM) of a self-signed root: CN swarm-ca, 20 years."""
         key = ec.generate_private_key(ec.SECP256R1())
-        name = _name({NameOID.ORGANIZATION_NAME: cluster_id, NameOID.COMMON_NAME: ROOT_NAME})
+        name = _name({NameOID.ORGANIZATION_NAME: cluster_id, NameOID.COMMON_NAME: title})
         identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
         certificate = (
             x509.CertificateBuilder()
@@ -180,6 +181,18 @@ class X509Crypto:
         except MALFORMED as error:
             return f"correct the extensions ({error})"
         return missing and f"add the usages {missing}"
+
+    def new_site_root(self, cluster_id: str, now: Timestamp) -> tuple[str, str]:
+        """As `Crypto.new_site_root`."""
+        return self.new_root(cluster_id, now, "swarmd routes")
+
+    def issue_site(self, host: str, root: tuple[str, str], now: Timestamp, until: Timestamp) -> str:
+        """As `Crypto.issue_site`."""
+        return sites.issue(host, root, _datetime(now - BACK_DATE), _datetime(until))
+
+    def site_facts(self, text: str) -> SiteFacts:
+        """As `Crypto.site_facts`."""
+        return sites.facts(text)
 
     def seal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
         """AES-256-GCM; 16 bytes longer than `data`.  A nonce (12 bytes) is used once per key."""

@@ -27,6 +27,7 @@ _GROUPS = {
     "config": ("swarmd.cli.main:config", "Manage Swarm configs"),
     "network": ("swarmd.cli.main:network", "Manage networks"),
     "volume": ("swarmd.cli.main:volume", "Move, back up and restore volumes"),
+    "route": ("swarmd.cli.main:route", "Show HTTP routes"),
     "task": ("swarmd.cli.main:task", "Examine Swarm tasks"),
     "user": ("swarmd.cli.main:user", "Manage users"),
     "token": ("swarmd.cli.main:token", "Manage tokens of the remote API"),
@@ -293,6 +294,16 @@ volume = LazyGroup(
         ),
     },
     "Move, back up and restore volumes",
+)
+
+route = LazyGroup(
+    "route",
+    {
+        "ca": ("swarmd.cli.commands.route:ca", "Print the certificate of the routes' CA"),
+        "list": ("swarmd.cli.commands.route:ls", ""),
+        "ls": ("swarmd.cli.commands.route:ls", "List the routes, and what is wrong with them"),
+    },
+    "Show HTTP routes",
 )
 
 user = LazyGroup(

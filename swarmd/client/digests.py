@@ -10,8 +10,7 @@ import json
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.errors import UnavailableError
 from swarmd.lib.printable import one_line
-from swarmd.model.logins import login_advice
-from swarmd.model.names import familiar_image
+from swarmd.model.names import familiar_image, login_advice
 
 _ARM = "arm"
 

@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 
 from swarmd.api.access.discovery import Discovery
 from swarmd.api.cluster import SelectTasks
+from swarmd.api.extensions.http_routes import RouteHandlers
 from swarmd.api.extensions.usage import UsageHandlers
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.handlers import ClusterHandlers
@@ -44,6 +45,7 @@ from swarmd.peers.identity import load, wipe
 from swarmd.ports import Address, CertificateFacts, Connection, Peer, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import Witness
+from swarmd.routes.report import ProxyReport, collect
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.usage.collector import Collector
@@ -80,6 +82,7 @@ class Daemon:
         self.nouns = ClusterHandlers(self, self, ports.crypto)
         self.usage = UsageHandlers(self.view, self._collector)
         self.volumes = VolumeHandlers(self.view, self._volume_reports, Catalog(ports))
+        self.routes = RouteHandlers(self.view, self.now, self._proxy_reports, ports.crypto)
         api = ApiHooks(
             on_store=self.nouns.events.follow,
             forward=lambda _peer, payload: self.nouns.forwarder.serve(payload),
@@ -210,6 +213,11 @@ class Daemon:
         self.require_manager()
         assert self.node is not None
         return self.node.volumes
+
+    async def _proxy_reports(self, view: View) -> Mapping[NodeID, ProxyReport]:
+        node = self.node
+        assert node is not None
+        return await collect(view, node.identity, node.peers, node.planes.proxy.report)
 
     def view(self) -> View:
         """See `Cluster`."""

@@ -51,6 +51,7 @@ from swarmd.dns.standby import Standby
 from swarmd.doctor.limits import limits
 from swarmd.engine.client import DockerEngine
 from swarmd.errors import InvalidArgumentError, StateError, SwarmError
+from swarmd.haproxy.process import HAProxy
 from swarmd.lib.tasks import leaves, supervise
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.core_dumps import dump_no_core
@@ -148,6 +149,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
     upstream, kernel = Upstream(engine_path), LinuxKernel()
+    proxy = HAProxy(kernel, Path(f"{root_for(config.state_dir)}-proxy"))
     await upstream.open()
     try:
         async with DockerEngine(engine_path) as engine:
@@ -166,6 +168,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
                 signers=HTTPSigners(),
                 task_probes=NamespaceProbes(),
                 prometheus=HTTPPrometheus(),
+                proxy=proxy,
                 resolver_sockets=listen,
                 probe=is_answered,
                 standby=Standby(kernel, Path(f"{root_for(config.state_dir)}-names")),
@@ -179,6 +182,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
     finally:
         await upstream.close()
         memory_files.close()
+        proxy.close()
         disk.close()
 
 
@@ -213,11 +217,12 @@ async def _serve(
         MergedNetworks(upstream, daemon.nouns.networks, attaching.settle).handlers(),
         attaching.handlers(),
         MergedEvents(upstream, daemon.nouns.events, known, SystemClock().wall).handlers(),
-        Doctor(daemon).handlers(),
+        Doctor(daemon, X509Crypto()).handlers(),
         vacating(daemon.vacate),
         Backups(daemon).handlers(),
         daemon.usage.handlers(),
         daemon.volumes.handlers(),
+        daemon.routes.handlers(),
         daemon.nouns.handlers(),
     )
     visits = ApiTunnels(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))

@@ -46,6 +46,7 @@ from swarmd.overlay.routing import RouteLoop
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Peer
 from swarmd.ports.bundle import Ports
+from swarmd.routes.loop import ProxyLoop
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.task_networks import TaskNetworks
 
@@ -84,7 +85,11 @@ class DataPlanes:
         self._ipv6_nat = IPv6Nat(ports.kernel, self._tell)
         self._vips = VipLoop(ports.kernel, repairs=self._repairs, ipv6_nat=self._ipv6_nat)
         self.container_counts = ContainerCounts(ports.kernel, ports.clock, self._vips.counting_pids)
-        self._waker = Waker(links, self.connection_counts, self.container_counts.connections)
+        self.proxy = ProxyLoop(ports.proxy, ports.kernel, links)
+        #: what `usage` samples
+        self.counters = self.connection_counts, self.container_counts, self.proxy.requests
+        counts = self.connection_counts, self.container_counts.connections, self.proxy.waiting
+        self._waker = Waker(links, *counts)
         self._routes = RouteLoop(ports.kernel)
         self._resolver = Resolver(
             self._connected,
@@ -147,6 +152,8 @@ class DataPlanes:
                 ("waking", self._waker.run),
                 ("link changes", self._watch_links),
                 ("rule changes", self._watch_rules),
+                ("proxy", self.proxy.run),
+                ("table of routes", self.proxy.poll),
             ):
                 group.create_task(self._ports.supervise(name, run))
 
@@ -200,6 +207,7 @@ class DataPlanes:
         self._vips.follow(plane)
         self._resolver.follow(self._ipv6_nat.usable(plane))
         self.standalone.follow(plane)
+        self.proxy.follow(plane)
 
     async def _connected(self, task_id: TaskID) -> None:
         """Wait until a container can reach the addresses that the resolver gives it."""
@@ -225,6 +233,7 @@ class DataPlanes:
     async def remove(self) -> None:
         """Remove the swarm's networks and rules once the node left and its containers are gone."""
         try:
+            await self.proxy.remove()
             await self._vips.clear(self.standalone.tasks)
             await self.standalone.remove()
             try:
@@ -271,6 +280,7 @@ class DataPlanes:
         await self._is_told.wait()
         await self._mesh.settled()
         await self._vips.settled()
+        await self.proxy.settled()
 
     @property
     def networks(self) -> Sequence[PlaneNetwork]:
@@ -317,7 +327,7 @@ class DataPlanes:
         """The data plane's warnings for users of this node."""
         loops = (self._mesh, self._overlay, self._prober, self._tunnel_prober, self._resolver)
         known = [warning for one in (*loops, self._ipv6_nat) for warning in one.warnings]
-        return self._repairs.warnings(known)
+        return (*self._repairs.warnings(known), *self.proxy.warnings)
 
     @property
     def kept(self) -> Kept:
@@ -339,6 +349,7 @@ class DataPlanes:
         session = (leader, message.session_id)
         if self._stream.on_session(session):
             self.standalone.on_session(session)
+            self.proxy.on_session(leader)
 
     def on_local(self, containers: tuple[LocalContainer, ...]) -> None:
         """Update the data plane from the full list of task containers on this node."""

@@ -19,7 +19,7 @@ from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes
 from swarmd.lib.golang import duration_text
 from swarmd.model.autoscale import policy_of
 from swarmd.model.container_options import options_of
-from swarmd.model.logins import login_advice
+from swarmd.model.names import login_advice
 from swarmd.model.schedule import is_scheduled, schedule_of, skips_runs, unknown_zone_problem
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.settings import TIME_ZONE
@@ -116,6 +116,8 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     data: tuple[str, ...] = ()
     #: what its stack has booked of its quota; empty without one
     quota: str = ""
+    #: the addresses of its HTTP routes
+    routes: tuple[str, ...] = ()
 
 
 def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:

@@ -23,9 +23,14 @@ def own_command(*words: str) -> tuple[str, ...]:
 
 async def start_apart(kernel: Kernel, *words: str, description: str, restart: str = "no") -> None:
     """Run a command that calls `detach`, as a unit of its own under systemd.  Raises OSError."""
+    await kernel.output(*await apart(kernel, description, restart), *own_command(*words))
+
+
+async def apart(kernel: Kernel, description: str, restart: str = "no") -> tuple[str, ...]:
+    """The words before a command that forks, which give it a unit of its own under systemd."""
     is_systemd = not await kernel.run("test", "-d", "/run/systemd/system")
     unit = (*_APART, "--description", description, f"--property=Restart={restart}", "--")
-    await kernel.output(*(unit if is_systemd else ()), *own_command(*words))
+    return unit if is_systemd else ()
 
 
 def detach() -> None:

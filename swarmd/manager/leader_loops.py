@@ -15,6 +15,7 @@ from swarmd.manager.root_rotation import RootRotation
 from swarmd.manager.stack_cleanup import clean_up
 from swarmd.ports.bundle import Ports
 from swarmd.raft.member import RaftDriver
+from swarmd.routes.feed import RouteFeed
 from swarmd.store.store import Store
 from swarmd.volumes.loop import Operations
 
@@ -40,6 +41,7 @@ class LeaderLoops:
         self.autoscaling = Autoscaler(store, node.usage, ports.prometheus)
         self.pre_pulls = PrePulls(store, node.pull_on)
         self.operations = Operations(store, ports.crypto)
+        self.routes = RouteFeed(store, ports.crypto)
         self._supervise = ports.supervise
 
     async def run(self) -> None:
@@ -58,5 +60,6 @@ class LeaderLoops:
                 ("autoscaling", self.autoscaling.run),
                 ("pre-pulls", self.pre_pulls.run),
                 ("operations on volumes", self.operations.run),
+                ("routes", self.routes.run),
             ):
                 group.create_task(self._supervise(name, run))

@@ -288,6 +288,7 @@ class Manager:
             methods.POST_MAILBOX: mailboxes.post,
             methods.POLL_MAILBOX: mailboxes.poll,
             methods.WAKE: self._wake,
+            methods.ROUTES: self._routes,
             methods.ORDER: self._order,
             methods.REPORT_OPERATION: self._report_operation,
             methods.NEEDED_IMAGES: self._needed_images,
@@ -356,6 +357,9 @@ class Manager:
     async def _wake(self, _peer: Peer, payload: bytes) -> bytes:
         await self._loops().autoscaling.wake(payload.decode("ascii", "replace"))
         return b""
+
+    async def _routes(self, peer: Peer, payload: bytes) -> bytes:
+        return await self._loops().routes.answer(peer, payload)
 
     async def _order(self, peer: Peer, payload: bytes) -> bytes:
         return await self._loops().operations.order(peer, payload)

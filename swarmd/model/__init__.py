@@ -5,8 +5,7 @@ The other packages share these types.
     base               the base class of records
     meta               the metadata of every object
     ids                id types and their derivation
-    names              names of services and images
-    logins             what to do when a registry wants a login
+    names              names of services and images; what to do when a registry wants a login
     labels             Docker's labels, and label filters
     spec               what users ask for
     mode               replicated or global, service or job
@@ -21,6 +20,7 @@ The other packages share these types.
     settings           swarmd's own settings, stored in labels
     setting_types      the types of their values
     port_addresses     the addresses on which published ports answer, stored in a label
+    routes             HTTP routes and their options, stored in labels
     per_slot           expands the mount option `per=slot`
     volumes            the volumes of a spec, and uses that lose data
     homes              when a node became a slot's home, or ceased to be; its lease

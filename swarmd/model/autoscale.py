@@ -17,6 +17,7 @@ from swarmd.lib.memo import Memo
 from swarmd.model import settings
 from swarmd.model.mode import ModeKind, Replicated, ServiceMode
 from swarmd.model.names import PREDEFINED_NETWORKS
+from swarmd.model.routes import is_in_mesh, routes_of
 from swarmd.model.schedule import Schedule, check_comes_due, is_known_zone, read_schedule
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
@@ -32,7 +33,7 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
 
     minimum: int
     maximum: int
-    #: what one task should use, by metric: cores, bytes, or new connections per second
+    #: what one task should use, by metric: cores, bytes, new connections or requests per second
     targets: Mapping[str, float]
     query: str
     prometheus_url: str
@@ -127,7 +128,7 @@ def read_policy(spec: ServiceSpec) -> Policy | None:
         down_window=read(settings.SCALE_DOWN_WINDOW, _window),
         tolerance=read(settings.SCALE_TOLERANCE, _tolerance),
         wakes=minimum == 0 and _is_balanced(spec),
-        is_published=_is_published(spec),
+        is_published=is_in_mesh(spec),
     )
     _check_limits(policy)
     return policy
@@ -152,17 +153,13 @@ def _check_limits(policy: Policy) -> None:
         )
 
 
-def _is_published(spec: ServiceSpec) -> bool:
-    return any(port.is_ingress for port in spec.ports)
-
-
 def _is_balanced(spec: ServiceSpec) -> bool:
-    """Whether connections pass a published port or a virtual address, where they are counted."""
+    """Whether connections pass a published port, a route or a virtual address, where they are counted."""
     has_overlay = any(
         not network.node_local and network.target not in PREDEFINED_NETWORKS
         for network in spec.task_template.networks
     )
-    return _is_published(spec) or (spec.uses_vip and has_overlay)
+    return is_in_mesh(spec) or (spec.uses_vip and has_overlay)
 
 
 def _metrics(text: str, spec: ServiceSpec) -> tuple[dict[str, float], str]:
@@ -173,10 +170,10 @@ def _metrics(text: str, spec: ServiceSpec) -> tuple[dict[str, float], str]:
         if name == "prometheus" and rest:
             return targets, rest
         value, _, text = rest.partition(",")
-        if name not in ("cpu", "memory", "connections") or not value:
+        if name not in ("cpu", "memory", "connections", "requests") or not value:
             raise ValueError(
                 f"{name!r} is not a metric with a target: write cpu=60%, memory=200M, "
-                "connections=50 or prometheus=QUERY"
+                "connections=50, requests=100 or prometheus=QUERY"
             )
         if name in targets:
             raise ValueError(f"{name} has two targets: remove one")
@@ -187,6 +184,10 @@ def _metrics(text: str, spec: ServiceSpec) -> tuple[dict[str, float], str]:
 
 
 def _target(name: str, text: str, spec: ServiceSpec) -> float:
+    if name == "requests":
+        if not routes_of(spec):
+            raise ValueError("only the requests of routes are counted: add --route")
+        return _number(text)
     if name == "connections":
         if not _is_balanced(spec):
             raise ValueError(

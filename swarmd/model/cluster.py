@@ -150,6 +150,16 @@ class Quota(Record, frozen=True, kw_only=True):
     default_memory_bytes: int = 0
 
 
+class RouteCA(Record, frozen=True, kw_only=True):
+    """Signs the certificates of routes.  Nodes do not trust it, and clients trust nothing else."""
+
+    certificate: str
+    key: str
+
+    def __repr__(self) -> str:
+        return redacted(self, "key")
+
+
 class Cluster(Record, frozen=True, kw_only=True):
     """The one cluster record."""
 
@@ -183,6 +193,8 @@ class Cluster(Record, frozen=True, kw_only=True):
     quotas: Mapping[str, Quota] = {}
     #: by name; from `model.features.RIGHTS_LEVEL` on
     tokens: tuple[Token, ...] = ()
+    #: from `model.features.ROUTES_LEVEL` on; None before the first route
+    route_ca: RouteCA | None = None
 
     def __repr__(self) -> str:
         return redacted(self, "root_key", "gossip_keys")

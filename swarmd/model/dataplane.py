@@ -133,6 +133,8 @@ class ServiceNetwork(Record, frozen=True, kw_only=True):
     port_map: tuple[tuple[str, int, int], ...] = ()
     #: it also has a virtual IPv6 address, if the network is dual-stack
     has_ipv6_vip: bool = False
+    #: ports of the backends to which the nodes' proxies send requests; only in the ingress network
+    routed_ports: tuple[int, ...] = ()
 
 
 class PlanePort(Record, frozen=True, kw_only=True, gc=False):
@@ -161,6 +163,17 @@ class PlaneService(Record, frozen=True, kw_only=True):
     networks: tuple[ServiceNetwork, ...] = ()
     #: answered by the service's backends in the ingress network
     ports: tuple[PlanePort, ...] = ()
+
+    @property
+    def routed_ports(self) -> tuple[int, ...]:
+        """The ports of its tasks that routes lead to."""
+        return tuple(port for part in self.networks for port in part.routed_ports)
+
+    @property
+    def wakes(self) -> bool:
+        """Whether clients of a published port or a route start it when it has scaled to zero."""
+        routed = (part for part in self.networks if part.routed_ports)
+        return any(port.wakes for port in self.ports) or any(part.wakes for part in routed)
 
     def in_network(self, network_id: NetworkID) -> ServiceNetwork | None:
         """Its part in a network, if it has one."""

@@ -126,3 +126,26 @@ def invented_name(seed: str, attempt: int) -> str:
 def short_image(image: str) -> str:
     """An image without its registry, path and digest: `shop:4`."""
     return image.partition("@")[0].rpartition("/")[2]
+
+
+_REFUSED = re.compile(
+    r"no basic auth credentials|unauthorized|authentication required|authorization failed"
+    r"|(?<!permission )\bdenied\b",
+    re.IGNORECASE,
+)
+
+
+def login_advice(error: str, image: str, *, has_login: bool) -> str:
+    """A sentence for an error of a pull or a look-up; empty if a login would not help.
+
+    Many registries answer the same for an image that does not exist.
+    """
+    if not _REFUSED.search(error.replace(image.partition("@")[0], "")):
+        return ""
+    registry = registry_of(image)
+    doubt = "the login may be missing or out of date" if has_login else "it needs a login"
+    again = " again" if has_login else ""
+    return (
+        f"If the image's name is right, {doubt}: run `docker login {registry}`, "
+        f"then deploy or update{again} with --with-registry-auth."
+    )

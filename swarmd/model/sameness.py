@@ -12,6 +12,7 @@ import msgspec
 
 from swarmd.lib.memo import Memo
 from swarmd.model.payload import payload_ids, with_ids
+from swarmd.model.routes import is_in_mesh
 from swarmd.model.spec import (
     ContainerSpec,
     EndpointSpec,
@@ -26,6 +27,8 @@ T = TypeVar("T")
 
 def is_equivalent(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Whether both specs make the same tasks: they may differ in replicas, labels and policies."""
+    if is_in_mesh(old) != is_in_mesh(new):
+        return False
     if (old.task_template, old.endpoint_spec) == (new.task_template, new.endpoint_spec):
         return True
     old, new = in_one_order(old), in_one_order(new)

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model import features
+from swarmd.model import features, routes
 from swarmd.model.setting_types import (
     COMMA_LIST,
     COMMAND,
@@ -31,8 +31,8 @@ from swarmd.model.setting_types import (
     one_of,
 )
 
-#: By label.
-SETTINGS: dict[str, Setting] = {}
+#: By label.  `routes` has the rows of its own.
+SETTINGS: dict[str, Setting] = dict(routes.SETTINGS)
 BINPACK, LEAST_LOAD = "binpack", "least-load"
 _PERCENT = 100
 
@@ -189,7 +189,7 @@ TIME_LIMIT = _row(
 AUTOSCALE = _row(
     "swarmd.autoscale",
     COMMA_LIST,
-    'Scale by targets per task ("cpu=60%,memory=200M,connections=50,prometheus=QUERY")',
+    'Scale by targets per task ("cpu=60%,memory=200M,connections=50,requests=100,prometheus=QUERY")',
     level=features.SCALING_LEVEL,
 )
 TIMETABLE = _row(

@@ -33,6 +33,8 @@ class Load(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", gc=False)
     connections: Amount = 0
     #: packets per second from clients, of a service that may scale to zero
     packets: Amount = 0
+    #: requests per second to the service's routes on this node
+    requests: Amount = 0
 
 
 class Current(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):

@@ -97,7 +97,7 @@ class Node:
         self._liveness = Liveness(self._on_liveness, self._answers)
         self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
         self.planes = self._new_planes()
-        self.sampler = Sampler(ports, self.planes.connection_counts, self.planes.container_counts)
+        self.sampler = Sampler(ports, *self.planes.counters)
         self.collector = Collector(own, self.peers, self.sampler)
         self.volumes = VolumeReports(ports.engine, own, self.peers)
         self._runner = Runner(ports, identity.node_id, self.peers, self._ask_leader, self._export)
@@ -327,6 +327,7 @@ class Node:
         own: dict[str, Handler] = {
             methods.FORWARD: self._hooks.api.forward,
             methods.WITHDRAWN: self.planes.withdrawn,
+            methods.PROXY: self.planes.proxy.answer,
             methods.EXAMINE: self.checker.answer,
             methods.USAGE: self.sampler.answer,
             methods.VOLUMES: self.volumes.answer,

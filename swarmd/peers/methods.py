@@ -36,6 +36,8 @@ SEND_IMAGE = "images.send"
 NEEDED_IMAGES = "images.needed"
 ORDER = "volumes.order"
 REPORT_OPERATION = "volumes.report"
+ROUTES = "routes.table"
+PROXY = "node.proxy"
 WITHDRAWN = "node.withdrawn"
 EXAMINE = "node.examine"
 USAGE = "node.usage"
@@ -86,6 +88,8 @@ RULES: Mapping[str, Access] = {
     ORDER: Access.NODES,
     REPORT_OPERATION: Access.NODES,
     COPY_VOLUME: Access.NODES,
+    ROUTES: Access.NODES,
+    PROXY: Access.MANAGERS,
     WITHDRAWN: Access.NODES,
     EXAMINE: Access.MANAGERS,
     USAGE: Access.MANAGERS,

@@ -4,6 +4,7 @@ from typing import Protocol
 
 import msgspec
 
+from swarmd.lib.redact import redacted
 from swarmd.ports.clock import Timestamp
 
 
@@ -20,6 +21,19 @@ class CertificateFacts(msgspec.Struct, frozen=True, kw_only=True):
     #: DER of issuer name and of the issuer's public key are in Docker's TLSInfo
     issuer_subject: bytes = b""
     issuer_public_key: bytes = b""
+
+
+class SiteFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """A web server's certificate with its key."""
+
+    #: the chain, then the key, and nothing else
+    pem: str
+    #: in lower case
+    names: tuple[str, ...]
+    not_after: Timestamp
+
+    def __repr__(self) -> str:
+        return redacted(self, "pem")
 
 
 class Crypto(Protocol):
@@ -74,6 +88,18 @@ class Crypto(Protocol):
 
     def profile_problem(self, certificate: str, *, is_ca: bool) -> str:
         """What an external CA's signing profile must change, in cfssl's terms; empty if nothing."""
+        ...
+
+    def new_site_root(self, cluster_id: str, now: Timestamp) -> tuple[str, str]:
+        """Like `new_root`, for the CA of routes."""
+        ...
+
+    def issue_site(self, host: str, root: tuple[str, str], now: Timestamp, until: Timestamp) -> str:
+        """A web server's certificate and its new key, as one PEM text."""
+        ...
+
+    def site_facts(self, text: str) -> SiteFacts:
+        """Read a user's chain and key.  Raises InvalidArgumentError, which quotes neither."""
         ...
 
     def seal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:

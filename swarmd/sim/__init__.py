@@ -7,14 +7,14 @@ The simulated environment:
     host            a machine and its daemon's process
     disk            a disk that loses unsynced writes
     memory_files    secrets and configs of tasks
-    prometheus      results of queries
+    proxy           the HTTP proxy of routes
     crypto signers  plain-text certificates, external CAs
     net             streams and datagrams, with network faults
     engine          the calls to an engine
     engine_state    its containers, and the registry
     volumes         copies and backups of their volumes
     kernel          interfaces, entries, routes
-    meters          counters of CPU and memory
+    meters          counters of CPU and memory; results of Prometheus queries
     packets probes  trace packets through the kernels' tables and between nodes
     task_probes     servers whose readiness flaps, and the check of their statuses
     world           all of these, and the daemons

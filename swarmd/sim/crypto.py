@@ -10,6 +10,7 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError, WireError
 from swarmd.ports import CertificateFacts, Timestamp
+from swarmd.ports.crypto import SiteFacts
 
 
 class _Paper(msgspec.Struct, frozen=True):
@@ -95,6 +96,23 @@ class SimCrypto:
         """As `Crypto.profile_problem`; simulated certificates have no usages."""
         del certificate, is_ca
         return ""
+
+    def new_site_root(self, cluster_id: str, now: Timestamp) -> tuple[str, str]:
+        """As `Crypto.new_site_root`."""
+        return self.new_root(cluster_id, now)
+
+    def issue_site(self, host: str, root: tuple[str, str], now: Timestamp, until: Timestamp) -> str:
+        """As `Crypto.issue_site`."""
+        del now
+        return f"site {host} {until} {read(root[0]).number}"
+
+    def site_facts(self, text: str) -> SiteFacts:
+        """As `Crypto.site_facts`, for what `issue_site` writes."""
+        match text.split():
+            case ["site", host, until, _]:
+                return SiteFacts(pem=text, names=(host,), not_after=int(until))
+            case _:
+                raise InvalidArgumentError("not a certificate")
 
     def seal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
         """As `Crypto.seal`: 16 bytes longer, and opened only with the same key and nonce."""

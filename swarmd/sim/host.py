@@ -12,6 +12,7 @@ from swarmd.sim.chance import SimClock
 from swarmd.sim.disk import DiskState
 from swarmd.sim.kernel import KernelState
 from swarmd.sim.memory_files import MemoryState
+from swarmd.sim.proxy import ProxyState
 
 
 class Host:
@@ -21,6 +22,7 @@ class Host:
         self.name, self.address, self.clock = name, address, clock
         self.disk = DiskState()
         self.memory = MemoryState()
+        self.proxy = ProxyState()
         self.kernel = KernelState(address)
         self.has_power = True
         self.process: Process | None = None

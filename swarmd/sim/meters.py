@@ -1,7 +1,8 @@
-"""The Meters port of a simulated host, whose containers use no resources."""
+"""Simulated measurements: the meters of a host, whose containers use nothing, and Prometheus."""
 
 from collections.abc import Mapping
 
+from swarmd.errors import UnavailableError
 from swarmd.ports import DiskSpace, Reading
 
 
@@ -19,3 +20,17 @@ class IdleMeters:
     async def disk(self, path: str) -> DiskSpace:
         """See `Meters`."""
         return DiskSpace(total_bytes=100 << 30 if path.startswith("/volumes/") else 0)
+
+
+class SimPrometheus:
+    """See `ports.Prometheus`."""
+
+    def __init__(self) -> None:
+        #: by expression; any other query fails
+        self.results: dict[str, float] = {}
+
+    async def query(self, url: str, expression: str) -> float:
+        """See `Prometheus`."""
+        if expression not in self.results:
+            raise UnavailableError(f"Prometheus at {url} does not answer")
+        return self.results[expression]

@@ -26,6 +26,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
     tenant: bool = False
     #: the workload `releases.Canaries` instead of the usual one
     canaries: bool = False
+    #: the usual workload gives most services a route
+    routes: bool = False
     #: names of faults; empty = all of them
     faults: tuple[str, ...] = ()
 
@@ -40,6 +42,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
             words.append("--application")
         if self.canaries:
             words.append("--canaries")
+        if self.routes:
+            words.append("--routes")
         if self.tenant:
             words.append("--tenant")
         if self.managers != Mix().managers:

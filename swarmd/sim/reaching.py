@@ -9,6 +9,7 @@ from swarmd.model.devices import BRIDGE_PREFIX, VXLAN_PREFIX, bridge_name, vxlan
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.network import Network
 from swarmd.model.node import Node
+from swarmd.model.routes import routes_of
 from swarmd.model.service import Service
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.task import Task
@@ -27,6 +28,7 @@ def unreached(view: View, machines: Sequence[Machine]) -> str:
         problem = (
             _left_over(view, machine, node)
             or _ports(view, machine, wire)
+            or _routes(view, machine, wire)
             or _containers(view, machine, node, wire)
         )
         if problem:
@@ -78,6 +80,28 @@ def _ports(view: View, machine: Machine, wire: Wire) -> str:
             container = wire.routed(machine, ingress, backend.address)
             if problem := _is_not_at(view, ingress, container, backend.address):
                 return f"port {port} {problem}"
+    return ""
+
+
+def _routes(view: View, machine: Machine, wire: Wire) -> str:
+    """This node's proxy has every route, and each leads to the running tasks of its service."""
+    proxy = machine.host.proxy
+    routed = [service for service in view.services().values() if routes_of(view.spec(service))]
+    has = {route.key for route in proxy.table.routes}
+    owed = {(one.id, route.address) for one in routed for route in routes_of(view.spec(one))}
+    if has != owed:
+        return f"the proxy has the routes {sorted(has)}, not {sorted(owed)}"
+    ingress = next(network for network in view.networks().values() if network.is_ingress)
+    for service in routed:
+        leads, backends = proxy.servers.get(service.id, ()), _backends(view, service, ingress)
+        tasks = [t for t in view.tasks_of(service.id).values() if t.is_running and t.is_wanted]
+        if set(leads) != set(backends) or len(leads) != len(tasks):
+            return f"the route of {service.name} leads to {leads}, not to its {len(tasks)} tasks"
+        for address in leads:
+            if problem := _is_not_at(
+                view, ingress, wire.routed(machine, ingress, address), address
+            ):
+                return f"the route of {service.name} {problem}"
     return ""
 
 

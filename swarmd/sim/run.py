@@ -90,7 +90,7 @@ class _Run:
         elif mix.tenant:
             self._workload, checks = Tenant(world, self._client), TenantChecks
         else:
-            self._workload = Workload(world, self._client, self._wishes)
+            self._workload = Workload(world, self._client, self._wishes, has_routes=mix.routes)
         self._operator = Operator(world, self._client, self._wishes)
         self._rivals = Rivals(world, self._client)
         self._faults = Faults(world, mix.faults)

@@ -8,6 +8,7 @@ import msgspec
 
 from swarmd.errors import ConflictError, NotFoundError, SwarmError
 from swarmd.model.container_options import API
+from swarmd.model.routes import ROUTE
 from swarmd.model.settings import EARLY_NAMES, PUBLISH_ON
 from swarmd.sim.client import Client, Found
 from swarmd.sim.history import UnansweredError
@@ -48,7 +49,10 @@ class _Found(Found, rename="pascal"):
 class Workload:
     """The clients of services and networks."""
 
-    def __init__(self, world: World, client: Client, wishes: Wishes) -> None:
+    def __init__(
+        self, world: World, client: Client, wishes: Wishes, *, has_routes: bool = False
+    ) -> None:
+        self._has_routes = has_routes
         self._world, self._client, self._wishes = world, client, wishes
         self._chance = Random(f"workload {world.seed}")
         #: objects about which a request is under way: one client each
@@ -166,7 +170,10 @@ class Workload:
         reference = "" if handler == "service_create" else name
         body = b""
         if not wish.is_removed:
-            body = _spec(name, wish, await self._payloads.references(wish.files), self._probes)
+            files = await self._payloads.references(wish.files)
+            has_route = self._has_routes and wish.mark % 4
+            route = {ROUTE: f"{name}.test/{wish.mark % 2}:80"} if has_route else {}
+            body = _spec(name, wish, files, self._probes, route)
         kept = self._wishes.previous.pop(name, None)
         self._wishes.services[name] = None
         try:
@@ -199,7 +206,11 @@ class Workload:
 
 
 def _spec(
-    name: str, wish: ServiceWish, files: Mapping[str, object], probes: Mapping[str, str]
+    name: str,
+    wish: ServiceWish,
+    files: Mapping[str, object],
+    probes: Mapping[str, str],
+    route: dict[str, str],
 ) -> bytes:
     mode = {"Global": {}} if wish.replicas is None else {"Replicated": {"Replicas": wish.replicas}}
     reserved = {"MemoryBytes": wish.memory_bytes, "NanoCPUs": wish.nano_cpus}
@@ -215,7 +226,7 @@ def _spec(
     return json.dumps(
         {
             "Name": name,
-            "Labels": early | ({PUBLISH_ON: wish.publish_on} if wish.publish_on else {}),
+            "Labels": route | early | ({PUBLISH_ON: wish.publish_on} if wish.publish_on else {}),
             "TaskTemplate": {
                 "ContainerSpec": container,
                 "Resources": {"Reservations": reserved},

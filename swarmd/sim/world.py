@@ -27,10 +27,10 @@ from swarmd.sim.host import Host, Process
 from swarmd.sim.kernel import SimKernel
 from swarmd.sim.loop import SimLoop
 from swarmd.sim.memory_files import SimMemoryFiles
-from swarmd.sim.meters import IdleMeters
+from swarmd.sim.meters import IdleMeters, SimPrometheus
 from swarmd.sim.net import Fabric, SimNetwork
 from swarmd.sim.probes import Probes
-from swarmd.sim.prometheus import SimPrometheus
+from swarmd.sim.proxy import SimProxy
 from swarmd.sim.signers import SimSigners
 from swarmd.sim.task_probes import Servers, SimTaskProbes
 from swarmd.sim.trace import Trace
@@ -157,6 +157,7 @@ class World:
             signers=self.signers,
             task_probes=SimTaskProbes(self.servers, machine.engine),
             prometheus=self.prometheus,
+            proxy=SimProxy(host.proxy, lambda: process.is_alive),
             resolver_sockets=kernel.listen,
             probe=self.probe_from(host),
         )
@@ -207,6 +208,7 @@ class World:
             host.clock.boots += 1
             host.kernel.crash()
             host.memory.folders.clear()
+            host.proxy.end()
             self.fabric.lost_power(host.name)
             machine.engine.stop(containers_die=True)
         process.kill()

@@ -40,8 +40,10 @@ class Sampler:
         ports: Ports,
         connections: Callable[[], Awaitable[Mapping[ServiceID, int]]],
         counts: ContainerCounts,
+        requests: Callable[[], Awaitable[Mapping[ServiceID, int]]],
     ) -> None:
         self._ports, self._connections, self._counts = ports, connections, counts
+        self._requests = requests
         self.recorder = Recorder()
         self._running: Sequence[LocalContainer] = ()
         self._disk = DiskSpace()
@@ -68,6 +70,9 @@ class Sampler:
             connections = await self._connections()
             vip_connections = await self._counts.connections()
             packets = await self._counts.packets()
+        requests = self.recorder.sample.requests if self.recorder.sample else {}
+        with contextlib.suppress(OSError):
+            requests = await self._requests()
         meters = self._ports.meters
         readings = meters.containers({one.container_id: one.pid for one in self._running})
         tasks = {
@@ -90,6 +95,7 @@ class Sampler:
                 connections=connections,
                 vip_connections=vip_connections,
                 packets=packets,
+                requests=requests,
             )
         )
 

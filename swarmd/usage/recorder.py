@@ -36,6 +36,8 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     #: the totals of `ingress.virtual_ips.counters`
     vip_connections: Mapping[ServiceID, int] = {}
     packets: Mapping[ServiceID, int] = {}
+    #: requests that this node's proxy has got so far
+    requests: Mapping[ServiceID, int] = {}
 
 
 class _Track:
@@ -111,6 +113,7 @@ def _between(before: Sample, after: Sample) -> Current:
     connections = rates(before.connections, after.connections)
     to_vips = rates(before.vip_connections, after.vip_connections)
     packets = rates(before.packets, after.packets)
+    requests = rates(before.requests, after.requests)
     return Current(
         cores=max(0, after.host.cpu_ns - before.host.cpu_ns) / (after.at - before.at) / 1e9,
         memory_bytes=after.host.memory_bytes,
@@ -123,7 +126,8 @@ def _between(before: Sample, after: Sample) -> Current:
                 memory_bytes=sum(new.memory_bytes for _, new in tasks[service_id]),
                 connections=connections.get(service_id, 0) + to_vips.get(service_id, 0),
                 packets=packets.get(service_id, 0),
+                requests=requests.get(service_id, 0),
             )
-            for service_id in {**tasks, **connections, **to_vips, **packets}
+            for service_id in {**tasks, **connections, **to_vips, **packets, **requests}
         },
     )

@@ -56,6 +56,7 @@ IO = {
     "doctor": "checks collect echo limits",
     "engine": "calls content",
     "gossip": "loop",
+    "haproxy": "process",
     "images": "copies fetch pre_pull sources",
     "ingress": "loop",
     "ingress.ipv6_relay": "connections main",
@@ -79,10 +80,11 @@ IO = {
     "peers": "api_tunnel dispatcher_client fan_out listener pool",
     "ports": "bundle",
     "raft": "links member snapshotter waiting",
+    "routes": "feed loop",
     "sim": (
         "application chance client council data disk engine engine_state faults fleet host jobs "
-        "kernel loop many members memory_files net operators payloads probes releases rivals run "
-        "sitting task_probes tenant volumes workload world writers"
+        "kernel loop many members memory_files net operators payloads probes proxy releases rivals "
+        "run sitting task_probes tenant volumes workload world writers"
     ),
     "store": "store",
     "usage": "collector",

@@ -17,6 +17,7 @@ RUNS = {
     **{f"seed {seed}": partial(run, seed) for seed in range(30)},
     **{f"fleet {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in range(3)},
     **{f"application {seed}": partial(run, seed, mix=APPLICATION) for seed in range(6)},
+    **{f"routes {seed}": partial(run, seed, mix=Mix(routes=True)) for seed in range(2)},
     **{f"tenant {seed}": partial(run, seed, mix=Mix(tenant=True)) for seed in range(2)},
     **{f"canaries {seed}": partial(run, seed, mix=Mix(canaries=True)) for seed in range(2)},
     **{f"alone {seed}": partial(run, seed, mix=ALONE) for seed in range(3)},

@@ -13,7 +13,7 @@ from swarmd.api.access.known_fields import unknown_fields
 from swarmd.api.access.ownership import Spec, known_stacks, stack_of, stack_of_name
 from swarmd.lib.memo import Memo
 from swarmd.model import container_options as options
-from swarmd.model import settings
+from swarmd.model import routes, settings
 from swarmd.model.capabilities import capabilities
 from swarmd.model.dependencies import dependencies
 from swarmd.model.names import NAMESPACE_LABEL
@@ -29,6 +29,7 @@ from swarmd.model.spec import (
     VolumeOptions,
 )
 from swarmd.model.user import Rights
+from swarmd.routes.secrets import find_secret
 from swarmd.stacks.content import live
 from swarmd.store.entry import Kind
 from swarmd.store.usage import reservations
@@ -61,6 +62,8 @@ _JUDGED_OPTIONS = frozenset(
 )
 #: A probe stays in the task's network, and the host's network needs a grant of its own.
 _FREE_OPTIONS = frozenset((options.READY, options.LIVE))
+#: `_routes` judges their hosts and secrets.
+_ROUTING = frozenset(label for label, one in routes.SETTINGS.items() if one.of == "service")
 _SLOT = "-{{.Task.Slot}}"
 
 
@@ -108,6 +111,7 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
         if is_named and not _is_own_volume(view, rights, spec, mount.source):
             yield Need(f"{_CONTAINER}.Mounts[{index}].Source", f"volume={mount.source}")
     yield from _references(view, rights, spec)
+    yield from _routes(view, rights, spec)
     for index, config in enumerate(spec.task_template.networks):
         field, network = f"TaskTemplate.Networks[{index}]", view.network(config.target)
         if config.target != "none" and not (network and rights.owns(stack_of(network.spec))):
@@ -128,7 +132,7 @@ def _of_host(spec: ServiceSpec) -> Iterator[Need]:
     yield from (Need(field, "") for field in unknown_fields(spec))
     if template.runtime not in ("", "container"):
         yield Need("TaskTemplate.Runtime", "")
-    yield from _labels("Labels", spec.labels, stack_of(spec), OWN_SETTINGS)
+    yield from _labels("Labels", spec.labels, stack_of(spec), OWN_SETTINGS | _ROUTING)
     known = _JUDGED_OPTIONS | _FREE_OPTIONS
     yield from _labels(f"{_CONTAINER}.Labels", container.labels, stack_of(spec), known)
     yield from _options(spec)
@@ -154,6 +158,17 @@ def _labels(
     for label, value in labels.items():
         if value and label.startswith("swarmd.") and label not in free:
             yield Need(f"{field}.{label}", f"label={label}")
+
+
+def _routes(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+    for host in dict.fromkeys(route.host for route in routes.routes_of(spec)):
+        yield Need(f"Labels.{routes.ROUTE}", f"host={host}")
+    for label in (routes.AUTH, routes.CERTIFICATE):
+        for name in spec.labels.get(label, "").replace(",", " ").split():
+            # One that does not exist yet could become another stack's.
+            found = find_secret(view, stack_of(spec), name)
+            if not (found and rights.owns(stack_of(found.spec))):
+                yield Need(f"Labels.{label}", f"secret={found.spec.name if found else name}")
 
 
 def _options(spec: ServiceSpec) -> Iterator[Need]:

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 
 from swarmd.errors import BadRequestError
 from swarmd.model.capabilities import capabilities
+from swarmd.model.routes import is_host
 
 MANAGERS = "managers"
 _PLAIN = ("discover", "gpus", MANAGERS, "network-options", "privileged", "unconfined")
@@ -43,13 +44,19 @@ def parse_grant(text: str) -> str:
                 f"grant {text}: write bind=/PATH or bind=/PATH:ro, with the exact path"
             )
         return bind(path, is_read_only=path != value)
+    if kind == "host":
+        if value != "*" and not is_host(value.lower()):
+            raise BadRequestError(
+                f"grant {text}: write host=shop.example.com or host=*.example.com"
+            )
+        return text.lower()
     if kind in _NAMED and _NAME.fullmatch(value):
         return (
             f"{kind}={capabilities([value])[0]}" if kind == "capability" and value != "*" else text
         )
     raise BadRequestError(
         f"unknown grant {text}: write one of {', '.join(_PLAIN)}, or KIND=VALUE with one of bind, "
-        f"port, {', '.join(_NAMED)}"
+        f"host, port, {', '.join(_NAMED)}"
     )
 
 
@@ -74,6 +81,8 @@ def _covers(grant: str, needed: str) -> bool:
     if kind == "bind":
         # Not the paths below it: a task could put a link to anywhere there, and mount that.
         return value in (granted, granted + _READ_ONLY)
+    if kind == "host":  # `*.example.com` covers names at any depth, and wildcards
+        return value.endswith(granted[1:]) if granted.startswith("*") else value == granted
     return value.startswith(granted[:-1]) if granted.endswith("*") else value == granted
 
 

@@ -21,7 +21,8 @@ from swarmd.doctor import host_findings, swarm_findings
 from swarmd.doctor.facts import Answered, Finding, Severity
 from swarmd.model.node import Node, NodeState
 from swarmd.model.task import TaskState
-from swarmd.ports import Timestamp
+from swarmd.ports import Crypto, Timestamp
+from swarmd.routes.report import route_problems
 from swarmd.store.view import View
 from swarmd.volumes.status import problems
 from swarmd.wire.swarm import Standing
@@ -53,8 +54,8 @@ class Examination(Protocol):
 class Doctor:
     """The handler for `/swarmd/doctor`."""
 
-    def __init__(self, examination: Examination) -> None:
-        self._examination = examination
+    def __init__(self, examination: Examination, crypto: Crypto) -> None:
+        self._examination, self._crypto = examination, crypto
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -74,10 +75,13 @@ class Doctor:
             return respond.json(report(nodes, [("", error)]))
         if is_local or not standing.is_manager:
             return respond.json(report(nodes))
-        view = self._examination.view()
-        return respond.json(
-            report(nodes, [*down(view), *doubts(view), *backups(view, self._examination.now())])
-        )
+        view, now = self._examination.view(), self._examination.now()
+        routes = [
+            ("", Finding(severity=Severity.PROBLEM, text=text, remedy="swarmd route ls"))
+            for text in route_problems(view, self._crypto, now)
+        ]
+        found = [*down(view), *doubts(view), *backups(view, now), *routes]
+        return respond.json(report(nodes, found))
 
 
 def doubts(view: View) -> list[Told]:

@@ -71,6 +71,12 @@ def of_sample(sample: Sample, names: Mapping[ServiceID, str]) -> Iterator[Metric
         "service",
         [([names[i]], count) for i, count in sample.connections.items() if i in names],
     )
+    yield _metric(
+        "route_requests_total",
+        "Requests to a service's routes on this node.",
+        "service",
+        [([names[i]], count) for i, count in sample.requests.items() if i in names],
+    )
 
 
 def of_manager(status: Status, *, hears_leader: bool) -> Iterator[Metric]:

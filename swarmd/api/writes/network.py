@@ -49,6 +49,7 @@ from swarmd.model.network import (
     wished_vnis,
 )
 from swarmd.model.node import NodeState
+from swarmd.model.routes import is_in_mesh
 from swarmd.model.settings import encrypts_data
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, level_of
@@ -291,7 +292,7 @@ def remove(reference: str) -> Decide:
 def _check_unused(view: View, network: Network) -> None:
     for service in view.services().values():
         spec = view.spec(service)
-        if network.is_ingress and any(port.is_ingress for port in spec.ports):
+        if network.is_ingress and is_in_mesh(spec):
             raise PreconditionError(
                 f"ingress network cannot be removed because service {service.id} depends on it"
             )

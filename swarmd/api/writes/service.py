@@ -16,7 +16,7 @@ from swarmd.api.writes.levels import check_level, check_nodes, check_port_addres
 from swarmd.api.writes.payload_refs import check_there
 from swarmd.dispatcher.control.jobs import first_run, updated_job
 from swarmd.dispatcher.control.logins import login_for, registry_for, with_other_logins
-from swarmd.dispatcher.control.published import own_port, taken_port
+from swarmd.dispatcher.control.published import own_port, taken_port, taken_route
 from swarmd.dispatcher.control.reap import outlived
 from swarmd.dispatcher.control.revisions import Chosen, choose, outdated
 from swarmd.dispatcher.control.rollback import BY_REQUEST, obstacle, rolled_back
@@ -51,6 +51,7 @@ from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
 from swarmd.model.needed_level import has_secret_variables
 from swarmd.model.payload import payload_ids
+from swarmd.model.routes import is_in_mesh, routes_of
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.schedule import overlaps_runs
 from swarmd.model.segments import clear_text_problem
@@ -294,9 +295,11 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     networks = tuple(_network(view, config) for config in template.networks)
     _check_encryption(view, networks)
     has_ingress = any(network.is_ingress for network in view.networks().values())
-    if not has_ingress and any(port.is_ingress for port in spec.ports):
+    if not has_ingress and is_in_mesh(spec):
         raise PreconditionError("service needs ingress network, but no ingress network is present")
     is_on_host = any(config.target == "host" for config in networks)
+    if is_on_host and routes_of(spec):
+        raise InvalidArgumentError("routes do not reach the network host: choose another network")
     if is_on_host and any(port.is_ingress for port in spec.ports):
         raise InvalidArgumentError(
             "ports cannot be published for network host, whose containers use the ports of their node "
@@ -357,5 +360,6 @@ def _check_encryption(view: View, configs: Sequence[NetworkAttachmentConfig]) ->
 def _check_ports(
     view: View, identity: ServiceID, before: Collection[PortConfig], spec: ServiceSpec
 ) -> None:
-    if problem := taken_port(view, identity, spec) or own_port(view, before, spec):
+    problem = taken_port(view, identity, spec) or own_port(view, before, spec)
+    if problem := problem or taken_route(view, identity, spec):
         raise InvalidArgumentError(problem)

@@ -3,6 +3,7 @@
 service/ stack/ swarm/           the large groups
 node network config secret user  the other groups
 token user_context               credentials of the remote API
+route                            the HTTP routes
 volume volume_operations         lists of volumes and backups; moves, backups and restores
 rebuild                          `restore --from`: a swarm and its volumes from a repository
 pipe                             runs the command of a dump, for the daemon

@@ -7,6 +7,7 @@ from itertools import groupby
 import click
 
 from swarmd.cli.command import Session, command, switch
+from swarmd.cli.commands.route import problems
 from swarmd.cli.format.tables import Json, age, short_id, table, utc_now
 from swarmd.client.http import quoted
 from swarmd.lib.printable import one_line
@@ -22,6 +23,10 @@ _ROWS, _ROW_NAMES = 20, 3
 def explain(session: Session, args: list[str], /, **flags: bool) -> None:
     """Explain why a service does not run, and how to fix it."""
     found = session.client.get(f"/swarmd/services/{quoted(args[0])}/explain")
+    if found.get("Routes"):
+        found["RouteProblems"] = [
+            *problems(session.client.get("/swarmd/routes", {"service": found["Service"]}))
+        ]
     _print(found, told(found), is_json=flags["json"])
 
 
@@ -72,6 +77,8 @@ def told(found: Json, now: float = 0) -> Iterator[str]:
         yield from ("", f"The state of the other tasks: swarmd service ps {name}")
     if found.get("Data"):
         yield from ("", "Its data:", *(f"  {line}" for line in found["Data"]))
+    if found.get("RouteProblems"):
+        yield from ("", "Its routes:", *(f"  {line}" for line in found["RouteProblems"]))
 
 
 def _failures(found: Json, now: float) -> Iterator[str]:

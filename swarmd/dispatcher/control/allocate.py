@@ -22,11 +22,11 @@ from swarmd.dispatcher.control.ipv6_pools import by_family, ipv6_subnet
 from swarmd.dispatcher.control.pools import subnet_beside
 from swarmd.dispatcher.control.published import own_ports
 from swarmd.dispatcher.control.step import CHANGE_TASKS
-from swarmd.lib.memo import Memo
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.network import VNIS, IPAMConfig, Network
 from swarmd.model.node import Node, NodeAddress
 from swarmd.model.reason import Cause, Reason
+from swarmd.model.routes import is_in_mesh
 from swarmd.model.service import Service, VirtualIP
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.model.task import Attachment, Task, TaskState, TaskStatus
@@ -103,16 +103,10 @@ def allocate_service(view: View, service: Service, now: Timestamp) -> list[Chang
     return _Allocation(view, service, now).changes()
 
 
-@Memo
-def _is_in_mesh(spec: ServiceSpec) -> bool:
-    """Memoised, because each task asks, and there may be thousands of ports."""
-    return any(port.is_ingress for port in spec.ports)
-
-
 def _network_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
     """Overlays that a task of this spec is attached to: ingress first, then as listed."""
     ids = []
-    if _is_in_mesh(spec):
+    if is_in_mesh(spec):
         ids = [network.id for network in view.networks().values() if network.is_ingress]
     for config in spec.task_template.networks:
         if view.network(config.target) is not None and not config.node_local:

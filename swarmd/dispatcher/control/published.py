@@ -1,10 +1,12 @@
-"""Detects conflicts of published ports with other services and with swarmd's own ports."""
+"""Detects conflicts of published ports and routes with other services, and with swarmd's own ports."""
 
 from collections.abc import Collection, Iterator
 
 from swarmd.defaults import VXLAN_PORT
 from swarmd.model.devices import GOSSIP_PORT
 from swarmd.model.ids import ServiceID
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.routes import HTTP_PORT, HTTPS_PORT, routes_of
 from swarmd.model.service import Service
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.net.addresses import split_address
@@ -29,6 +31,26 @@ def taken_port(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
     return ""
 
 
+def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
+    """Why a service cannot have the routes of `spec`; empty if it can.
+
+    A host belongs to one stack.  The services outside of stacks count as one.
+    """
+    if not (routes := routes_of(spec)):
+        return ""
+    hosts, addresses = {one.host for one in routes}, {one.address for one in routes}
+    for other in view.services().values():
+        theirs = view.spec(other)
+        for route in routes_of(theirs) if other.id != identity else ():
+            stack = theirs.labels.get(NAMESPACE_LABEL, "")
+            if route.host in hosts and stack != spec.labels.get(NAMESPACE_LABEL, ""):
+                owner = f"stack {stack}" if stack else f"service {other.name}, which is in no stack"
+                return f"host {route.host} belongs to {owner}: remove its routes there first"
+            if route.address in addresses:
+                return f"route {route.address} leads to service {other.name}: remove it there first"
+    return ""
+
+
 def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> str:
     """The error text if `spec` publishes a port that swarmd itself uses; otherwise empty.
 
@@ -42,7 +64,17 @@ def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> s
                 f"port {port.published_port}/{port.protocol} cannot be published: swarmd uses it "
                 "for traffic between nodes. Publish another port"
             )
+        is_proxys = port.is_ingress and wanted in (("tcp", HTTP_PORT), ("tcp", HTTPS_PORT))
+        if is_proxys and wanted not in had and any(map(routes_of, (spec, *_specs(view)))):
+            return (
+                f"port {port.published_port}/tcp cannot be published: the swarm's routes answer "
+                "there. Use --route, or publish another port"
+            )
     return ""
+
+
+def _specs(view: View) -> Iterator[ServiceSpec]:
+    return map(view.spec, view.services().values())
 
 
 def own_ports(view: View) -> Collection[tuple[str, int]]:

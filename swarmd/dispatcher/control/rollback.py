@@ -11,7 +11,7 @@ import msgspec
 
 from swarmd.dispatcher.control.jobs import updated_job
 from swarmd.dispatcher.control.logins import login_for, registry_for, with_other_logins
-from swarmd.dispatcher.control.published import taken_port
+from swarmd.dispatcher.control.published import taken_port, taken_route
 from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.versions import missing
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
@@ -66,4 +66,5 @@ def obstacle(view: View, service: Service, to: StoredSpec | None) -> str:
     if gone := missing(view, to.spec):
         which = "previous" if to.version == service.previous_spec_version else "last good"
         return f"the {which} spec needs what was removed: {', '.join(gone)}"
-    return taken_port(view, service.id, to.spec) or cycle_problem(view, to.spec)
+    taken = taken_port(view, service.id, to.spec) or taken_route(view, service.id, to.spec)
+    return taken or cycle_problem(view, to.spec)

@@ -19,6 +19,7 @@ from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.constraints import topology_terms
 from swarmd.model.ids import NO_NODE, NodeID, TaskID, Version, task_id
 from swarmd.model.port_addresses import host_bindings
+from swarmd.model.routes import is_in_mesh
 from swarmd.model.sameness import in_one_order
 from swarmd.model.service import Service
 from swarmd.model.spec import Driver, Placement, ServiceSpec, TaskSpec
@@ -289,6 +290,8 @@ def current_tasks(view: View, service: Service) -> list[Task]:
 
 def _compare(old: ServiceSpec, new: ServiceSpec) -> tuple[bool, bool]:
     """(equal, equal but for placement) of what a task is made from."""
+    if is_in_mesh(old) != is_in_mesh(new):
+        return False, False
     old, new = in_one_order(old), in_one_order(new)
     if old.endpoint_spec != new.endpoint_spec or host_bindings(old) != host_bindings(new):
         return False, False

@@ -34,6 +34,7 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import MTU_OPTION, Network
 from swarmd.model.node import Node, NodeDescription, NodeState
 from swarmd.model.port_addresses import addresses_of, port_addresses
+from swarmd.model.routes import is_in_mesh, routes_of
 from swarmd.model.service import Service
 from swarmd.model.settings import EARLY_NAMES, has_ipv6_vip, is_stateful, port_map
 from swarmd.model.standalone import StandaloneContainer
@@ -316,7 +317,7 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
     spec = view.spec(service)
     aliases = {NetworkID(n.target): n.aliases for n in spec.task_template.networks}
     wanted = list(aliases)
-    if any(port.is_ingress for port in spec.ports):
+    if is_in_mesh(spec):
         wanted += [network.id for network in view.networks().values() if network.is_ingress]
     policy = policy_of(spec)
     asked = port_addresses(spec, is_ingress=True)
@@ -334,8 +335,9 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
         # A port that the spec has dropped is listed until the next allocation, without its addresses.
         and (addresses := addresses_of(asked, port)) is not None
     )
+    routed = tuple(sorted({route.port for route in routes_of(spec)}))
     for position, network_id in enumerate(wanted):
-        if view.network(network_id) is None:
+        if (network := view.network(network_id)) is None:
             continue
         vips = tuple(v.address for v in service.virtual_ips if v.network_id == network_id)
         part = ServiceNetwork(
@@ -346,6 +348,7 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
             wakes=policy is not None and policy.wakes,
             port_map=port_map(spec.labels),
             has_ipv6_vip=has_ipv6_vip(spec.labels),
+            routed_ports=routed if network.is_ingress else (),
         )
         yield ServicePart(
             id=service.id,

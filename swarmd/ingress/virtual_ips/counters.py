@@ -38,11 +38,10 @@ def counting_sent(counts: Collection[Count]) -> list[Part]:
 
 
 def counting_received(plane: DataPlane, task: LocalTask) -> list[Part]:
-    """The chain and the counter for what a task receives through its published ports."""
+    """The chain and the counter for what a task receives through its published ports and routes."""
     ingress = plane.ingress
     own = ipv4(task.addresses.get(ingress.id, ())) if ingress else []
-    ports = (port for one in plane.services if one.id == task.service_id for port in one.ports)
-    if not (own and any(port.wakes for port in ports)):
+    if not (own and any(one.wakes for one in plane.services if one.id == task.service_id)):
         return []
     match = f'iifname != "lo" ip daddr {own[0]} ct direction original'
     counts = [(match, PACKETS_PREFIX + task.service_id)]

@@ -7,10 +7,12 @@ VIP needs no hairpin, and a VIP exists only as a key of this map.  The engine's 
 A container has a second table, for IPv6, only while it needs IPv6 rules.
 
 The same table closes a published task's ingress interface to everything but its published ports.
+The ports of routes are open only to the nodes, so that no other task can bypass a route's rules.
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from itertools import islice
+from functools import cached_property
+from itertools import islice, takewhile
 
 import msgspec
 
@@ -105,13 +107,15 @@ class _Own(msgspec.Struct, frozen=True):
     ipv6: Table
     #: it has an IPv6 address in the ingress network, so it needs these rules even without a VIP
     is_guarded: bool
+    #: the addresses that may reach the ports of its routes; None without routes
+    proxies: frozenset[str] | None = None
 
 
 class _Changed(msgspec.Struct, frozen=True):
     """Where the services of two planes differ."""
 
     networks: set[NetworkID]
-    #: services with other published ports
+    #: services with other published or routed ports
     republished: set[ServiceID]
 
 
@@ -151,10 +155,15 @@ class ContainerRules:
         known, changed = self._earlier_own.get(task.task_id), self._changed
         # The rules of a container with `resolver` have the names of backends.
         is_stale = changed is None or task.service_id in changed.republished or task.resolver
-        if known and known.task == task and not is_stale:
+        has_other_nodes = known and known.proxies is not None and known.proxies != self._proxies
+        if known and known.task == task and not (is_stale or has_other_nodes):
             return known
         anew = _own_rules(self.plane, task)
         return known if known and known == anew else anew
+
+    @cached_property
+    def _proxies(self) -> frozenset[str]:
+        return _proxies(self.plane)
 
     def _shared_by(self, ids: frozenset[NetworkID], family: Family) -> Shared:
         key = ids, family
@@ -180,9 +189,11 @@ def _changed(old: DataPlane, new: DataPlane) -> _Changed | None:
     if not has_same_networks(old, new):
         return None
     gone, come = (one.services for one in changed_services(old, new))
-    ports = {(one.id, one.ports) for one in gone} ^ {(one.id, one.ports) for one in come}
+    before, now = (
+        {(one.id, one.ports, one.routed_ports, one.wakes) for one in some} for some in (gone, come)
+    )
     networks = {part.network_id for one in (*gone, *come) for part in one.networks}
-    return _Changed(networks, {service_id for service_id, _ in ports})
+    return _Changed(networks, {service_id for service_id, *_ in before ^ now})
 
 
 def _own_rules(plane: DataPlane, task: LocalTask) -> _Own:
@@ -193,7 +204,18 @@ def _own_rules(plane: DataPlane, task: LocalTask) -> _Own:
     )
     guard = tuple(_closed_ingress(plane, task, IPV6))
     ipv6 = *guard, _translating(_counting_udp(IPV6), _TO_VIPS6)
-    return _Own(task, no_table(IPV4).having(ipv4), no_table(IPV6).having(ipv6), bool(guard))
+    tables = no_table(IPV4).having(ipv4), no_table(IPV6).having(ipv6)
+    return _Own(task, *tables, bool(guard), _proxies(plane) if _routed(plane, task) else None)
+
+
+def _routed(plane: DataPlane, task: LocalTask) -> tuple[int, ...]:
+    return next((one.routed_ports for one in plane.services if one.id == task.service_id), ())
+
+
+def _proxies(plane: DataPlane) -> frozenset[str]:
+    """The nodes' addresses in the ingress network.  Their endpoints come before the tasks'."""
+    nodes = takewhile(lambda one: not one.task_id, plane.ingress.endpoints if plane.ingress else ())
+    return frozenset(IPV4.among(address for node in nodes for address in node.addresses))
 
 
 def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterator[Chain | Set]:
@@ -213,8 +235,11 @@ def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterat
     ports += [f"{protocol} . {number}" for protocol, number in task.host_ports]
     to_us = f'{family.keyword} daddr {{ {", ".join(own)} }} ct state new iifname != "lo"'
     yield Set("published", "type inet_proto . inet_service", frozenset(ports))
-    rules = f"{to_us} meta l4proto . th dport @published accept", f"{to_us} drop"
-    yield Chain("guard_ingress", rules, hook("filter", "input", 0))
+    rules = [f"{to_us} meta l4proto . th dport @published accept"]
+    if family is IPV4 and (routed := _routed(plane, task)):
+        yield Set("proxies", "type ipv4_addr", _proxies(plane))
+        rules += (f"{to_us} ip saddr @proxies tcp dport {port} accept" for port in routed)
+    yield Chain("guard_ingress", (*rules, f"{to_us} drop"), hook("filter", "input", 0))
 
 
 def _translating(*rules: str) -> Chain:

@@ -13,6 +13,7 @@ from swarmd.api import routes
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.extensions.backup import Backups
+from swarmd.api.extensions.http_routes import RouteHandlers
 from swarmd.api.extensions.vacate import vacating
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.handlers import ClusterHandlers
@@ -364,7 +365,10 @@ class Api:
     def __init__(self, cluster: FakeCluster) -> None:
         self.cluster = cluster
         self.nouns = ClusterHandlers(cluster, cluster, X509Crypto())
-        handlers = self.nouns.handlers()
+        http = RouteHandlers(
+            cluster.view, lambda: cluster.now, lambda _: asyncio.sleep(0, {}), X509Crypto()
+        )
+        handlers = {**self.nouns.handlers(), **http.handlers()}
 
         async def merged(request: Request) -> Response:
             raise AssertionError(request)

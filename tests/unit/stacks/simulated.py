@@ -143,6 +143,7 @@ class Shop:
         machine = self.swarm.second
         assert machine.daemon is not None
         nouns = machine.daemon.nouns
+        handlers = {**nouns.handlers(), **machine.daemon.routes.handlers()}
         match name:
             case "":  # the lookup of an image
                 is_missing = any(image in request.target for image in self.missing)
@@ -158,7 +159,7 @@ class Shop:
             case "network_remove":
                 return await nouns.networks.remove(request.params["id"], request)
             case _:
-                return await _whole(await nouns.handlers()[name](request))
+                return await _whole(await handlers[name](request))
 
 
 async def _whole(response: message.Response) -> message.Response:

@@ -80,6 +80,10 @@ DOORS = [
     ("label=swarmd.network-of", "Labels", _with(Labels={"swarmd.network-of": "shop_db"})),
     ("network=proxy alias=postgres", "Aliases", _in("proxy", "postgres")),
     ("service=bank_db", "depends-on", spec(labels={"swarmd.depends-on": "bank_db"})),
+    ("host=*.shop.test", "route", spec(labels={"swarmd.route": "*.shop.test:80"})),
+    ("host=shop.test", "route", spec(labels={"swarmd.route": "Shop.test/api:80"})),
+    ("secret=bank_key", "route-auth", spec(labels={"swarmd.route-auth": "bank_key"})),
+    ("secret=later", "route-certificate", spec(labels={"swarmd.route-certificate": "key,later"})),
     ("label=swarmd.priority", "Labels", spec(labels={"swarmd.priority": "9"})),
     ("label=swarmd.tolerate", "Labels", spec(labels={"swarmd.tolerate": "*"})),
     ("label=swarmd.future", "Labels", _with(Labels={"swarmd.future": "yes"})),
@@ -340,6 +344,10 @@ def test_a_new_field_of_the_model_is_closed_until_it_is_judged(monkeypatch) -> N
         ("bind=/srv/shop", "bind=/srv/shop/link", False),
         ("port=8000-8099", "port=8099", True),
         ("port=80", "port=8080", False),
+        ("host=*.Shop.test", "host=a.b.shop.test", True),
+        ("host=*.shop.test", "host=shop.test", False),
+        ("host=*.shop.test", "host=myshop.test", False),
+        ("host=shop.test", "host=*.shop.test", False),
         ("capability=net_admin", "capability=CAP_NET_ADMIN", True),
         ("capability=*", "capability=ALL", True),
         ("secret=shared_*", "secret=shared_key", True),
@@ -352,7 +360,7 @@ def test_what_a_grant_covers(grant: str, needed: str, *, is_covered: bool) -> No
 
 
 @pytest.mark.parametrize(
-    "text", ["", "root", "port=0", "port=9-1", "bind=srv", "bind=/srv/*", "gpus=1"]
+    "text", ["", "root", "port=0", "host=a/b", "port=9-1", "bind=srv", "bind=/srv/*", "gpus=1"]
 )
 def test_a_grant_that_means_nothing_is_refused(text: str) -> None:
     with pytest.raises(BadRequestError, match="write"):

@@ -17,8 +17,8 @@ OPEN = {
     "discover": """caller container_inspect container_list events info network_inspect network_list
         node_inspect node_list ping service_inspect service_list task_inspect task_list version""",
     "read": """any_logs container_logs container_stats history history_state* node_versions
-        operation_list service_explain service_logs service_usage service_versions stack_history
-        stack_list quota_list* stack_quota swarm_volumes* task_explain task_logs usage*""",
+        operation_list route_list service_explain service_logs service_usage service_versions
+        stack_history stack_list quota_list* stack_quota swarm_volumes* task_explain task_logs usage*""",
     "operate": """node_update* plan rebalance* service_rollback service_run service_update
         service_abort service_pause service_promote service_resume
         stack_progress state_index* whatif*""",
@@ -90,6 +90,15 @@ async def test_no_answer_to_a_limited_caller_has_a_word_of_another_stack(root: C
         told += answer.text
     assert "shop-hidden" in told
     assert "swarmd.home.shop_db.1" in told
+
+
+async def test_a_limited_caller_sees_only_the_routes_of_its_stacks(root: Client) -> None:
+    for stack in ("shop", "bank"):
+        labels = {"swarmd.route": f"{stack}.test:80"}
+        await root.ok("POST /services/create", spec(f"{stack}_web", labels=labels))
+    for client, hosts in ((root, ["bank.test", "shop.test"]), (root.of("read"), ["shop.test"])):
+        assert [one["Host"] for one in (await client.ok("GET /swarmd/routes"))["Routes"]] == hosts
+    assert (await root.of().ok("GET /swarmd/routes", service="bank_web"))["Routes"] == []
 
 
 async def test_the_objects_of_another_stack_do_not_exist(root: Client) -> None:

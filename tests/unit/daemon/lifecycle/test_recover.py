@@ -9,6 +9,7 @@ import pytest
 from swarmd.api.extensions.doctor import Doctor
 from swarmd.api.message import Request
 from swarmd.api.proxy.info import SwarmInfo
+from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.daemon import Daemon
 from swarmd.doctor import swarm_findings
 from swarmd.errors import BadRequestError, NotManagerError, UnavailableError
@@ -301,7 +302,9 @@ def test_a_manager_whose_certificate_expired_answers_info_doctor_and_backup(swar
             daemon.require_manager()
         assert SwarmInfo(daemon).section()["Error"] == str(refusal.value)
         assert (await daemon.backup()).slices
-        answer = await Doctor(daemon).examine(Request(method="GET", target="/", version=API))
+        answer = await Doctor(daemon, X509Crypto()).examine(
+            Request(method="GET", target="/", version=API)
+        )
         texts = [finding["Text"] for finding in json.loads(answer.body)["Findings"]]
         assert str(refusal.value) in texts
         assert not [text for text in texts if "2377" in text]

@@ -1,0 +1,194 @@
+"""HAProxy's configuration for a table of routes.
+
+Two maps lead from a request to its route, so the number of routes does not slow a request.  Each
+route is a backend with spare server slots, whose addresses change without a reload.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from hashlib import blake2b
+
+from swarmd.ports.proxy import ProxyRoute, ProxyTable, Servers
+
+CONFIG, WORKER_SOCKET = "haproxy.cfg", "worker.sock"
+SLOT_PREFIX = "t"
+#: How long a request waits for a service at zero.
+WAKE_S = 60
+_HTTPS_PORT = 443
+_LEAST_SLOTS = 8
+_FORWARDED = "X-Forwarded-"
+
+_START = """\
+# Written by swarmd, which ignores changes.
+global
+    uid 65534
+    gid 65534
+    chroot {folder}/empty
+    stats socket {folder}/{socket} mode 600 level admin expose-fd listeners
+    noreuseport
+    maxconn 20000
+    no strict-limits
+    hard-stop-after 1h
+    ssl-default-bind-options ssl-min-ver TLSv1.2
+    tune.ssl.default-dh-param 2048
+
+defaults
+    mode http
+    balance roundrobin
+    option idle-close-on-response
+    option redispatch 1
+    retries 3
+    timeout connect 2s
+    timeout http-request 20s
+    timeout http-keep-alive 10m
+    timeout client {client_s}s
+    timeout client-fin 30s
+    timeout tunnel 1h
+    http-error status 503 content-type text/plain string "503 Service Unavailable\\n"
+"""
+
+_FINDING = """\
+    http-request set-var(txn.host) req.hdr(host),field(1,:),lower,rtrim(.)
+    http-request set-var(txn.site) var(txn.host),map_str({folder}/hosts.map)
+    http-request set-var(txn.site) var(txn.host),field(2,.,0),map_str({folder}/wildcards.map) \
+unless {{ var(txn.site) -m found }}
+    http-request deny deny_status 400 if {{ path -m sub -i /. /%2e }} \
+{{ path -m reg -i '/(\\.|%2e){{1,2}}(/|%2f|;|$)' }}
+    http-request set-var(txn.path) path
+    use_backend %[var(txn.site),concat(,txn.path,/),map_beg({folder}/routes.map,unknown)]
+    default_backend unknown
+
+backend unknown
+    http-request return status 404 content-type text/plain string "404 No route\\n"
+"""
+
+
+def backend_name(route: ProxyRoute) -> str:
+    """`SERVICE.HASH`; the same for as long as the route has its host and path."""
+    address = blake2b((route.host + route.path).encode(), digest_size=6).hexdigest()
+    return f"{route.service_id}.{address}"
+
+
+def service_of(backend: str) -> str:
+    """The id of the service in a `backend_name`."""
+    return backend.partition(".")[0]
+
+
+def files(
+    table: ProxyTable, servers: Servers, ports: Collection[int], folder: str, *, has_ipv6: bool
+) -> dict[str, str]:
+    """The files that must be in `folder`, by name."""
+    client_s = max((route.timeout_s for route in table.routes), default=0)
+    lines = [
+        _START.format(folder=folder, socket=WORKER_SOCKET, client_s=max(60, client_s)),
+        "frontend routes",
+        *_indented(_binds(ports, folder, has_ipv6=has_ipv6)),
+        *_indented(_client(table.trusted, folder)),
+        _FINDING.format(folder=folder),
+    ]
+    for route in table.routes:
+        lines += _backend(route, servers.get(route.service_id, ()), folder)
+    hosts = dict.fromkeys(route.host for route in table.routes)
+    # The first prefix that matches counts.
+    routes = sorted(table.routes, key=lambda route: -len(route.path))
+    found = {
+        CONFIG: lines,
+        "hosts.map": [f"{host} {host}" for host in hosts if host[0] != "*"],
+        "wildcards.map": [f"{host[2:]} {host}" for host in hosts if host[0] == "*"],
+        "routes.map": [f"{one.host}{one.path}/ {backend_name(one)}" for one in routes],
+        "trusted": list(table.trusted),
+        "certificates": list(_certificates(table, folder)),
+        **{f"{n}.pem": [one.pem] for n, one in enumerate(table.certificates)},
+        **{f"{backend_name(one)}.allowed": list(one.allowed) for one in routes if one.allowed},
+    }
+    return {name: "".join(f"{line}\n" for line in text) for name, text in found.items()}
+
+
+def _indented(lines: Iterator[str]) -> Iterator[str]:
+    return (f"    {line}" for line in lines)
+
+
+def _binds(ports: Collection[int], folder: str, *, has_ipv6: bool) -> Iterator[str]:
+    for port in ports:
+        tls = f" ssl crt-list {folder}/certificates strict-sni alpn h2,http/1.1"
+        tls *= port == _HTTPS_PORT
+        yield f"bind 0.0.0.0:{port}{tls}"
+        if has_ipv6:
+            yield f"bind :::{port} v6only{tls}"
+
+
+def _certificates(table: ProxyTable, folder: str) -> Iterator[str]:
+    """Each is shown only for its route's host, whatever other names it has."""
+    own = [one.host for one in table.certificates if one.is_own and one.host[0] != "*"]
+    for number, one in enumerate(table.certificates):
+        # HAProxy would prefer a wildcard's ECDSA key to the host's RSA key.
+        below = own if one.host[0] == "*" else ()
+        others = (f" !{host}" for host in below if host.partition(".")[2] == one.host[2:])
+        yield f"{folder}/{number}.pem {one.host}{''.join(others)}"
+
+
+def _client(trusted: Collection[str], folder: str) -> Iterator[str]:
+    """The rules that tell the task who asks, and how."""
+    yield "http-request set-var(txn.client) src"
+    yield "http-request set-var(txn.scheme) ssl_fc,iif(https,http)"
+    if trusted:
+        condition = f"if {{ src -f {folder}/trusted }}"
+        yield f"http-request set-var(txn.client) req.hdr_ip({_FORWARDED}For,-1) {condition}"
+        for scheme in ("http", "https"):
+            says = f"{{ req.hdr({_FORWARDED}Proto,-1) -m str -i {scheme} }}"
+            yield f"http-request set-var(txn.scheme) str({scheme}) {condition} {says}"
+    yield f"http-request del-header {_FORWARDED.lower()} -m beg"
+    yield "http-request del-header Forwarded"
+    yield "http-request del-header X-Real-IP"
+    yield f"http-request add-header {_FORWARDED}For %[var(txn.client)]"
+    yield f"http-request add-header {_FORWARDED}Proto %[var(txn.scheme)]"
+
+
+def _backend(route: ProxyRoute, addresses: Sequence[str], folder: str) -> Iterator[str]:
+    name = backend_name(route)
+    if route.users:
+        yield f"userlist {name}"
+        yield from (f"    user '{user}' password '{hashed}'" for user, hashed in route.users)
+    yield f"backend {name}  # {route.host}{route.path}"
+    if not route.is_closed:
+        yield from _indented(_rules(route, folder))
+        yield from _indented(_servers(route, addresses))
+
+
+def _rules(route: ProxyRoute, folder: str) -> Iterator[str]:
+    name = backend_name(route)
+    if route.allowed:
+        yield f"http-request deny unless {{ var(txn.client) -m ip -f {folder}/{name}.allowed }}"
+    if route.redirects:
+        yield "http-request redirect scheme https code 308 if { var(txn.scheme) -m str http }"
+    if route.users:
+        yield f"http-request auth realm {route.host} unless {{ http_auth({name}) }}"
+    if route.max_body_bytes:
+        # A body streams through, so only its declared length can be judged.
+        length = "req.hdr_val(content-length)"
+        yield f"http-request return status 413 if {{ {length} gt {route.max_body_bytes} }}"
+        yield (
+            "http-request return status 411 if { req.hdr(transfer-encoding) -m found } || "
+            f"{{ method POST PUT PATCH }} !{{ {length} -m found }}"
+        )
+    if route.strips_path and route.path:
+        yield f"http-request replace-path '^{re.escape(route.path)}/?(.*)' '/\\1'"
+        yield f"http-request add-header {_FORWARDED}Prefix {route.path}"
+
+
+def _servers(route: ProxyRoute, addresses: Sequence[str]) -> Iterator[str]:
+    yield f"timeout server {route.timeout_s}s"
+    if route.cookie:
+        # Its value follows from the task's address, so it holds on every node.
+        yield f"cookie {route.cookie} insert indirect nocache httponly dynamic"
+        yield f"dynamic-cookie-key {route.service_id}"
+    protocol = " proto h2" * route.is_h2c
+    for number in range(max(_LEAST_SLOTS, 2 * len(addresses))):
+        address, state = (
+            (addresses[number], "") if number < len(addresses) else ("127.0.0.1", " disabled")
+        )
+        yield f"server {SLOT_PREFIX}{number} {address}:{route.port}{protocol}{state}"
+    if route.waits:
+        # Nothing listens there.  HAProxy tries again each second, with a task if it has one.
+        yield f"retries {WAKE_S}"
+        yield f"server asleep 127.0.0.1:1 backup{protocol}"

@@ -1,0 +1,248 @@
+"""Starts HAProxy, and talks to it.
+
+Each table gets a *generation*: a folder in memory, a master process, and a worker without rights.
+A new worker takes over the listening sockets of the last one, which then finishes its connections.
+Its master still passes commands to it, so it never sends a request to a task that has stopped.
+"""
+
+import asyncio
+import contextlib
+import os
+import re
+import shutil
+import signal
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+
+import msgspec
+
+from swarmd.errors import ProgramError
+from swarmd.haproxy import config
+from swarmd.haproxy.slots import Slots, counts_in
+from swarmd.lib.printable import one_line
+from swarmd.linux import programs
+from swarmd.linux.background import apart
+from swarmd.linux.memory_files import MountedFiles
+from swarmd.ports import Kernel, MemoryFile, Seconds
+from swarmd.ports.proxy import Counts, ProxyRoute, ProxyTable, RouteKey, Servers, Serving
+
+_OLDEST = (2, 4)
+_MASTER_SOCKET, _SERVING, _TRIAL = "master.sock", "serving.json", "trial"
+_ANSWER_S: Seconds = 5.0
+_AGAIN_S: Seconds = 0.02
+#: Commands in one line, which must fit into HAProxy's buffer.
+_BATCH = 50
+#: Long connections keep old generations alive.  Beyond this number, the oldest is ended.
+_MOST_GENERATIONS = 16
+#: What `set server` answers if it succeeds.
+_SUCCESS = re.compile(r"|IP changed from .*|no need to change .*|nothing changed.*")
+
+
+class _Generation:
+    def __init__(self, folder: str, serving: Serving) -> None:
+        self.folder, self.serving = folder, serving
+        #: None until they have been read
+        self.slots: Slots | None = None
+        #: as last read, by backend
+        self.counts: dict[str, Counts] = {}
+        self.is_leaving = False
+
+    async def ask(self, commands: Sequence[str]) -> str:
+        """The worker's answers.  Raises OSError; ConnectionRefusedError if it has ended."""
+        async with asyncio.timeout(_ANSWER_S):
+            try:
+                reader, writer = await asyncio.open_unix_connection(
+                    f"{self.folder}/{_MASTER_SOCKET}"
+                )
+            except FileNotFoundError as error:
+                raise ConnectionRefusedError("HAProxy does not run") from error
+            with contextlib.closing(writer):
+                writer.write("; ".join(f"@1 {command}" for command in commands).encode() + b"\n")
+                writer.write_eof()
+                return (await reader.read()).decode(errors="replace")
+
+    async def about(self) -> Mapping[str, str] | None:
+        """The worker's `show info`; None if it has ended.  Raises OSError."""
+        async with asyncio.timeout(_ANSWER_S):
+            while True:
+                try:
+                    found = dict(re.findall(r"(?m)^(\w+): (.*)$", await self.ask(["show info"])))
+                except ConnectionRefusedError:
+                    return None
+                except ConnectionError:
+                    found = {}
+                if "Pid" in found:
+                    return found
+                await asyncio.sleep(_AGAIN_S)  # the master is starting, or ending
+
+    async def leave(self) -> None:
+        """Have the worker accept no more connections, and end after its last."""
+        if not self.is_leaving and (about := await self.about()):
+            _signal(about, signal.SIGUSR1)
+        self.is_leaving = True
+
+    async def follow(self, servers: Servers) -> bool:
+        """As `Proxy.set_servers`."""
+        slots, self.slots = self.slots, None
+        if slots is None:
+            state = await self.ask(["show servers state"])
+            if not state.startswith("1\n"):
+                raise ProgramError(f"HAProxy did not list its servers: {one_line(state[:200])}")
+            slots = Slots(state)
+        commands = slots.follow(servers)
+        for first in range(0, len(commands), _BATCH):
+            for line in (await self.ask(commands[first : first + _BATCH])).splitlines():
+                if not _SUCCESS.fullmatch(line):
+                    raise ProgramError(f"HAProxy did not change a server: {one_line(line)}")
+        self.slots = slots
+        return slots.has_room
+
+
+class HAProxy:
+    """See `Proxy`."""
+
+    def __init__(self, kernel: Kernel, root: Path) -> None:
+        self._kernel, self._files = kernel, MountedFiles(root)
+        #: oldest first, by the name of the folder; None before the first look
+        self._known: dict[str, _Generation] | None = None
+        self._totals: dict[str, Counts] = {}
+        self._counting = asyncio.Lock()
+
+    def close(self) -> None:
+        """Leave the proxy running.  Blocks."""
+        self._files.close()
+
+    async def serving(self) -> Serving | None:
+        """See `Proxy`."""
+        known, newest = await self._generations(), None
+        for name, one in reversed(list(known.items())):
+            about = await one.about()
+            if about is None:
+                del known[name]
+                await self._files.remove(name)
+            elif newest is None and about.get("Stopping") != "1" and not one.is_leaving:
+                newest = one
+            elif len(known) > _MOST_GENERATIONS and name == next(iter(known)):
+                _signal(about, signal.SIGTERM)
+            else:
+                await one.leave()
+        return newest.serving if newest else None
+
+    async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
+        """See `Proxy`."""
+        program, known = await self._program(), await self._generations()
+        name = str(max(map(int, known), default=0) + 1)
+        about = MemoryFile(name=_SERVING, data=msgspec.json.encode(serving))
+        folder = await self._write(name, table, servers, serving.ports, about)
+        argv = [program, "-W", "-D", "-f", f"{folder}/{config.CONFIG}"]
+        argv += ["-S", f"{folder}/{_MASTER_SOCKET},mode,600"]
+        if last := self._newest():
+            argv += ["-x", f"{last.folder}/{config.WORKER_SOCKET}"]
+        # From here on a look finds it, even if this call is cancelled.
+        known[name] = new = _Generation(folder, serving)
+        try:
+            await self._kernel.output(*await apart(self._kernel, "Routes of the swarm"), *argv)
+        except OSError as error:
+            del known[name]
+            await self._files.remove(name)
+            raise ProgramError(f"HAProxy did not start: {_cause(str(error))}") from error
+        for _ in range(round(_ANSWER_S / _AGAIN_S)):
+            if await new.about():
+                break
+            await asyncio.sleep(_AGAIN_S)  # the master opens its socket after it has detached
+        else:
+            raise ProgramError("HAProxy ended at once: see the system's log")
+        if last:
+            await last.leave()
+
+    async def refusal(self, table: ProxyTable) -> str:
+        """See `Proxy`."""
+        program = await self._program()
+        folder = await self._write(_TRIAL, table, {}, (443,) if table.certificates else (80,))
+        try:
+            ended = await programs.run([program, "-c", "-f", f"{folder}/{config.CONFIG}"])
+        finally:
+            await self._files.remove(_TRIAL)
+        return (_cause("\n".join(ended.errors)) or ended.how) if ended.status else ""
+
+    async def set_servers(self, servers: Servers) -> bool:
+        """See `Proxy`."""
+        has_room, newest = True, self._newest()
+        for one in reversed(list((await self._generations()).values())):
+            try:
+                has_room = (await one.follow(servers) or one is not newest) and has_room
+            except (OSError, ProgramError):
+                if await one.about() is not None:
+                    raise
+        return has_room
+
+    async def counts(self, routes: Collection[ProxyRoute]) -> Mapping[RouteKey, Counts]:
+        """See `Proxy`."""
+        names = {config.backend_name(route): route.key for route in routes}
+        asked = ["-1"] if len(names) > _BATCH else names
+        async with self._counting:
+            for one in list((self._known or {}).values()) if names else ():
+                with contextlib.suppress(ConnectionError):
+                    read = counts_in(await one.ask([f"show stat {name} 2 -1" for name in asked]))
+                    for name, now in read.items():
+                        grown = now.plus(one.counts.get(name, Counts()), -1)
+                        self._totals[name] = self._totals.get(name, Counts()).plus(grown)
+                    one.counts |= read
+        return {key: self._totals.get(name, Counts()) for name, key in names.items()}
+
+    async def stop(self) -> None:
+        """See `Proxy`."""
+        for one in (await self._generations()).values():
+            await one.leave()
+        self._known, self._totals = {}, {}
+        await self._files.clear()
+
+    def _newest(self) -> _Generation | None:
+        known = reversed((self._known or {}).values())
+        return next((one for one in known if not one.is_leaving), None)
+
+    async def _generations(self) -> dict[str, _Generation]:
+        if self._known is None:
+            known = {}
+            for name in sorted(filter(str.isdecimal, await self._files.list()), key=int):
+                if await self._files.has(name):
+                    text = await self._files.read(name, _SERVING)
+                    serving = msgspec.json.decode(text, type=Serving)
+                    known[name] = _Generation(self._files.path(name), serving)
+            self._known = known
+        return self._known
+
+    async def _write(
+        self,
+        name: str,
+        table: ProxyTable,
+        servers: Servers,
+        ports: Sequence[int],
+        *more: MemoryFile,
+    ) -> str:
+        folder = self._files.path(name)
+        texts = config.files(table, servers, ports, folder, has_ipv6=self._kernel.has_ipv6())
+        files = [MemoryFile(name=one, data=text.encode()) for one, text in texts.items()]
+        await self._files.write(name, [*files, *more])
+        await self._files.run(Path(folder, "empty").mkdir)
+        return folder
+
+    async def _program(self) -> str:
+        found = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
+        if found is None:
+            raise ProgramError("HAProxy is not installed: install the package haproxy")
+        version = re.search(r"version (\d+)\.(\d+)", await self._kernel.output(found, "-v"))
+        if version and (int(version[1]), int(version[2])) < _OLDEST:
+            raise ProgramError(f"HAProxy has {version[0]}: install 2.4 or later")
+        return found
+
+
+def _signal(about: Mapping[str, str], number: signal.Signals) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(int(about["Pid"]), number)
+
+
+def _cause(errors: str) -> str:
+    """The first alert, without the place in the file."""
+    alert = re.search(r"\[ALERT\][^:]*: (?:config : )?(?:parsing \[.*?\] ?: )?([^\n[]*.*)", errors)
+    return one_line((alert[1] if alert else errors).strip()[:300])

@@ -1,0 +1,210 @@
+"""A service's HTTP routes and their options, as its labels state them.
+
+Hosts, paths and names are limited to characters that mean nothing in a proxy's configuration.
+"""
+
+import ipaddress
+import re
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.golang import nanoseconds, size_bytes
+from swarmd.lib.memo import Memo
+from swarmd.model.features import ROUTES_LEVEL
+from swarmd.model.setting_types import DURATION, YES_NO, Setting, ValueType, one_of
+
+if TYPE_CHECKING:
+    from swarmd.model.spec import ServiceSpec
+
+HTTP_PORT, HTTPS_PORT = 80, 443
+_MOST_ENTRIES, _LAST_PORT, _HOST_CHARS, _PATH_CHARS = 100, 65535, 253, 255
+_PART = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
+_HOST = re.compile(rf"(?:\*\.)?(?:{_PART}\.)*(?![0-9]+$){_PART}")
+_PATH = re.compile(r"(?:/(?!\.\.?(?:/|$))[A-Za-z0-9._~@+=-]+)*")
+
+
+class Route(NamedTuple):
+    """Requests for a host and a path go to a port of the tasks."""
+
+    #: in lower case; `*.` stands for one more part of a name
+    host: str
+    #: a prefix of whole segments, without a final slash; empty = every path
+    path: str
+    port: int
+
+    @property
+    def address(self) -> str:
+        """`shop.example.com/api`."""
+        return self.host + self.path
+
+
+def is_host(text: str) -> bool:
+    """Whether a route may have this host."""
+    return len(text) <= _HOST_CHARS and _HOST.fullmatch(text) is not None
+
+
+def host_matches(pattern: str, host: str) -> bool:
+    """Whether a certificate for `pattern` is valid for a route's host."""
+    return pattern in (host, f"*.{host.partition('.')[2]}")
+
+
+def _entries(label: str, text: str) -> list[str]:
+    entries = text.replace(",", " ").split()
+    if not 0 < len(entries) <= _MOST_ENTRIES:
+        raise InvalidArgumentError(f"label {label}: write 1 to {_MOST_ENTRIES} entries")
+    return entries
+
+
+def _route(entry: str) -> Route:
+    """Raises ValueError, with what to write."""
+    if "://" in entry:
+        raise ValueError("leave out the scheme; a route answers HTTP and HTTPS")
+    address, _, port = entry.rpartition(":")
+    if not (address and re.fullmatch("[1-9][0-9]{0,4}", port) and int(port) <= _LAST_PORT):
+        raise ValueError("end it with the port of the tasks, as in shop.example.com/api:8000")
+    host, slash, rest = address.partition("/")
+    if not host.isascii():
+        raise ValueError("write the host in its ASCII form, which begins with xn--")
+    host, path = host.lower().removesuffix("."), (slash + rest).removesuffix("/")
+    if not is_host(host):
+        raise ValueError("begin it with a domain name, such as shop.example.com or *.example.com")
+    if len(path) > _PATH_CHARS or not _PATH.fullmatch(path):
+        raise ValueError("a path is a prefix such as /api/v1, of letters, digits and ._~@+=-")
+    return Route(host, path, int(port))
+
+
+def _routes(label: str, text: str) -> tuple[Route, ...]:
+    found: dict[str, Route] = {}
+    for entry in _entries(label, text):
+        try:
+            route = _route(entry)
+        except ValueError as error:
+            raise InvalidArgumentError(f"label {label}: route {entry!r:.300}: {error}") from None
+        if found.setdefault(route.address, route) != route:
+            raise InvalidArgumentError(f"label {label}: {route.address} has two ports: remove one")
+    return tuple(found.values())
+
+
+def _networks(label: str, text: str) -> tuple[str, ...]:
+    found = []
+    for entry in _entries(label, text):
+        try:
+            # The zone of an IPv6 address is free text.
+            found.append(str(ipaddress.ip_network(entry.replace("%", "?"), strict=False)))
+        except ValueError:
+            raise InvalidArgumentError(
+                f"label {label}: {entry!r:.80} is no network: write 10.0.0.0/8 or 192.0.2.7"
+            ) from None
+    return tuple(found)
+
+
+def _name(label: str, text: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}", text):
+        raise InvalidArgumentError(f"label {label}: write a name of letters, digits and _.-")
+    return text
+
+
+def _names(label: str, text: str) -> tuple[str, ...]:
+    return tuple(_name(label, entry) for entry in _entries(label, text))
+
+
+def _size(label: str, text: str) -> int:
+    try:
+        size = size_bytes(text)
+    except ValueError:
+        size = 0
+    if not 0 < size < 1 << 60:
+        raise InvalidArgumentError(f"label {label}={text}: write a size such as 10M")
+    return size
+
+
+def _timeout(label: str, text: str) -> int:
+    found: int = DURATION.parse(label, text)
+    if not nanoseconds("1s") <= found <= nanoseconds("24h"):
+        raise InvalidArgumentError(f"label {label}={text}: write a time from 1s to 24h")
+    return found // 10**9
+
+
+#: The rows that routes add to the table of settings, by label.
+SETTINGS: dict[str, Setting] = {}
+_NETWORKS = ValueType(_networks, "list", ",")
+
+
+def _row(name: str, kind: ValueType, text: str, **more: Any) -> str:
+    label = f"swarmd.{name}"
+    SETTINGS[label] = Setting(label, kind, text, **more)
+    return label
+
+
+ROUTE = _row(
+    "route",
+    ValueType(_routes, "list", ","),
+    'Send requests for HOST[/PATH] to a port of the tasks ("shop.example.com/api:8000")',
+    level=ROUTES_LEVEL,
+)
+STRIP_PATH = _row("route-strip-path", YES_NO, "Remove the route's path from requests")
+HTTP = _row(
+    "route-http",
+    one_of("redirect", "serve"),
+    'What to do with requests without TLS ("redirect" to HTTPS, "serve")',
+    default="redirect",
+)
+PROTOCOL = _row(
+    "route-protocol",
+    one_of("http", "h2c"),
+    'What the tasks speak ("http", or "h2c" for gRPC)',
+    default="http",
+)
+CERTIFICATE = _row(
+    "route-certificate",
+    ValueType(_names, "list", ","),
+    "Secrets that together hold the routes' certificate and its key, as PEM",
+)
+COOKIE = _row(
+    "route-cookie", ValueType(_name), "Keep a client on one task by a cookie of this name"
+)
+AUTH = _row("route-auth", ValueType(_name), "Ask for a password from this secret, an htpasswd file")
+ALLOW = _row("route-allow", _NETWORKS, 'Answer only clients in these networks ("10.0.0.0/8")')
+TIMEOUT = _row(
+    "route-timeout", ValueType(_timeout), "Time that a task may stay silent", default="60s"
+)
+MAX_BODY = _row("route-max-body", ValueType(_size), 'Largest body of a request ("10M")')
+TRUSTED_PROXIES = _row(
+    "trusted-proxies",
+    _NETWORKS,
+    "Networks of the proxies whose X-Forwarded-For and X-Forwarded-Proto routes believe",
+    of="swarm",
+)
+PROXY = _row(
+    "proxy",
+    YES_NO,
+    "Whether the node answers routes; once a node has yes, only such nodes do",
+    of="node",
+    has_flag=False,
+)
+
+
+def option(labels: Mapping[str, str], label: str) -> Any:
+    """An option's value, or its default; None without either.  Raises InvalidArgumentError.
+
+    Unlike `settings.value`, it ignores no invalid value: that could open a private page.
+    """
+    setting = SETTINGS[label]
+    text = labels.get(label) or setting.default
+    return setting.type.parse(label, text) if text else None
+
+
+@Memo
+def routes_of(spec: "ServiceSpec") -> tuple[Route, ...]:
+    """A service's routes; none if the label is absent, or predates its meaning."""
+    try:
+        return option(spec.labels, ROUTE) or ()
+    except InvalidArgumentError:
+        return ()
+
+
+@Memo
+def is_in_mesh(spec: "ServiceSpec") -> bool:
+    """Whether its tasks are in the ingress network.  Memoised, because each task asks."""
+    return bool(routes_of(spec)) or any(port.is_ingress for port in spec.ports)

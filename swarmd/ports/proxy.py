@@ -1,0 +1,120 @@
+"""The HTTP proxy of a node: a process of its own, which goes on serving while swarmd is stopped."""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Protocol
+
+import msgspec
+
+from swarmd.lib.redact import redacted
+
+#: The IPv4 addresses of each service's ready tasks, by service id.
+Servers = Mapping[str, Sequence[str]]
+
+
+class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One route with all that the proxy needs for it.  Its texts have been validated."""
+
+    service_id: str
+    host: str
+    path: str = ""
+    port: int
+    #: every request gets 503
+    is_closed: bool = False
+    strips_path: bool = False
+    redirects: bool = False
+    is_h2c: bool = False
+    #: without a task, a request waits for one
+    waits: bool = False
+    cookie: str = ""
+    #: (name, hash of the password); none = no password is asked
+    users: tuple[tuple[str, str], ...] = ()
+    #: networks of clients; none = all
+    allowed: tuple[str, ...] = ()
+    timeout_s: int = 60
+    #: 0 = no limit
+    max_body_bytes: int = 0
+
+    @property
+    def key(self) -> "RouteKey":
+        """What its requests are counted under."""
+        return self.service_id, self.host + self.path
+
+    def __repr__(self) -> str:
+        return f"ProxyRoute({self.host}{self.path}:{self.port})"
+
+
+#: (service id, host and path)
+RouteKey = tuple[str, str]
+
+
+class SiteCertificate(msgspec.Struct, frozen=True, kw_only=True):
+    """What the proxy shows to clients of one host."""
+
+    host: str
+    #: the chain, then the key
+    pem: str
+    #: it came from a user, so its key may be of any type
+    is_own: bool = False
+
+    def __repr__(self) -> str:
+        return redacted(self, "pem")
+
+
+class ProxyTable(msgspec.Struct, frozen=True, kw_only=True):
+    """All that a proxy serves, but for the tasks."""
+
+    routes: tuple[ProxyRoute, ...] = ()
+    certificates: tuple[SiteCertificate, ...] = ()
+    #: networks whose forwarded headers are believed
+    trusted: tuple[str, ...] = ()
+
+
+class Serving(msgspec.Struct, frozen=True):
+    """What a proxy was started with."""
+
+    #: of its table, and of the swarmd that has configured it
+    digest: str
+    ports: tuple[int, ...]
+
+
+class Counts(msgspec.Struct, frozen=True, gc=False):
+    """Of one route on one node.  They only grow while swarmd runs."""
+
+    requests: int = 0
+    #: answers with a status of 500 and above
+    errors: int = 0
+    #: further attempts to reach a task; a request that waits makes one each second
+    retries: int = 0
+
+    def plus(self, other: "Counts", factor: int = 1) -> "Counts":
+        """The sum, or with `factor` -1 the difference."""
+        pairs = zip(*map(msgspec.structs.astuple, (self, other)), strict=True)
+        return Counts(*(mine + factor * theirs for mine, theirs in pairs))
+
+
+class Proxy(Protocol):
+    """This node's proxy.  All coroutines raise OSError or ProgramError."""
+
+    async def serving(self) -> Serving | None:
+        """What it serves, also if an earlier swarmd started it; None if it does not run."""
+        ...
+
+    async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
+        """Serve this table instead of the last, and lose no request.  On failure the last stays."""
+        ...
+
+    async def refusal(self, table: ProxyTable) -> str:
+        """Why it would not start with this table; empty if it would."""
+        ...
+
+    async def set_servers(self, servers: Servers) -> bool:
+        """Send new requests to these tasks only.  False if some have no room before a `start`."""
+        ...
+
+    async def counts(self, routes: Collection[ProxyRoute]) -> Mapping[RouteKey, Counts]:
+        """The counters of these routes."""
+        ...
+
+    async def stop(self) -> None:
+        """Release the ports, and end after the last request."""
+        ...

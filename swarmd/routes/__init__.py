@@ -1,0 +1,10 @@
+"""HTTP routes: the leader derives one table from the services' labels, and each node's proxy serves it.
+
+The table holds private keys, so it has a call of its own.  The tasks come with the data plane.
+
+table    what the routes are, and why one is closed (pure)
+secrets  reads the certificates and passwords that routes name (pure)
+feed     the leader's loop: it issues certificates, and gives the table to the nodes
+loop     a node's loop: it keeps the proxy in line with the table and the data plane
+report   what the nodes say of their proxies, and the rows of `route ls`
+"""

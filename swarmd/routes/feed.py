@@ -1,0 +1,147 @@
+"""The leader gives the table of routes to the nodes that answer them.
+
+A node names the table that it has, and gets an answer when that changes.  Only nodes whose data
+plane has a routed service ask, so a swarm without routes computes nothing.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from hashlib import blake2b
+
+import msgspec
+
+from swarmd.lib.bell import Broadcast
+from swarmd.model.cluster import RouteCA
+from swarmd.model.features import ROUTES_LEVEL
+from swarmd.model.ids import NodeID, RequestID
+from swarmd.ports import Crypto, Peer, Seconds, Timestamp
+from swarmd.ports.proxy import ProxyTable, SiteCertificate
+from swarmd.routes.table import Routes, all_routes, proxy_nodes, trusted_proxies
+from swarmd.store.apply import Touched
+from swarmd.store.entry import Change, Kind, PutCluster, level_of
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.view import View
+from swarmd.wire.packed import pack
+
+#: After this long a node is told that nothing has changed.
+POLL_S: Seconds = 20.0
+#: The table is computed at most this often.
+_GATHER_S: Seconds = 0.1
+_DAY = 86_400 * 10**9
+#: Certificates of the swarm's CA are valid for 90 days, and all are renewed after 60.
+_LIFE, _RENEWAL = 90 * _DAY, 60 * _DAY
+_KINDS = frozenset((Kind.SERVICE, Kind.SPEC, Kind.SECRET, Kind.CLUSTER, Kind.NODE))
+
+
+class Published(msgspec.Struct, frozen=True, kw_only=True):
+    """The leader's answer.  Without routes, the node runs no proxy."""
+
+    digest: str = "none"
+    table: ProxyTable = ProxyTable()
+
+
+class RouteFeed:
+    """Serves the table during one leadership term."""
+
+    def __init__(self, store: Store, crypto: Crypto) -> None:
+        self._store, self._crypto = store, crypto
+        self._changed, self._building = Broadcast(), asyncio.Lock()
+        self._is_stale = True
+        self._nodes: frozenset[NodeID] = frozenset()
+        self._published = Published()
+        self._packed = pack(self._published)
+        #: by host; a new leader issues its own
+        self._issued: dict[str, str] = {}
+        self._renew_at: Timestamp = 0
+
+    async def run(self) -> None:
+        """Follow the store until cancelled."""
+        unwatch = self._store.watch(self._on_change)
+        try:
+            self._on_change(None)
+            await asyncio.Event().wait()
+        finally:
+            unwatch()
+
+    async def answer(self, peer: Peer, digest: bytes) -> bytes:
+        """`Published`, once it differs from `digest`; empty if it has not after `POLL_S`."""
+        ends_at = asyncio.get_running_loop().time() + POLL_S
+        while True:
+            await self._refresh()
+            is_proxy = peer.node_id in self._nodes
+            if digest != (self._published if is_proxy else Published()).digest.encode():
+                return self._packed if is_proxy else pack(Published())
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(ends_at):
+                    if not self._is_stale:
+                        await self._changed.wait()
+                    await asyncio.sleep(_GATHER_S)
+                    continue
+            return b""
+
+    def _on_change(self, touched: Sequence[Touched] | None) -> None:
+        if touched is None or any(one.kind in _KINDS for one in touched):
+            self._is_stale = True
+            self._changed.notify()
+
+    async def _refresh(self) -> None:
+        async with self._building:
+            if self._store.now() >= self._renew_at:
+                self._issued, self._renew_at = {}, self._store.now() + _RENEWAL
+            elif not self._is_stale:
+                return
+            self._is_stale = False
+            try:
+                await self._build()
+            except BaseException:
+                self._is_stale = True
+                raise
+
+    async def _build(self) -> None:
+        view = self._store.view()
+        nodes, found = proxy_nodes(view), all_routes(view, self._crypto)
+        served = tuple(entry.route for entry in found.entries if entry.is_served)
+        hosts = dict.fromkeys(route.host for route in served)
+        ca = await self._ca() if hosts else None
+        table = ProxyTable(trusted=trusted_proxies(view))
+        if ca is not None:
+            self._issued = {host: pem for host, pem in self._issued.items() if host in hosts}
+            certificates = tuple([await self._certificate(host, found, ca) for host in hosts])
+            table = msgspec.structs.replace(table, routes=served, certificates=certificates)
+        self._nodes = nodes
+        if table != self._published.table:
+            digest = blake2b(pack(table), digest_size=16).hexdigest()
+            self._published = Published(digest=digest, table=table)
+            self._packed = pack(self._published)
+
+    async def _certificate(self, host: str, found: Routes, ca: RouteCA) -> SiteCertificate:
+        """The best one that the swarm has for a host."""
+        if own := found.certificates.get(host):
+            return SiteCertificate(host=host, pem=own.facts.pem, is_own=True)
+        if host not in self._issued:
+            now, root = self._store.now(), (ca.certificate, ca.key)
+            self._issued[host] = self._crypto.issue_site(host, root, now, now + _LIFE)
+            await asyncio.sleep(0)  # there may be thousands
+        return SiteCertificate(host=host, pem=self._issued[host])
+
+    async def _ca(self) -> RouteCA | None:
+        """The CA of the routes, which the first route creates.  None while a manager is too old."""
+        cluster = self._store.view().cluster
+        if cluster is None or level_of(cluster) < ROUTES_LEVEL:
+            return None
+        if cluster.route_ca is None:
+            certificate, key = self._crypto.new_site_root(cluster.id, self._store.now())
+            new = RouteCA(certificate=certificate, key=key)
+
+            def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+                if view.cluster is None or view.cluster.route_ca is not None:
+                    return ()
+                return [PutCluster(record=msgspec.structs.replace(view.cluster, route_ca=new))]
+
+            await self._store.write(
+                Write(request_id=RequestID(""), principal="routes", decide=decide)
+            )
+            cluster = self._store.view().cluster
+        return cluster.route_ca if cluster else None

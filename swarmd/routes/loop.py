@@ -1,0 +1,274 @@
+"""Keeps this node's proxy in line with the leader's table and the data plane's backends.
+
+Until a leader has told it otherwise, a node leaves a running proxy as it is.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from swarmd import __version__
+from swarmd.errors import ProgramError, SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.lib.settled import Settled
+from swarmd.model.dataplane import DataPlane
+from swarmd.model.dataplane_diff import changed_services
+from swarmd.model.ids import ServiceID
+from swarmd.model.routes import HTTP_PORT, HTTPS_PORT
+from swarmd.peers import methods
+from swarmd.peers.pool import ConnectionPool
+from swarmd.ports import Kernel, Peer, Seconds
+from swarmd.ports.proxy import Proxy, ProxyRoute, ProxyTable, Serving, SiteCertificate
+from swarmd.routes.feed import POLL_S, Published
+from swarmd.routes.report import ProxyReport
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+#: How often it checks that the proxy runs, and whether a port has become free.
+LOOK_S: Seconds = 1.0
+#: The pause after a failed start, and after a failed call to the leader.
+RETRY_S, AGAIN_S = 5.0, 0.5
+
+_Item = ProxyRoute | SiteCertificate
+
+
+class ProxyLoop:
+    """One node's proxy."""
+
+    def __init__(self, proxy: Proxy, kernel: Kernel, links: ConnectionPool) -> None:
+        self._proxy, self._kernel, self._links = proxy, kernel, links
+        self._bell, self._poll_bell, self._settled = Bell(), Bell(), Settled()
+        self._leader = ""
+        self._plane: DataPlane | None = None
+        #: of the routed services; replaced, never changed
+        self._servers: Mapping[str, Sequence[str]] = {}
+        self._published: Published | None = None
+        #: it is known that no proxy runs, and none is wanted
+        self._is_idle = False
+        self._serving: Serving | None = None
+        #: what the proxy does not accept, and why
+        self._refused: dict[_Item, str] = {}
+        #: (what failed to start, when to try that again)
+        self._failed: tuple[Serving, Seconds] | None = None
+        self._problem = ""
+        self._taken: dict[int, str] = {}
+
+    # ---- what the node tells it
+
+    def on_session(self, leader: str) -> None:
+        """Ask this leader for the table from now on."""
+        self._leader = leader
+        self._poll_bell.ring()
+
+    def follow(self, plane: DataPlane) -> None:
+        """Take the newest data plane, without the backends that no longer serve."""
+        gone, come = map(_servers_in, changed_services(self._plane or DataPlane(), plane))
+        is_first, self._plane = self._plane is None, plane
+        if gone == come and not is_first:
+            return
+        had_routes = bool(self._servers)
+        self._servers = {i: one for i, one in self._servers.items() if i not in gone} | come
+        if had_routes != bool(self._servers):
+            self._published = None
+            self._poll_bell.ring()
+        self._settled.tell()
+        self._bell.ring()
+
+    async def settled(self) -> None:
+        """Wait until the proxy sends no new request to a backend that the newest plane lacks."""
+        await self._settled.wait()
+
+    async def remove(self) -> None:
+        """End the proxy, because the node has left.  Raises OSError."""
+        await self._proxy.stop()
+
+    # ---- what it tells
+
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """Why this node does not answer routes, or not on both ports."""
+        taken = (
+            f"routes are not answered on port {port}: {user}. Free the port, or set the node "
+            "label swarmd.proxy=no"
+            for port, user in self._taken.items()
+        )
+        return (*([f"the proxy of routes fails: {self._problem}"] if self._problem else []), *taken)
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """For `docker info` and `doctor`."""
+        refused = (f"route {host}: {text}" for host, text in self._refusals().items())
+        return tuple(f"WARNING: {text}" for text in (*self.problems, *refused))
+
+    async def answer(self, _peer: Peer, _payload: bytes) -> bytes:
+        """Answer a manager with `report`."""
+        return pack(await self.report())
+
+    async def report(self) -> ProxyReport:
+        """The state of the proxy, and its counters."""
+        counts: dict[str, tuple[int, int]] = {}
+        with contextlib.suppress(OSError):
+            found = await self._proxy.counts(self._routes)
+            counts = {address: (one.requests, one.errors) for (_, address), one in found.items()}
+        return ProxyReport(problems=self.problems, refusals=self._refusals(), counts=counts)
+
+    async def requests(self) -> Mapping[ServiceID, int]:
+        """The requests for each service so far.  Raises OSError."""
+        totals: Counter[ServiceID] = Counter()
+        for (service_id, _), counts in (await self._proxy.counts(self._routes)).items():
+            totals[ServiceID(service_id)] += counts.requests
+        return totals
+
+    async def waiting(self) -> Mapping[ServiceID, int]:
+        """For each service at zero, a number that grows while a request waits.  Raises OSError."""
+        asleep = [
+            one for one in self._routes if one.waits and not self._servers.get(one.service_id)
+        ]
+        totals: Counter[ServiceID] = Counter()
+        for (service_id, _), counts in (await self._proxy.counts(asleep)).items():
+            totals[ServiceID(service_id)] += counts.retries
+        return totals
+
+    @property
+    def _routes(self) -> Sequence[ProxyRoute]:
+        return self._published.table.routes if self._published else ()
+
+    def _refusals(self) -> dict[str, str]:
+        """By a route's address, or a certificate's host."""
+        return {
+            (item.key[1] if isinstance(item, ProxyRoute) else item.host): text
+            for item, text in self._refused.items()
+        }
+
+    # ---- the loops
+
+    async def poll(self) -> None:
+        """Follow the leader's table until cancelled.  A new session cancels the old call."""
+        while True:
+            async with asyncio.TaskGroup() as group:
+                asking = group.create_task(self._ask())
+                await self._poll_bell.wait()
+                asking.cancel()
+
+    async def _ask(self) -> None:
+        while self._servers and self._leader:
+            digest = self._published.digest.encode() if self._published else b""
+            try:
+                call = self._links.call(self._leader, methods.ROUTES, digest, timeout_s=2 * POLL_S)
+                if answer := await call:
+                    self._published = unpack(answer, Published)
+                    self._bell.ring()
+            except SwarmError as error:
+                log.debug("could not get the routes, asking again", extra={"reason": str(error)})
+                await asyncio.sleep(AGAIN_S)
+
+    async def run(self) -> None:
+        """Supervise the proxy until cancelled; it goes on serving afterwards."""
+        while True:
+            if self._plane is not None:
+                number = self._settled.begin()
+                try:
+                    await self._round(number)
+                except (OSError, ProgramError) as error:
+                    problem = str(error) or "it does not answer"
+                    if problem != self._problem:
+                        log.warning("the proxy of routes fails", extra={"reason": problem})
+                    if self._problem:  # a proxy that hangs must not keep tasks from stopping
+                        self._settled.end(number)
+                    self._problem = problem
+            await self._bell.wait(None if self._is_idle or self._plane is None else LOOK_S)
+
+    async def _round(self, number: int) -> None:
+        servers, published = self._servers, self._published
+        if not servers or (published and not published.table.routes):
+            if not self._is_idle:
+                await self._proxy.stop()
+                self._problem, self._taken, self._refused = "", {}, {}
+            self._is_idle, self._serving = True, None
+            self._settled.end(number)
+            return
+        self._is_idle = False
+        self._serving = await self._proxy.serving()
+        has_room = await self._proxy.set_servers(servers)
+        self._settled.end(number)
+        if published is None:
+            return
+        wanted = Serving(f"{__version__} {published.digest}", await self._free_ports())
+        now = asyncio.get_running_loop().time()
+        if (wanted != self._serving or not has_room) and wanted.ports:
+            if self._failed and self._failed[0] == wanted and now < self._failed[1]:
+                return
+            self._failed = wanted, now + RETRY_S
+            await self._start(published.table, wanted)
+        self._problem, self._failed = "", None
+
+    async def _free_ports(self) -> tuple[int, ...]:
+        """Those that the proxy has, or can take."""
+        own, taken = self._serving.ports if self._serving else (), {}
+        for port in (HTTP_PORT, HTTPS_PORT):
+            if port not in own and (user := await self._user_of(port)):
+                taken[port] = user
+        self._taken = taken
+        return tuple(port for port in (HTTP_PORT, HTTPS_PORT) if port not in taken)
+
+    async def _user_of(self, port: int) -> str:
+        for service in (self._plane or DataPlane()).services:
+            if any((one.protocol, one.published_port) == ("tcp", port) for one in service.ports):
+                return f"service {service.name} publishes it"
+        users = await self._kernel.port_users("tcp", port)
+        return f"{users[0]} has it" if users else ""
+
+    async def _start(self, table: ProxyTable, wanted: Serving) -> None:
+        """Start the proxy, without the routes and certificates that it refuses."""
+        items: list[_Item] = [*table.routes, *table.certificates]
+        self._refused = {item: self._refused[item] for item in items if item in self._refused}
+        try:
+            await self._proxy.start(_without(table, self._refused), wanted, self._servers)
+        except ProgramError:
+            suspects = [item for item in items if item not in self._refused]
+            if await self._proxy.refusal(ProxyTable()) or not (found := await self._sift(suspects)):
+                raise
+            self._refused |= found
+            await self._proxy.start(_without(table, self._refused), wanted, self._servers)
+        self._serving = wanted
+
+    async def _sift(self, items: Sequence[_Item]) -> dict[_Item, str]:
+        """The items that the proxy refuses, found by halving."""
+        table = ProxyTable(
+            routes=tuple(one for one in items if isinstance(one, ProxyRoute)),
+            certificates=tuple(one for one in items if isinstance(one, SiteCertificate)),
+        )
+        if not (items and (refusal := await self._proxy.refusal(table))):
+            return {}
+        if half := len(items) // 2:
+            return await self._sift(items[:half]) | await self._sift(items[half:])
+        what = (
+            "it is closed: the proxy refuses it" if table.routes else "its certificate is refused"
+        )
+        return {items[0]: f"{what}: {refusal}"}
+
+
+def _without(table: ProxyTable, refused: Collection[_Item]) -> ProxyTable:
+    """A refused route stays, closed: another route of its host must not get its requests."""
+    routes = (
+        ProxyRoute(service_id=one.service_id, host=one.host, path=one.path, port=0, is_closed=True)
+        if one in refused
+        else one
+        for one in table.routes
+    )
+    certificates = tuple(one for one in table.certificates if one not in refused)
+    return replace(table, routes=tuple(routes), certificates=certificates)
+
+
+def _servers_in(plane: DataPlane) -> dict[str, Sequence[str]]:
+    return {
+        service.id: [a for backend in part.backends for a in backend.addresses if ":" not in a]
+        for service in plane.services
+        for part in service.networks
+        if part.routed_ports
+    }

@@ -1,0 +1,56 @@
+"""Reads the secrets that routes name: a certificate with its key, and an htpasswd file.
+
+No error quotes a secret's data.
+"""
+
+import re
+
+from swarmd.errors import InvalidArgumentError, WireError
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.payload import Secret, unseal
+from swarmd.ports import Crypto
+from swarmd.store.view import View
+
+_USER = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
+#: The proxy computes the hash for each request, and serves nobody else meanwhile.  So costs are low.
+_HASH = re.compile(
+    r"\$2[aby]\$(0[4-9]|10)\$[./A-Za-z0-9]{53}"
+    r"|\$[56]\$(rounds=[0-9]{4,5}\$)?[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]{43,86}"
+)
+
+
+def find_secret(view: View, stack: str, name: str) -> Secret | None:
+    """The secret that a service of `stack` means: by its name in the stack's file, or its full name."""
+    own = view.secret(view.id_by_name("secret", f"{stack}_{name}") or "") if stack else None
+    if own is not None and own.spec.labels.get(NAMESPACE_LABEL) == stack:
+        return own
+    return view.secret(view.id_by_name("secret", name) or "")
+
+
+def secret_text(view: View, crypto: Crypto, stack: str, name: str) -> str:
+    """The newest data of a secret.  Raises InvalidArgumentError."""
+    secret = find_secret(view, stack, name)
+    if secret is None:
+        raise InvalidArgumentError(f"secret {name} does not exist: create it")
+    try:
+        return unseal(crypto, secret).decode(errors="replace").removeprefix("\ufeff")
+    except WireError as error:
+        raise InvalidArgumentError(f"{error}: create it again") from error
+
+
+def users_in(text: str, name: str) -> tuple[tuple[str, str], ...]:
+    """(user, hash) of each line of the htpasswd file in secret `name`.  Raises InvalidArgumentError."""
+    found = {}
+    for number, line in enumerate(map(str.strip, text.splitlines()), 1):
+        if not line or line.startswith("#"):
+            continue
+        user, _, hashed = line.partition(":")
+        if not (_USER.fullmatch(user) and _HASH.fullmatch(hashed)):
+            raise InvalidArgumentError(
+                f"line {number} of secret {name} is not USER:HASH with bcrypt (cost 10 at most) or "
+                "SHA-2: make it with `htpasswd -nB USER`"
+            )
+        found[user] = hashed
+    if not found:
+        raise InvalidArgumentError(f"secret {name} has no user: add one with `htpasswd -nB USER`")
+    return tuple(found.items())

@@ -1,0 +1,65 @@
+"""A web server for the tests of routes: it tells what it was asked, and echoes on WebSockets.
+
+After the stop signal it accepts no connection, and finishes its requests.
+"""
+
+import base64
+import hashlib
+import json
+import signal
+import socket
+import sys
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+_WEBSOCKET = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    wbufsize = -1
+
+    def do_GET(self) -> None:
+        if key := self.headers["Sec-WebSocket-Key"]:
+            self._echo(key)
+            return
+        self.rfile.read(int(self.headers["Content-Length"] or 0))
+        headers = {name.lower(): value for name, value in self.headers.items()}
+        told = {"name": sys.argv[1], "task": socket.gethostname(), "path": self.path, **headers}
+        body = json.dumps(told).encode()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_POST(self) -> None:
+        self.do_GET()
+
+    def _echo(self, key: str) -> None:
+        accept = hashlib.sha1((key + _WEBSOCKET).encode(), usedforsecurity=False).digest()
+        self.send_response(101)
+        self.send_header("Upgrade", "websocket")
+        self.send_header("Connection", "Upgrade")
+        self.send_header("Sec-WebSocket-Accept", base64.b64encode(accept).decode())
+        self.end_headers()
+        self.wfile.flush()
+        while head := self.rfile.read(6):  # short frames only
+            data = bytes(b ^ head[2 + i % 4] for i, b in enumerate(self.rfile.read(head[1] & 127)))
+            self.connection.sendall(bytes((head[0], len(data))) + data)
+        self.close_connection = True
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+if __name__ == "__main__":
+    server, stop = ThreadingHTTPServer(("", 8000), Handler), threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: stop.set())
+    threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+    Path("/ready").touch()
+    stop.wait()
+    server.shutdown()
+    server.socket.close()
+    time.sleep(0.1)

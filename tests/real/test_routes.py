@@ -1,0 +1,180 @@
+"""Each node's HAProxy answers the swarm's routes, and loses no request while tasks move."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.real.swarm import DockerError, RealSwarm
+
+pytestmark = pytest.mark.real
+
+OUTSIDE = 4
+_HERE = Path(__file__).parent
+#: The password is "open".
+USERS = "ann:$5$salt$MAzCb8agVQohO4.bXCH321t9vubIqkDr7Rk.2wkYqw1\n"
+
+
+def swarmd(swarm: RealSwarm, *argv: str, text: str = "") -> str:
+    command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[1].url, *argv]
+    done = subprocess.run(
+        command, input=text, capture_output=True, text=True, timeout=120, check=False
+    )
+    if done.returncode and argv[0] != "doctor":
+        raise DockerError(done.stdout + done.stderr)
+    return done.stdout + done.stderr
+
+
+def create(swarm: RealSwarm, name: str, *options: str) -> None:
+    trees = dict.fromkeys(("/usr", "/lib", "/lib64", sys.base_prefix, str(_HERE)))
+    mounts = [f"--mount=type=bind,src={tree},dst={tree},ro" for tree in trees]
+    check = ("--health-cmd", "test -e /ready", "--health-interval", "1m")
+    start = ("--health-start-period", "1m", "--health-start-interval", "300ms")
+    program = (str(Path(sys.executable).resolve()), "-S", str(_HERE / "route_server.py"), name)
+    argv = ("service", "create", "-d", "--name", name, *mounts, *check, *start, *options)
+    swarmd(swarm, *argv, "busybox", *program)
+
+
+class Client:
+    """curl on the host outside."""
+
+    def __init__(self, swarm: RealSwarm, ca: Path) -> None:
+        self.swarm, self.ca = swarm, ca
+
+    def ask(self, url: str, *options: str, node: int = 1) -> tuple[int, str]:
+        argv = ["curl", "-q", "-s", "--noproxy", "*", "-m30", "--cacert", str(self.ca), *options]
+        argv += ["--connect-to", f"::{self.swarm.ip(node)}:", "-w", "%{http_code}", url]
+        said = self.swarm.lab.run(self.swarm.host(OUTSIDE), ["sh", "-c", '"$@"; true', "-", *argv])
+        return int(said[-3:]), said[:-3]
+
+    def told(self, url: str, *options: str, node: int = 1) -> dict[str, str]:
+        status, body = self.ask(url, *options, node=node)
+        assert status == 200, body
+        return dict(json.loads(body))
+
+    def awaits(self, status: int, url: str, *options: str) -> None:
+        for node in self.swarm.numbers:
+            self.swarm.eventually(
+                f"{url} gives {status} on node {node}",
+                lambda node=node: self.ask(url, *options, node=node)[0] == status,
+            )
+
+
+@pytest.fixture(scope="module")
+def client(formed: RealSwarm, tmp_path_factory: pytest.TempPathFactory):
+    create(formed, "web", "--replicas=2", "--route=shop.test:8000", "--route=*.shop.test:8000")
+    create(formed, "api", "--route=shop.test/api:8000", "--route-strip-path")
+    formed.settled("web", 2)
+    formed.settled("api", 1)
+    client = Client(formed, tmp_path_factory.mktemp("routes") / "ca.pem")
+    client.ca.write_text(swarmd(formed, "route", "ca"))
+    client.awaits(200, "https://shop.test/")
+    client.awaits(200, "https://shop.test/api")
+    yield client
+    formed.empty()
+
+
+def test_a_request_finds_its_service_by_host_and_path(client: Client):
+    forged = ("-H", "X-Forwarded-For: 192.0.2.1", "-H", "X-Forwarded-Host: bank.test")
+    told = client.told("https://SHOP.test/api/cart?n=1", *forged, node=3)
+    assert (told["name"], told["path"], told["x-forwarded-prefix"]) == ("api", "/cart?n=1", "/api")
+    assert told["x-forwarded-for"] == client.swarm.ip(OUTSIDE)
+    assert told["x-forwarded-proto"] == "https"
+    assert "x-forwarded-host" not in told
+    assert client.told("https://shop.test/apis")["name"] == "web"
+    assert client.told("https://eu.shop.test/api")["name"] == "web"
+    assert client.ask("http://other.test/") == (404, "404 No route\n")
+    assert client.ask("https://shop.test/api/%2e%2e/x", "--path-as-is")[0] == 400
+    status, head = client.ask("http://shop.test/a?b", "-i")
+    assert (status, "location: https://shop.test/a?b" in head) == (308, True)
+
+
+def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: Client):
+    swarm = client.swarm
+    argv = [sys.executable, "-S", str(_HERE / "route_clients.py"), str(client.ca)]
+    argv += ["shop.test", "shop.test", *map(swarm.ip, swarm.numbers)]
+    command = swarm.lab.command(swarm.host(OUTSIDE), argv)
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as clients:
+        assert clients.stdout is not None
+        assert clients.stdout.readline() == b"asking\n"
+        update = ("service", "update", "-d", "--update-order=start-first", "--update-parallelism=0")
+        for number in range(5):
+            before = set(swarm.running("web"))
+            more = ["--label-add=swarmd.route-timeout=30s"] if number == 1 else []
+            swarm.docker(1, *update, "--update-monitor=1ms", "--force", *more, "web")
+            swarm.eventually(
+                "two new tasks run",
+                lambda before=before: (
+                    len(now := set(swarm.running("web"))) == len(now - before) == 2
+                ),
+            )
+            if number == 2:
+                swarm.daemons[3].end()
+                swarm.start(3)
+        result = json.loads(clients.communicate(timeout=60)[0])
+    assert result["lost"] == []
+    assert min(result["answered"][kind] for kind in ("HTTP/1.1", "HTTP/2", "WebSocket")) > 100
+
+
+def test_options_guard_a_route_and_a_bad_one_leaves_the_others_alone(
+    client: Client, tmp_path: Path
+):
+    swarm, url, ann = client.swarm, "https://shop.test/api", ("-u", "ann:open")
+    options = ("--route-auth=users", "--route-max-body=1k", "--route-certificate=tls")
+    swarmd(swarm, "service", "update", "-d", *options, "api")
+    client.awaits(503, url)
+    closed = "it is closed: secret users does not exist: create it"
+    for command in (("route", "ls"), ("service", "explain", "api"), ("doctor",)):
+        assert closed in " ".join(swarmd(swarm, *command).split())
+    assert client.told("https://shop.test/")["name"] == "web"
+    (api,), web = swarm.running("api"), swarm.running("web")[0]
+    address = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+    address = swarm.engine_docker(api.place, "inspect", "-f", address, api.container_id).strip()
+    direct = f"nc -w1 {address} 8000 </dev/null; echo $?"
+    assert swarm.engine_docker(web.place, "exec", web.container_id, "sh", "-c", direct) == "1\n"
+
+    swarmd(swarm, "secret", "create", "users", "-", text=USERS)
+    client.awaits(401, url, "-u", "ann:wrong")
+    assert client.told(url, *ann)["name"] == "api"
+    assert client.ask(url, *ann, "-d", "x" * 2000)[0] == 413
+    assert client.ask(url, *ann, "--http1.1", "-H", "Transfer-Encoding: chunked", "-dx")[0] == 411
+
+    own, key = tmp_path / "own.pem", tmp_path / "key.pem"
+    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own -addext"
+    names = "subjectAltName=DNS:shop.test,DNS:*.shop.test"
+    subprocess.run([*request.split(), names, "-out", own, "-keyout", key], check=True)
+    swarmd(swarm, "secret", "create", "tls", "-", text=key.read_text() + own.read_text())
+    client.awaits(200, "https://shop.test/", "--cacert", str(own))
+    assert client.ask("https://eu.shop.test/")[0] == 200, "the certificate is for api's host only"
+
+    options = ("--route-cookie=task", "--route-allow=192.0.2.0/24", "--route-http=serve")
+    swarmd(swarm, "service", "update", "-d", *options, "web")
+    forwarded = ("http://eu.shop.test/", "-H", "X-Forwarded-For: 192.0.2.1")
+    client.awaits(403, *forwarded)
+    swarmd(swarm, "swarm", "update", "--trusted-proxies", swarm.ip(OUTSIDE))
+    client.awaits(200, *forwarded)
+    jar = ("-b", str(tmp_path / "jar"), "-c", str(tmp_path / "jar"))
+    assert len({client.told(*forwarded, *jar, node=n)["task"] for n in (1, 1, 2, 2, 3, 3)}) == 1
+
+
+def test_a_request_waits_for_a_service_at_zero(client: Client):
+    swarm, scaling = client.swarm, ("--autoscale=requests=50", "--min=0", "--max=2")
+    create(swarm, "lazy", "--replicas=0", "--route=lazy.test:8000", *scaling)
+    client.awaits(308, "http://lazy.test/")
+    assert not swarm.running("lazy")
+    assert client.told("https://lazy.test/", "-d", "order", node=3)["name"] == "lazy"
+    (row,) = (line for line in swarmd(swarm, "route", "ls").splitlines() if "lazy" in line)
+    assert row.split()[:6] == ["lazy.test", "lazy:8000", "1", "swarm", "CA", "-"]
+    assert int(row.split()[6]) >= 4
+
+
+def test_the_proxy_comes_back_after_a_crash_and_ends_with_the_last_route(client: Client):
+    swarm = client.swarm
+    listening = swarm.lab.run(swarm.host(3), ["ss", "-Htlnp", "sport = :443"])
+    pid = listening.partition("pid=")[2].partition(",")[0]
+    swarm.lab.run(swarm.host(3), ["sh", "-c", f"kill -KILL {int(pid)}"])
+    client.awaits(308, "http://lazy.test/")
+    swarm.docker(1, "service", "rm", "web", "api", "lazy")
+    client.awaits(0, "http://lazy.test/")

@@ -1,0 +1,71 @@
+"""What users write for routes gives a clean value, or a message that names the cause."""
+
+import time
+
+import pytest
+
+from swarmd.ca.crypto import X509Crypto
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.routes import ROUTE, Route, option
+from swarmd.model.settings import check_settings
+from swarmd.routes.secrets import users_in
+
+
+def test_a_route_has_one_form():
+    text = "Shop.Example.com./api/:80, *.example.com:8000\nshop.example.com/api:80"
+    assert option({ROUTE: text}, ROUTE) == (
+        Route("shop.example.com", "/api", 80),
+        Route("*.example.com", "", 8000),
+    )
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "said"),
+    [
+        ("route", "shop.test", "end it with the port"),
+        ("route", "shop.test:8000/api", "end it with the port"),
+        ("route", "shop.test:65536", "end it with the port"),
+        ("route", "https://shop.test:80", "leave out the scheme"),
+        ("route", "bücher.test:80", "xn--"),
+        ("route", "10.0.0.1:80", "domain name"),
+        ("route", "a.*.test:80", "domain name"),
+        ("route", "a#b.test:80", "domain name"),
+        ("route", "a.test/'x:80", "a path is"),
+        ("route", "a.test/%[src]:80", "a path is"),
+        ("route", "a.test/a/../b:80", "a path is"),
+        ("route", "a.test:80,a.test/:81", "two ports"),
+        ("route-cookie", "a\n  server x", "letters, digits"),
+        ("route-auth", "$HOME", "letters, digits"),
+        ("route-allow", "fe80::1%a", "no network"),
+        ("route-allow", ",", "1 to 100"),
+        ("route-timeout", "1ms", "1s to 24h"),
+        ("route-max-body", "much", "such as 10M"),
+    ],
+)
+def test_a_bad_value_is_refused(name: str, text: str, said: str):
+    with pytest.raises(InvalidArgumentError, match=said):
+        check_settings({f"swarmd.{name}": text})
+
+
+@pytest.mark.parametrize(
+    "text", ["", "ann:clear", "a'b:$2y$05$" + "a" * 53, "a:$2y$31$" + "a" * 53]
+)
+def test_passwords_that_are_unsafe_or_too_costly_are_refused(text: str):
+    with pytest.raises(InvalidArgumentError, match="htpasswd"):
+        users_in(text, "users")
+
+
+def test_a_certificate_needs_its_own_key_in_any_order():
+    crypto, now = X509Crypto(), time.time_ns()
+    root = crypto.new_site_root("swarm", now)
+    pem = crypto.issue_site("*.shop.test", root, now, now + 10**15)
+    certificate, begin, rest = pem.partition("-----BEGIN PRIVATE")
+    facts = crypto.site_facts(f"Bag Attributes\n{begin}{rest}{certificate}".replace("\n", "\r\n"))
+    assert (facts.pem, facts.names) == (pem, ("*.shop.test",))
+    for text, said in (
+        (certificate, "one private key"),
+        (certificate + root[1], "not that of the first certificate"),
+        (pem.replace("MI", "AA", 1), "damaged"),
+    ):
+        with pytest.raises(InvalidArgumentError, match=said):
+            crypto.site_facts(text)

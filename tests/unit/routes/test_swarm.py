@@ -1,0 +1,147 @@
+"""Routes in a simulated swarm, from the command line to each node's proxy."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from swarmd.ports.proxy import Counts, ProxyRoute
+from swarmd.sim.proxy import ProxyState
+from tests.unit.stacks.simulated import Shop, simulated
+
+USER = "ann:$2y$05$" + "a" * 53
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Shop]:
+    with simulated(1, tmp_path) as made:
+        yield made
+
+
+def proxies(shop: Shop) -> list[ProxyState]:
+    return [machine.host.proxy for machine in shop.swarm.world.machines]
+
+
+def routes(shop: Shop) -> dict[str, ProxyRoute]:
+    return {route.key[1]: route for route in proxies(shop)[0].table.routes}
+
+
+def do(shop: Shop, *lines: str, wait_s: float = 5) -> None:
+    for line in lines:
+        shop.ok(line)
+    shop.wait(wait_s)
+
+
+def create(name: str, options: str) -> str:
+    return f"service create -d --no-resolve-image --name {name} {options} busybox"
+
+
+def tasks(shop: Shop) -> set[str]:
+    return {task.id for task in shop.view.tasks() if task.is_running and task.is_wanted}
+
+
+def test_the_first_route_replaces_the_tasks_and_later_changes_need_less(shop: Shop):
+    do(shop, create("web", ""))
+    before = tasks(shop)
+    assert [proxy.starts for proxy in proxies(shop)] == [0, 0, 0]
+    do(shop, "service update -d --route shop.test:80 web", wait_s=15)
+    routed = tasks(shop)
+    assert len(routed - before) == 1
+
+    do(shop, "service update -d --route new.test:80 web")
+    assert (tasks(shop), list(routes(shop))) == (routed, ["new.test"])
+    do(shop, "service scale -d web=3")
+    for proxy in proxies(shop):
+        assert (proxy.starts, [len(one) for one in proxy.servers.values()]) == (2, [3])
+
+    do(shop, "service update -d --label-rm swarmd.route web")
+    assert [proxy.serving for proxy in proxies(shop)] == [None] * 3
+
+
+def test_no_task_is_signalled_while_a_proxy_leads_to_it(shop: Shop):
+    do(shop, create("web", "--replicas 3 --route shop.test:80"))
+    addresses = {task.id: task.attachments[0].addresses[0] for task in shop.view.tasks()}
+    led: list[bool] = []
+
+    def acted(_machine, what: str, container) -> None:
+        if what != "remove" and (address := addresses.get(container.name.rpartition(".")[2])):
+            led.append(any(address in one for p in proxies(shop) for one in p.servers.values()))
+
+    shop.swarm.world.on_act = acted
+    do(shop, "service update -d --force web", wait_s=40)
+    assert (len(led) >= 3, any(led)) == (True, False)
+
+
+def test_a_host_belongs_to_one_stack_also_after_a_rollback(shop: Shop):
+    shop.deploy({"web": {"deploy": {"labels": {"swarmd.route": "shop.test:80"}}}})
+    assert "host shop.test belongs to stack shop" in shop(create("x", "--route shop.test/x:80")).err
+    do(shop, create("a", "--route a.test:80"), create("b", "--route a.test/b:80"))
+    assert "a.test/b leads to service b" in shop("service update -d --route a.test/b:1 a").err
+    do(shop, "service update -d --route c.test:80 a", "service update -d --route a.test:80 b")
+    assert "a.test leads to service b" in shop("service rollback -d a").err
+    assert "routes answer there" in shop(create("x", "-p 443:443")).err
+
+
+def test_a_route_is_closed_until_its_passwords_can_be_read(shop: Shop):
+    labels = {"swarmd.route": "shop.test:80", "swarmd.route-auth": "users"}
+    services = {"web": {"image": "busybox", "deploy": {"labels": labels}}}
+    file = json.dumps({"services": services, "secrets": {"users": {"file": "users"}}})
+    deploy = f"stack deploy -d {shop.write({}, users='ann:$apr1$hidden')}"
+    (shop.folder / "shop.yml").write_text(file)
+    shop.ok(deploy)
+    do(shop, create("open", "--route open.test:80"))
+    assert [one.is_closed for one in routes(shop).values()] == [True, False]
+    listed = shop.ok("route ls")
+    assert "shop.test: it is closed: line 1 of secret users" in listed
+    assert "hidden" not in listed
+
+    (shop.folder / "users").write_text(USER + "\r\n")
+    do(shop, deploy)
+    assert routes(shop)["shop.test"].users == (tuple(USER.split(":")),)
+
+
+def test_a_route_that_the_proxy_refuses_is_closed_alone(shop: Shop):
+    for proxy in proxies(shop):
+        proxy.refused_hosts.add("b.test")
+    do(shop, *(create(name, f"--route {name}.test:80") for name in "abc"))
+    assert [one.is_closed for one in routes(shop).values()] == [False, True, False]
+    assert "b.test: it is closed: the proxy refuses it" in shop.ok("service explain b")
+
+
+def test_a_missing_proxy_and_a_taken_port_are_named_until_they_are_mended(shop: Shop):
+    first = proxies(shop)[0]
+    first.is_missing = True
+    do(shop, create("old", "-p 80:80"), create("web", "--route shop.test:80"))
+    listed = shop.ok("route ls")
+    assert "HAProxy is not installed" in listed
+    assert listed.count("not answered on port 80: service old publishes it") == 3
+
+    first.is_missing = False
+    do(shop, "service rm old", wait_s=10)
+    assert [proxy.serving and proxy.serving.ports for proxy in proxies(shop)] == [(80, 443)] * 3
+    assert len(shop.ok("route ls").splitlines()) == 2
+
+
+def test_only_the_nodes_with_the_label_get_the_table(shop: Shop):
+    node = shop.swarm.world.machines[2].node_id
+    do(shop, create("web", "--route shop.test:80"))
+    do(shop, f"node update --label-add swarmd.proxy=yes {node}")
+    assert [len(proxy.table.certificates) for proxy in proxies(shop)] == [0, 0, 1]
+    do(shop, f"node update --label-add swarmd.proxy=no {node}")
+    assert [len(proxy.table.certificates) for proxy in proxies(shop)] == [1, 1, 0]
+
+
+def test_requests_wake_a_service_and_scale_it(shop: Shop):
+    do(
+        shop,
+        create("web", "--replicas 0 --route a.test:80 --autoscale requests=10 --min 0 --max 9"),
+    )
+    proxy, key = proxies(shop)[1], routes(shop)["a.test"].key
+    proxy.counts[key] = Counts(requests=1, retries=1)
+    shop.wait(3)
+    assert len(tasks(shop)) == 1
+    for _ in range(30):
+        proxy.counts[key] = proxy.counts[key].plus(Counts(requests=28))
+        shop.wait(1)
+    assert len(tasks(shop)) == 3
