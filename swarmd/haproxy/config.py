@@ -5,10 +5,10 @@ route is a backend with spare server slots, whose addresses change without a rel
 """
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from hashlib import blake2b
 
-from swarmd.ports.proxy import ProxyRoute, ProxyTable, Servers
+from swarmd.ports.proxy import ProxyRoute, ProxyTable, Servers, Weights
 
 CONFIG, WORKER_SOCKET = "haproxy.cfg", "worker.sock"
 SLOT_PREFIX = "t"
@@ -87,7 +87,7 @@ def files(
         _FINDING.format(folder=folder),
     ]
     for route in table.routes:
-        lines += _backend(route, servers.get(route.service_id, ()), folder)
+        lines += _backend(route, servers.get(route.service_id, {}), folder)
     hosts = dict.fromkeys(route.host for route in table.routes)
     # The first prefix that matches counts.
     routes = sorted(table.routes, key=lambda route: -len(route.path))
@@ -144,7 +144,7 @@ def _client(trusted: Collection[str], folder: str) -> Iterator[str]:
     yield f"http-request add-header {_FORWARDED}Proto %[var(txn.scheme)]"
 
 
-def _backend(route: ProxyRoute, addresses: Sequence[str], folder: str) -> Iterator[str]:
+def _backend(route: ProxyRoute, weights: Weights, folder: str) -> Iterator[str]:
     name = backend_name(route)
     if route.users:
         yield f"userlist {name}"
@@ -152,7 +152,7 @@ def _backend(route: ProxyRoute, addresses: Sequence[str], folder: str) -> Iterat
     yield f"backend {name}  # {route.host}{route.path}"
     if not route.is_closed:
         yield from _indented(_rules(route, folder))
-        yield from _indented(_servers(route, addresses))
+        yield from _indented(_servers(route, weights))
 
 
 def _rules(route: ProxyRoute, folder: str) -> Iterator[str]:
@@ -176,18 +176,17 @@ def _rules(route: ProxyRoute, folder: str) -> Iterator[str]:
         yield f"http-request add-header {_FORWARDED}Prefix {route.path}"
 
 
-def _servers(route: ProxyRoute, addresses: Sequence[str]) -> Iterator[str]:
+def _servers(route: ProxyRoute, weights: Weights) -> Iterator[str]:
     yield f"timeout server {route.timeout_s}s"
     if route.cookie:
         # Its value follows from the task's address, so it holds on every node.
         yield f"cookie {route.cookie} insert indirect nocache httponly dynamic"
         yield f"dynamic-cookie-key {route.service_id}"
     protocol = " proto h2" * route.is_h2c
-    for number in range(max(_LEAST_SLOTS, 2 * len(addresses))):
-        address, state = (
-            (addresses[number], "") if number < len(addresses) else ("127.0.0.1", " disabled")
-        )
-        yield f"server {SLOT_PREFIX}{number} {address}:{route.port}{protocol}{state}"
+    slots = [f"{address}:{route.port} weight {weight}" for address, weight in weights.items()]
+    slots += [f"127.0.0.1:{route.port} disabled"] * max(_LEAST_SLOTS - len(slots), len(slots))
+    for number, slot in enumerate(slots):
+        yield f"server {SLOT_PREFIX}{number} {slot}{protocol}"
     if route.waits:
         # Nothing listens there.  HAProxy tries again each second, with a task if it has one.
         yield f"retries {WAKE_S}"

@@ -1,14 +1,17 @@
 """The HTTP proxy of a node: a process of its own, which goes on serving while swarmd is stopped."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from typing import Protocol
 
 import msgspec
 
 from swarmd.lib.redact import redacted
 
-#: The IPv4 addresses of each service's ready tasks, by service id.
-Servers = Mapping[str, Sequence[str]]
+#: The IPv4 address of each ready task → its weight, from 1 to `FULL_WEIGHT`.
+Weights = Mapping[str, int]
+#: By service id.
+Servers = Mapping[str, Weights]
+FULL_WEIGHT = 256
 
 
 class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -22,9 +22,18 @@ from swarmd.model.routes import HTTP_PORT, HTTPS_PORT
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Kernel, Peer, Seconds
-from swarmd.ports.proxy import Proxy, ProxyRoute, ProxyTable, Serving, SiteCertificate
+from swarmd.ports.proxy import (
+    Proxy,
+    ProxyRoute,
+    ProxyTable,
+    Servers,
+    Serving,
+    SiteCertificate,
+    Weights,
+)
 from swarmd.routes.feed import POLL_S, Published
 from swarmd.routes.report import ProxyReport
+from swarmd.routes.weights import weights_of
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
@@ -46,7 +55,7 @@ class ProxyLoop:
         self._leader = ""
         self._plane: DataPlane | None = None
         #: of the routed services; replaced, never changed
-        self._servers: Mapping[str, Sequence[str]] = {}
+        self._servers: Servers = {}
         self._published: Published | None = None
         #: it is known that no proxy runs, and none is wanted
         self._is_idle = False
@@ -265,9 +274,9 @@ def _without(table: ProxyTable, refused: Collection[_Item]) -> ProxyTable:
     return replace(table, routes=tuple(routes), certificates=certificates)
 
 
-def _servers_in(plane: DataPlane) -> dict[str, Sequence[str]]:
+def _servers_in(plane: DataPlane) -> dict[str, Weights]:
     return {
-        service.id: [a for backend in part.backends for a in backend.addresses if ":" not in a]
+        service.id: weights_of(part.backends)
         for service in plane.services
         for part in service.networks
         if part.routed_ports
