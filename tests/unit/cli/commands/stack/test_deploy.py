@@ -124,6 +124,7 @@ def test_a_service_that_was_rolled_back_meanwhile_is_read_and_updated_again(
 ) -> None:
     deployable(cli)
     web, late = service("shop_web"), Answer({"message": "update out of sequence"}, 500)
+    web["Spec"]["Labels"] = {"com.docker.stack.namespace": "shop"}
     update = f"POST /services/{web['ID']}/update"
     versions = [Answer([{**web, "Version": {"Index": index}}]) for index in (7, 9)]
     cli.answers({"GET /services": versions, update: [late, Answer({})]})
