@@ -3,13 +3,16 @@
 import msgspec
 import pytest
 
+from swarmd.api.writes import service as decide_service
+from swarmd.api.writes.quota import check_quotas
 from swarmd.api.writes.steering import steer
 from swarmd.cli.commands.explain import told
 from swarmd.dispatcher.scheduler.quota import booked
-from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.explain.service import explain
 from swarmd.ingress.balance import IPV4, NO_TARGETS, to_ports
 from swarmd.model.dataplane import Backend
+from swarmd.model.features import CANARY_LEVEL
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Availability
 from swarmd.model.service import Awaited, UpdateState
@@ -20,7 +23,8 @@ from swarmd.model.validate import check_canary
 from swarmd.stacks.progress import State, judged
 from tests.unit.dispatcher.feed.follower import N1, Follower, plane_of
 from tests.unit.dispatcher.scene import ROLLBACK, Scene, migration, release
-from tests.unit.dispatcher.scheduler.test_quota import sized
+from tests.unit.dispatcher.scheduler.test_quota import Limited, sized
+from tests.unit.dispatcher.test_features import run_version
 
 PORT = EndpointSpec(ports=(PortConfig(target_port=80, published_port=8080),))
 
@@ -158,6 +162,25 @@ def test_a_drain_moves_the_only_old_task_without_a_gap() -> None:
 def test_without_replicas_the_canary_begins_with_the_first_task() -> None:
     scene = Trial(canary("v2", replicas=0), canary("v2", replicas=2))
     assert (scene.runs(), scene.awaits()) == ("v1 v1 v2", "promotion")
+
+
+def test_a_canary_without_room_in_the_quota_is_refused() -> None:
+    scene, new = Limited(sized("v1", 3)), sized("v2", 3)
+    new, view = (
+        msgspec.structs.replace(new, labels={**new.labels, CANARY: "1%"}),
+        scene.tables.view(),
+    )
+    changes = decide_service.update("web", view.index, new, "", auth_from="spec")(view, scene.now)
+    with pytest.raises(ConflictError, match="would need 4GiB"):
+        check_quotas(view, changes, scene.now)
+
+
+def test_an_older_node_prevents_a_canary_but_not_scaling() -> None:
+    scene = Trial()
+    run_version(scene, CANARY_LEVEL - 1, ["n2"])
+    scene.scale(4)
+    with pytest.raises(PreconditionError, match=r"too old for canaries.*n2"):
+        scene.ship(canary("v2", "0%"))
 
 
 def test_canaries_count_towards_the_quota() -> None:
