@@ -2,9 +2,13 @@
 
     python -m benchmarks.token_rate [--seconds 1] [--rounds 7]
 
-One client inspects a service, lists 20 or updates one.  It takes turns between the unix socket, and
-TLS with a token that is limited to the services' stack.  So the ratio includes TCP and TLS, and for
-an update the check of the spec.  It is the median of the rounds' ratios of the time for one call.
+One client inspects a service, lists 20 or updates one.  It takes turns between three connections:
+
+    root    the unix socket
+    rights  the same, with the rights of a user who is limited to the services' stack
+    token   TCP and TLS, with a token that has those rights
+
+Ratios are the medians of the rounds' ratios to root, of the time for one call.
 """
 
 import os
@@ -15,7 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 
 from benchmarks.api_rate import CALLS, DO, SERVICES, Connection
-from benchmarks.peers import Member, arguments, form, hosts, sleeper, swarmd_on, until
+from benchmarks.peers import Member, arguments, form, hosts, median_ratio, sleeper, swarmd_on, until
 from swarmd.lib.api_tokens import SECRET_BYTES, SERVER_NAME, digest_of, token_text
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import API_LISTEN
@@ -34,6 +38,7 @@ def prepared(member: Member) -> tuple[str, str]:
     rights = {"Role": "deploy", "Stacks": ["shop"], "Grants": ["managers"]}
     body = {"Name": "ci", "Digest": digest_of(token_text("", secret)), "Lifetime": 10**13, **rights}
     root = str(api.record("POST", "/swarmd/tokens/create", body)["Root"])
+    api.ask("POST", "/swarmd/users/create?no-password=1", {"Name": "alice", **rights})
     version = api.record("GET", "/swarmd/index")["Index"]
     settings = {"Name": "default", "Labels": {API_LISTEN: f":{PORT}"}}
     api.ask("POST", f"/swarm/update?version={version}", settings)
@@ -69,16 +74,19 @@ def main() -> None:
     with hosts(1) as lab:
         member = swarmd_on(lab, 1)
         token, root = prepared(member)
-        local, remote = Connection(member.process.socket_path), connected(member, root)
-        both = (local, Connection(remote, f"Authorization: Bearer {token}\r\n"))
-        print("call     socket µs  token µs  ratio")
+        path = member.process.socket_path
+        connections = (
+            Connection(path),
+            Connection(path, "X-Swarmd-As: alice\r\n"),
+            Connection(connected(member, root), f"Authorization: Bearer {token}\r\n"),
+        )
+        print("call     root µs  rights, token")
         for call in CALLS:
-            runs = [microseconds(api, call, options.seconds) for api in both * options.rounds]
-            ratios = [ours / base for base, ours in zip(runs[::2], runs[1::2], strict=True)]
-            print(
-                f"{call:8}{median(runs[::2]):10.0f}{median(runs[1::2]):10.0f}  "
-                f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
-            )
+            runs = [
+                microseconds(api, call, options.seconds) for api in connections * options.rounds
+            ]
+            ratios = ", ".join(median_ratio(runs[at::3], runs[::3]) for at in (1, 2))
+            print(f"{call:8}{median(runs[::3]):8.0f}  {ratios}")
 
 
 if __name__ == "__main__":
