@@ -13,8 +13,10 @@ from urllib.parse import unquote
 
 import msgspec
 
+from swarmd.api import respond
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.message import Request, Response
+from swarmd.api.proxy.documents import answered
 from swarmd.defaults import USER_HEADER
 from swarmd.model.reason import Cause
 from swarmd.ports import Seconds
@@ -40,6 +42,25 @@ _MOST_REFUSALS = 20
 _MOST_KNOWN = 4096
 _TEXT_CHARS = 1000
 _RECORD_S: Seconds = 1.0
+
+
+class _Answer(msgspec.Struct, rename="pascal"):
+    status: int
+    body: msgspec.Raw
+
+
+class _Planned(msgspec.Struct, rename="pascal"):
+    answers: list[_Answer]
+
+
+def planned_refusal(route: str, response: Response) -> Response | None:
+    """The first refusal in a plan.  A limited client plans each deployment, and stops there."""
+    if route != "plan" or response.status != HTTPStatus.OK:
+        return None
+    refused = (
+        one for one in answered(response, _Planned).answers if one.status == HTTPStatus.FORBIDDEN
+    )
+    return next((respond.encoded(bytes(one.body), status=one.status) for one in refused), None)
 
 
 def container_access(path: str) -> tuple[str, str]:

@@ -19,6 +19,7 @@ from swarmd.api.dispatch import RequestRouter
 from swarmd.api.listen import BACKLOG
 from swarmd.api.message import Request
 from swarmd.ca.api_certificates import server_certificate
+from swarmd.defaults import API_PROBLEM
 from swarmd.engine.version import NEWEST_API
 from swarmd.errors import NotManagerError, SwarmError
 from swarmd.lib.api_tokens import SERVER_NAME
@@ -36,8 +37,8 @@ from swarmd.wire.swarm import Standing
 log = logging.getLogger(__name__)
 
 LOOK_S: Seconds = 0.25
-#: A manager that hears no leader may miss a revocation.  An election is over long before this.
-LEADERLESS_S: Seconds = 10.0
+#: A manager that hears no leader may miss a revocation.  A request has its refusal before this.
+LEADERLESS_S: Seconds = 12.0
 #: From the connection to the first request with a valid token.
 LOGIN_S: Seconds = 30.0
 STRANGERS, STRANGERS_OF_ADDRESS, OF_TOKEN = 512, 128, 256
@@ -61,6 +62,7 @@ class RemoteConnection(TLSProtocol):
         )
         self._api, self._place = api, QuotaEntry(self.abort)
         self.host = ""
+        #: the time of the latest request with a valid token, or else of the connection
         self.since = asyncio.get_running_loop().time()
         #: of the latest request
         self.caller: Caller | None = None
@@ -85,7 +87,7 @@ class RemoteConnection(TLSProtocol):
     def belongs_to(self, caller: Caller) -> bool:
         """Note the caller of a request.  False if its token has too many connections."""
         is_counted = self.caller is not None and self.caller.digest == caller.digest
-        self.caller = caller
+        self.caller, self.since = caller, asyncio.get_running_loop().time()
         return is_counted or self._place.take(self._api.of_tokens, caller.digest)
 
 
@@ -110,8 +112,12 @@ class RemoteApi:
         #: what new connections get, and all that it was made from
         self._context: ssl.SSLContext | None = None
         self._made_from: object = None
-        #: why the API is on but does not listen here; empty if it does
-        self.problem = ""
+        #: why the listener does not follow the settings; empty if it does
+        self._problem = ""
+
+    def warnings(self) -> list[str]:
+        """For `docker info`."""
+        return [f"WARNING: {API_PROBLEM}: {self._problem}"] * bool(self._problem)
 
     async def run(self, front: RequestRouter) -> None:
         """Run until cancelled."""
@@ -124,7 +130,7 @@ class RemoteApi:
                     now = asyncio.get_running_loop().time()
                     if not (self.connections and self._manager.standing().is_leaderless):
                         led_at = now
-                    self._end_connections(now, is_cut_off=now - led_at > LEADERLESS_S)
+                    self._end_connections(now, led_at)
                     await asyncio.sleep(LOOK_S if self._server else 1.0)
         finally:
             self._close()
@@ -140,9 +146,9 @@ class RemoteApi:
             self._close()
         except (SwarmError, OSError) as error:
             problem = str(error)
-        if problem and problem != self.problem:
-            log.error("the remote API does not follow its settings", extra={"error": problem})
-        self.problem = problem
+        if problem and problem != self._problem:
+            log.error(API_PROBLEM, extra={"error": problem})
+        self._problem = problem
 
     async def _serve(self, view: View, cluster: Cluster | None) -> None:
         """A certificate that has become unusable is reported, and the one before it stays."""
@@ -186,12 +192,13 @@ class RemoteApi:
         self._context = api_context(own or named[SERVER_NAME], named)
         self._made_from = made_from
 
-    def _end_connections(self, now: Seconds, *, is_cut_off: bool) -> None:
+    def _end_connections(self, now: Seconds, led_at: Seconds) -> None:
         for connection in tuple(self.connections):
             caller = connection.caller
             if caller is None:
                 is_over = now - connection.since > LOGIN_S
             else:
+                is_cut_off = now - max(led_at, connection.since) > LEADERLESS_S
                 is_over = is_cut_off or not self.gate.is_current(caller)
             if is_over:
                 connection.abort()

@@ -102,7 +102,7 @@ _OURS = """
     GET    /swarmd/doctor                          doctor               administer  swarm
     POST   /swarmd/node/vacate                     node_vacate          administer  swarm
     GET    /swarmd/versions                        node_versions        read        own
-    GET    /swarmd/volumes                         swarm_volumes        read        swarm
+    GET    /swarmd/volumes                         swarm_volumes        read        own
     GET    /swarmd/backups                         backup_list          deploy      own
     POST   /swarmd/backups/repository              backup_repository    administer  swarm
     GET    /swarmd/operations                      operation_list       read        own
@@ -145,7 +145,7 @@ _OURS = """
     POST   /swarmd/stacks/{id}/apply               stack_apply          deploy      stack
     GET    /swarmd/stacks/{id}/quota               stack_quota          read        stack
     POST   /swarmd/stacks/{id}/quota               stack_quota_update   administer  swarm
-    GET    /swarmd/quotas                          quota_list           read        swarm
+    GET    /swarmd/quotas                          quota_list           read        own
     POST   /swarmd/transfer-leadership             transfer_leadership  administer  swarm
     GET    /swarmd/index                           state_index          operate     swarm
     GET    /swarmd/users                           user_list            administer  swarm

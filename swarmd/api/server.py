@@ -21,7 +21,7 @@ from swarmd.api import listen, respond, routes
 from swarmd.api.access.containers import STREAMS, CallerContainers
 from swarmd.api.access.gate import Gate
 from swarmd.api.access.roles import check_role
-from swarmd.api.audit import Trace, container_access
+from swarmd.api.audit import Trace, container_access, planned_refusal
 from swarmd.api.connections import Client, Protocols, client_of, foreign
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.message import Request, Response
@@ -257,8 +257,8 @@ class Server:
             response = await self._front.answer(route, call)
             if response.status == HTTPStatus.OK:
                 await self._guards.trace.answered(route, call)
-            elif not call.rights.is_root:
-                await self._guards.trace.refused(call, response)
+            if not call.rights.is_root:
+                await self._guards.trace.refused(call, planned_refusal(route, response) or response)
             if isinstance(response.body, bytes):
                 return await self._send(request, response)
         with _counted(self._long):

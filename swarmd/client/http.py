@@ -200,9 +200,13 @@ class Client:
         except OSError as error:
             connection.close()
             raise UnavailableError(f"error during connect: {error}") from error
-        except UnavailableError:
+        except UnavailableError as error:
             reader.close()
             connection.close()
+            if self.host.startswith("tcp://") and self.host.endswith(":2376"):
+                raise UnavailableError(
+                    f"{error}: for a token, write the host with https://"
+                ) from error
             raise
         if response.status >= 400:
             raise ApiError(response.status, _message(response))

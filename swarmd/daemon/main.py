@@ -208,7 +208,8 @@ async def _serve(
     stop: asyncio.Event,
     held: Sequence[Inherited],
 ) -> None:
-    merged = Merged(upstream, SwarmInfo(daemon), release=swarmd.__version__, limits=limits)
+    info = SwarmInfo(daemon)
+    merged = Merged(upstream, info, release=swarmd.__version__, limits=limits)
     known = KnownNetworks(daemon.networks_here)
     attaching = Attaching(upstream, daemon.standalone_containers)
     front = RequestRouter(
@@ -234,6 +235,7 @@ async def _serve(
     guards = Guards(trace, None if config.allow_secret_copies else copies, gate, containers)
     server = Server(config.hosts, front, upstream, elsewhere, guards, held=held)
     remote = RemoteApi(daemon, gate, server.protocols, X509Crypto(), TLSNetwork().addresses)
+    info.more_warnings = remote.warnings
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
         stack.callback(visits.close)
         stack.push_async_callback(elsewhere.close)

@@ -41,7 +41,7 @@ IO = {
     ),
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files manage wait",
-    "cli.commands.swarm": "ca flags",
+    "cli.commands.swarm": "ca flags manage",
     "cli.plan": "backup_client run",
     "client": "files http https operations planned ssh",
     "console": "access assets client feed main planner server stacks terminal volumes",

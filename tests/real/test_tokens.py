@@ -123,11 +123,14 @@ def test_a_token_deploys_once_it_has_the_grant_that_the_refusal_names(
     deploy = ("stack", "deploy", "--detach=false", "-c", str(people.folder / "shop.yml"), "shop")
     status, said = people.run(*deploy, "--resolve-image=never", token=ci)
     assert (status, "Ports[0] needs the grant port=8011" in said) == (1, True), said
+    assert people.run("secret", "ls", "-q", token=ci) == (0, ""), "nothing was half deployed"
+    assert people.run("secret", "create", "x", "-", given="x", token=ci)[0] == 1
     people.root("token", "update", "--grant-add", "port=8000-8099", "ci")
     for _ in range(2):
         status, said = people.run(*deploy, "--resolve-image=changed", token=ci)
         assert status == 0, said
     assert set(people.swarm.containers("shop_web", [3]))
+    assert "shop_data" in people.run("volume", "ls", "--no-size", token=ci)[1]
     assert "shop_web" in (listed := people.run("service", "ls", token=ci)[1])
     assert "bank" not in listed + people.run("history", token=ci)[1]
     assert people.run("exec", "shop_web.1", "sh", "-c", "echo in; exit 7", token=ci) == (7, "in\n")
@@ -263,6 +266,11 @@ def test_an_operators_certificate_serves_its_name_and_tokens_go_on(people: Peopl
     assert people.run("node", "ls", token=token)[0] == 0
     stats = ("stats", "--no-stream", "bank_db.1")  # docker is shown the operator's certificate
     assert people.run(*stats, token=token, SSL_CERT_FILE=str(own))[0] == 0
+    people.root("swarm", "update", "--api-listen", "192.0.2.1:2376")
+    warnings = ("info", "--format={{.Warnings}}")
+    people.swarm.eventually(
+        "it says why", lambda: "remote API" in people.swarm.docker(2, *warnings)
+    )
     people.root("swarm", "update", "--api-listen", "")
     people.swarm.eventually(
         "it is off", lambda: "remote API on" in people.run("node", "ls", token=token)[1]

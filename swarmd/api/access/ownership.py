@@ -113,7 +113,9 @@ def check_slot(view: View, rights: Rights, reference: str) -> None:
             names.append(find_slot(view, reference)[0].name)
     if not all(sees_named(view, rights, Kind.SERVICE, name) for name in names):
         raise NotFoundError(
-            "slot", reference, hint=f"you are limited to {', '.join(rights.stacks)}"
+            "slot",
+            reference or "of the swarm's state",
+            hint=f"you are limited to {', '.join(rights.stacks)}",
         )
 
 

@@ -73,6 +73,25 @@ def as_written(view: View, spec: ServiceSpec, caller: Caller) -> ServiceSpec:
     return spec if covers(rights.grants, MANAGERS) else placement.confined(spec)
 
 
+def lock_out_warnings(view: View, old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    """For an administrator whose update drops the constraint that the stack's deployers need."""
+    if not placement.is_confined(old) or placement.is_confined(new) or view.cluster is None:
+        return []
+    users, tokens = view.cluster.users, view.cluster.tokens
+    everybody = [*((u.name, u.rights) for u in users), *((t.name, t.rights) for t in tokens)]
+    names = [
+        name
+        for name, rights in everybody
+        if rights and rights.role is UserRole.DEPLOY and rights.owns(stack_of(new))
+        if MANAGERS not in rights.grants
+    ]
+    warning = (
+        f"{new.name} may now run on managers, so {', '.join(names)} can no longer deploy its stack: "
+        f"give it the constraint {placement.ON_WORKERS} again"
+    )
+    return [warning] * bool(names)
+
+
 def check_kept_login(view: View, spec: ServiceSpec, caller: Caller) -> None:
     """Raises NotPermittedError if somebody else's login could pull another repository's image."""
     service = view.service_named(spec.name)
@@ -295,21 +314,25 @@ class _Check:
         if not self._rights.owns(stack := stack_of(spec)):
             self._refuse_stack(kind, spec)
         if stack not in self._open:
-            self._require(f"what is deployed in stack {stack}", self._stack_needs(stack))
+            remedy = "Ask an administrator to change those services, in their file too, or"
+            self._require(f"what is deployed in stack {stack}", self._stack_needs(stack), remedy)
             self._open.add(stack)
 
     def _refuse_stack(self, kind: Kind, spec: Spec) -> NoReturn:
         stacks = self._rights.stacks
         own = f"the stack {' or '.join(stacks)}" if stacks else "a stack"
         raise NotPermittedError(
-            f"{self._name} may change only objects of {own}, and {kind} {spec.name} is none: use "
-            f"`stack deploy`, or set the label {NAMESPACE_LABEL}"
+            f"{self._name} may change only objects of {own}, and {kind} {spec.name} is not in it"
+            + f": a new one needs --label {NAMESPACE_LABEL}={(*stacks, 'STACK')[0]}"
+            * (not stack_of(spec))
         )
 
     def _refuse(self, what: str, role: UserRole) -> NoReturn:
         raise NotPermittedError(f"{self._name} may not {what}: that needs the role {role.value}")
 
-    def _require(self, what: str, needs: Iterable[Need]) -> None:
+    def _require(
+        self, what: str, needs: Iterable[Need], remedy: str = "Do without it, or ask"
+    ) -> None:
         lacking = [need for need in needs if not covers(self._rights.grants, need.grant)]
         lines = [
             f"\n  {field} needs the grant {shlex.quote(grant)}"
@@ -321,6 +344,6 @@ class _Check:
             more = f"\n  and {len(lines) - _MOST_NAMED} more" * (len(lines) > _MOST_NAMED)
             raise NotPermittedError(
                 f"{self._name} lacks rights for {what}:{''.join(lines[:_MOST_NAMED])}{more}\n"
-                "Do without it, or ask an administrator for the grant (`swarmd token update` or "
-                "`swarmd user update`, with --grant-add)."
+                f"{remedy} for the grant (`swarmd token update` or `swarmd user update`, with "
+                "--grant-add)."
             )

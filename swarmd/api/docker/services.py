@@ -8,7 +8,7 @@ from swarmd.api import respond
 from swarmd.api.access.grants import MANAGERS
 from swarmd.api.access.ownership import sees
 from swarmd.api.access.placement import ON_WORKERS
-from swarmd.api.access.writes import as_written, check_kept_login
+from swarmd.api.access.writes import as_written, check_kept_login, lock_out_warnings
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
@@ -56,7 +56,7 @@ async def create(call: Call) -> Response:
     warnings += _sockets(call, None, spec)
     if spec.constraints != sent.constraints:
         warnings.append(
-            f"without the grant {MANAGERS}, the service gets the constraint {ON_WORKERS}"
+            f"without the grant {MANAGERS}, {spec.name} gets the constraint {ON_WORKERS}"
         )
     return respond.json({"ID": identity, "Warnings": warnings or None}, status=201)
 
@@ -166,6 +166,7 @@ async def update(call: Call) -> Response:
     if service:
         warnings += opened(view.spec(service), before.spec if before else spec)
         warnings += _backups(view, stored, before.spec if before else spec)
+        warnings += lock_out_warnings(view, view.spec(service), before.spec if before else spec)
         warnings += _sockets(call, stored, before.spec if before else spec)
     reference = request.params["id"]
     decide = (

@@ -35,7 +35,9 @@ async def list_(call: Call) -> Response:
     """The stacks that have a quota, by name."""
     view = call.view
     assert view.cluster is not None
-    return respond.json([_shown(view, stack) for stack in view.cluster.quotas])
+    return respond.json(
+        [_shown(view, stack) for stack in filter(call.rights.sees, view.cluster.quotas)]
+    )
 
 
 async def inspect(call: Call) -> Response:

@@ -165,7 +165,9 @@ async def report(call: Call) -> Response:
         revision, atomic = replace(revision, files=told.files), revision.atomic
         is_sending = atomic is not None and atomic.state is AtomicState.SENDING
         if told.error and (atomic is None or is_sending):
-            return [failed(revision, without_values(told.error)[:_ERROR_LENGTH], now)]
+            return [
+                failed(revision, " ".join(without_values(told.error).split())[:_ERROR_LENGTH], now)
+            ]
         if atomic and is_sending:
             revision = replace(revision, atomic=replace(atomic, state=AtomicState.WATCHED))
         return [PutStackRevision(record=revision)]

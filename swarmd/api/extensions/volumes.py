@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from swarmd.api import respond
-from swarmd.api.access.ownership import check_slot
+from swarmd.api.access.ownership import check_slot, sees_named
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
@@ -55,7 +55,8 @@ class VolumeHandlers:
         ]
         volumes = []
         for volume in node_volumes(view, found):
-            volumes.append(volume)
+            if sees_named(view, request.rights, "volume", volume.name):
+                volumes.append(volume)
             await asyncio.sleep(0)  # there may be thousands, each with templates to expand
         return respond.json({"Volumes": volumes, "Missing": missing})
 

@@ -1,6 +1,6 @@
 """The `Swarm` field of `/info` and the `Swarm` header of a ping, answered from memory."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
@@ -15,6 +15,8 @@ class SwarmInfo:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
+        #: those of the daemon's other parts
+        self.more_warnings: Callable[[], Sequence[str]] = tuple
 
     def state(self) -> str:
         """`inactive`, `pending`, `error`, `locked`, `active/worker` or `active/manager`."""
@@ -33,8 +35,8 @@ class SwarmInfo:
             return info_section(standing, None, (0, 0))
         nodes = view.nodes().values()
         managers = sum(node.spec.role is Role.MANAGER for node in nodes)
-        if text := shortage(view):
-            warnings = (*standing.warnings, f"WARNING: {text}")
-            standing = msgspec.structs.replace(standing, warnings=warnings)
+        short = [f"WARNING: {text}"] if (text := shortage(view)) else []
+        warnings = (*standing.warnings, *short, *self.more_warnings())
+        standing = msgspec.structs.replace(standing, warnings=warnings)
         info = cluster_info(view.cluster, self._cluster.root_facts())
         return info_section(standing, info, (len(nodes), managers))

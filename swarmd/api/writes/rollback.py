@@ -12,6 +12,7 @@ from swarmd.api.proxy.network_views import SERVICE_NETWORKS
 from swarmd.api.writes import network as decide_network
 from swarmd.api.writes import payload as decide_payload
 from swarmd.api.writes import service as decide_service
+from swarmd.api.writes.quota import with_default_limits
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.revisions import outdated
@@ -63,6 +64,7 @@ class RollbackDecision:
         self._target, self._request_id, self._keeps_secrets = target, request_id, keeps_secrets
         self._wanted = dict(content_at(view, target.stack, target.number))
         self.warnings: list[str] = []
+        self._is_automatic = avoids_untried
         if avoids_untried:
             self._avoid_untried(view)
         self._extra = {
@@ -177,7 +179,9 @@ class RollbackDecision:
             for config, name in zip(template.networks, one.network_names, strict=True)
         )
         ids = {ref.id: self._payload_id(ref) for ref in payload_references(template.container_spec)}
-        return with_ids(replace(spec, task_template=replace(template, networks=networks)), ids)
+        spec = with_ids(replace(spec, task_template=replace(template, networks=networks)), ids)
+        # The revision may be older than the quota.  The leader's own rollback is not held to that.
+        return spec if self._is_automatic else with_default_limits(self._view, spec)
 
     def _network_id(self, name: str) -> str:
         identity = name if name in SERVICE_NETWORKS else self._view.id_by_name(Kind.NETWORK, name)

@@ -105,13 +105,21 @@ def update(
             check_level(view, LOCK_LEVEL, "locking managers")
         changed = msgspec.structs.replace(cluster, spec=spec, join_secrets=secrets, lock=lock)
         changed = _with_root(view, changed, wish, crypto, now)
-        if api := wanted(view, changed):
-            check_level(view, RIGHTS_LEVEL, "the remote API")
-            if api.secret:
-                operators_certificate(crypto, api.secret)
+        _check_api(view, changed, crypto)
         return [PutCluster(record=changed)]
 
     return decide
+
+
+def _check_api(view: View, changed: Cluster, crypto: Crypto) -> None:
+    if (api := wanted(view, changed)) is None:
+        return
+    check_level(view, RIGHTS_LEVEL, "the remote API")
+    if api.secret:
+        operators_certificate(crypto, api.secret)
+    port = api.address[1]
+    if any(n.member and n.member.address.endswith(f":{port}") for n in view.nodes().values()):
+        raise InvalidArgumentError(f"nodes use port {port}: give the API another one, such as 2376")
 
 
 def _with_root(view: View, changed: Cluster, wish: Wish, crypto: Crypto, now: Timestamp) -> Cluster:

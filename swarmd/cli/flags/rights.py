@@ -41,8 +41,8 @@ def new_rights_flags(function: Function) -> Function:
     return _with(
         function,
         click.option("--role", type=_ROLES, help='What it may do (default "read")'),
-        repeated("--stack", text="Limit it to this stack"),
-        repeated("--grant", text=f"Let its specs ask for more ({_GRANTS})"),
+        repeated("--stack", text="Limit it to this stack; may be repeated"),
+        repeated("--grant", text=f"Let its specs ask for more ({_GRANTS}); may be repeated"),
     )
 
 
@@ -53,14 +53,16 @@ def changed_rights_flags(function: Function) -> Function:
         click.option("--role", type=_ROLES, help="What it may do"),
         repeated("--stack-add", text="Add a stack to those that it is limited to"),
         repeated("--stack-rm", text="Remove one of them"),
-        click.option("--all-stacks", is_flag=True, help="Limit it to no stacks"),
+        click.option("--all-stacks", is_flag=True, help="Let it reach all stacks"),
         repeated("--grant-add", text=f"Add a grant ({_GRANTS})"),
         repeated("--grant-rm", text="Remove a grant"),
     )
 
 
 def new_rights(flags: Mapping[str, Any]) -> Json:
-    """The fields of a request that creates a user or token."""
+    """The fields of a request that creates a user or token.  Raises InvalidArgumentError."""
+    if flags["grant"] and not flags["role"]:
+        raise InvalidArgumentError("grants are for deploying: add --role deploy")
     lists = {field: list(flags[flag]) for flag, field in _LISTS.items() if flags[flag]}
     return {"Role": flags["role"] or "read", **lists}
 

@@ -133,7 +133,7 @@ def _check_images(client: Client, images: Sequence[str]) -> None:
                 "GET", path("distribution", image, "json"), headers=auth_header(image)
             ).read()
         except ApiError as error:
-            if client.find(path("images", image, "json")) is None:
+            if client.is_limited() or client.find(path("images", image, "json")) is None:
                 missing.append(f"image {image} is not available: {error.message}\n")
             else:
                 warning = (

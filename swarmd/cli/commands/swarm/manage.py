@@ -1,5 +1,6 @@
 """`swarmd swarm`: make a swarm, join one, leave it, change its settings."""
 
+import time
 from collections.abc import Sequence
 from typing import Any
 
@@ -11,10 +12,13 @@ from swarmd.cli.commands.swarm.flags import availability, listen_address, merged
 from swarmd.cli.commands.swarm.lock import show_unlock_key
 from swarmd.cli.flags.parse import unsigned
 from swarmd.client.http import ApiError, Client, path
-from swarmd.defaults import LISTEN_ADDRESS
+from swarmd.defaults import API_PROBLEM, LISTEN_ADDRESS
 from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.lib.printable import one_line
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
 
+#: A manager looks at the API's settings once a second.
+_BINDING_S = 1.3
 _NEEDS_ADDRESS = (
     "could not choose an IP address to advertise",
     "could not find the system's IP address",
@@ -197,6 +201,11 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         client.post("/swarmd/backups/repository", repository)
     client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
     click.echo("Swarm updated.")
+    if flags["api_listen"] and not client.host.startswith("https://"):
+        time.sleep(_BINDING_S)
+        for warning in client.get("/info").get("Warnings") or ():
+            if API_PROBLEM in warning:
+                click.echo(one_line(warning), err=True)
     was_locking = (swarm["Spec"].get("EncryptionConfig") or {}).get("AutoLockManagers")
     if flags["autolock"] and not was_locking:
         show_unlock_key(client)

@@ -120,8 +120,8 @@ async def test_a_file_of_another_stack_needs_its_grant(root: Client, kind: str) 
         ("names another stack", _with(Labels={NAMESPACE_LABEL: "bank"})),
         ("Mounts[0] needs the role", _mount(Type="bind", Source="/{{.Node.ID}}")),
         ("Mounts[0].Type needs the role", _mount(Type="image", Source="web:1")),
-        ("service bank_web is none", spec("bank_web")),
-        ("service web is none", {**spec("web"), "Labels": {}}),
+        ("service bank_web is not in it", spec("bank_web")),
+        ("service web is not in it", {**spec("web"), "Labels": {}}),
     ],
 )
 async def test_no_grant_opens_these(root: Client, said: str, body: dict) -> None:
@@ -155,6 +155,27 @@ async def test_a_path_that_may_only_be_read_comes_without_the_mounts_below_it(ro
     await root.of(grants="bind=/:ro").ok(CREATE, _mount(Type="bind", Source="/", ReadOnly=True))
     stored = (await root.ok("GET /services/shop_web"))["Spec"]["TaskTemplate"]["ContainerSpec"]
     assert stored["Mounts"][0]["BindOptions"] == {"NonRecursive": True}
+
+
+async def test_an_administrator_is_warned_who_drops_the_constraint(root: Client) -> None:
+    token = {"Name": "ci", "Digest": "0" * 64, "Lifetime": 10**12, "Role": "deploy"}
+    await root.ok("POST /swarmd/tokens/create", token)
+    await root.of().ok(CREATE, spec())
+    (warning,) = (await root.ok(UPDATE, spec(), version=root.version))["Warnings"]
+    assert "so ci can no longer deploy its stack" in warning
+    assert "shop_web: TaskTemplate.Placement" in await root.of().refused(CREATE, spec("shop_x"))
+
+
+async def test_a_rollback_to_before_the_quota_gets_its_default_limits(root: Client) -> None:
+    ci = root.of()
+    await ci.ok(CREATE, spec())
+    root.api.cluster.now += 60 * 10**9
+    await root.ok("POST /swarmd/stacks/shop/quota", {"NanoCPUs": 10**10, "DefaultNanoCPUs": 10**8})
+    await ci.ok(UPDATE, _with(Image="web:2"), version=ci.version)
+    await ci.ok("POST /swarmd/stacks/shop/rollback")
+    template = (await ci.ok("GET /services/shop_web"))["Spec"]["TaskTemplate"]
+    assert template["ContainerSpec"]["Image"] == "web:1"
+    assert template["Resources"]["Limits"] == {"NanoCPUs": 10**8}
 
 
 async def test_a_swarm_without_workers_says_so_at_once(root: Client) -> None:
@@ -281,9 +302,9 @@ async def test_data_is_moved_only_for_the_callers_stack_and_not_to_a_manager(roo
             "IPAM needs",
         ),
         ("networks", owned("shop_n", Options={"x": "y"}), "grant network-options"),
-        ("networks", owned("bank_n"), "network bank_n is none"),
+        ("networks", owned("bank_n"), "network bank_n is not in it"),
         ("secrets", {**owned("shop_k", Data="eA=="), "Name": "bank_k"}, "grant secret=bank_k"),
-        ("configs", {"Name": "shop_c", "Data": "eA=="}, "config shop_c is none"),
+        ("configs", {"Name": "shop_c", "Data": "eA=="}, "config shop_c is not in it"),
     ],
 )
 async def test_other_objects_are_checked_too(

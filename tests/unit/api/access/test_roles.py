@@ -18,7 +18,7 @@ OPEN = {
         node_inspect node_list ping service_inspect service_list task_inspect task_list version""",
     "read": """any_logs container_logs container_stats history history_state* node_versions
         operation_list route_list service_explain service_logs service_usage service_versions
-        stack_history stack_list quota_list* stack_quota swarm_volumes* task_explain task_logs usage*""",
+        stack_history stack_list quota_list stack_quota swarm_volumes task_explain task_logs usage*""",
     "operate": """node_update* plan rebalance* service_rollback service_run service_update
         service_abort service_pause service_promote service_resume
         stack_progress state_index* whatif*""",
@@ -69,7 +69,7 @@ def _reads(root: Client, stack: str) -> list[tuple[str, dict[str, str]]]:
         Scope.SECRET: f"{stack}_key",
         Scope.CONFIG: f"{stack}_conf",
     }
-    needs_a_daemon = ("service_usage", "backup_list")
+    needs_a_daemon = ("service_usage", "backup_list", "swarm_volumes")
     return [
         (f"GET {route.pattern}".format(id=ids.get(route.scope, "n2"), number=1), {})
         for route in ROUTES
@@ -140,7 +140,7 @@ async def test_a_grant_shows_a_shared_secret_and_lets_nobody_change_it(root: Cli
     ci = root.of(grants="secret=bank_key")
     names = [one["Spec"]["Name"] for one in await ci.ok("GET /secrets")]
     assert names == ["shop_key", "bank_key"]
-    assert "secret bank_key is none" in await ci.refused("DELETE /secrets/bank_key")
+    assert "secret bank_key is not in it" in await ci.refused("DELETE /secrets/bank_key")
 
 
 @pytest.mark.parametrize("verb", ["promote", "abort"])

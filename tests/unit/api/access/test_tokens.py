@@ -166,6 +166,20 @@ async def test_nothing_limited_is_stored_while_a_manager_would_ignore_the_limits
     await root.ok("POST /swarmd/users/create", user)
 
 
+@pytest.mark.parametrize(
+    ("labels", "said"),
+    [
+        ({"swarmd.api-listen": ":2377"}, "nodes use port 2377"),
+        ({"swarmd.api-listen": "m1:2376"}, "or IP:PORT"),
+        ({"swarmd.api-listen": ":2376", "swarmd.api-certificate": "gone"}, "no secret gone"),
+        ({"swarmd.api-listen": ":2376", "swarmd.api-certificate": "shop_key"}, "fullchain.pem"),
+    ],
+)
+async def test_settings_that_would_close_the_api_are_refused(root: Client, labels, said) -> None:
+    body = {"Name": "default", "Labels": labels}
+    assert said in (await root.ask("POST /swarm/update", body, version=root.version)).text
+
+
 async def test_a_caller_cannot_flood_the_history_with_refusals(root: Client, caplog) -> None:
     trace = Trace(root.api.front, lambda: "n1", lambda: 0.0)
     asked = msgspec.structs.replace(request(), caller=caller(), principal="ci")
