@@ -129,6 +129,8 @@ class DataPlanes:
         self._group_for_standalone: asyncio.TaskGroup | None = None
         #: the same for the loop that polls the mailbox
         self._group_for_mailbox: asyncio.TaskGroup | None = None
+        #: the same for the proxy's loops
+        self._group_for_proxy: asyncio.TaskGroup | None = None
         self._stream = PlaneStream(links, self._take, self._repairs, ports.random.uniform)
 
     # ---- the loops
@@ -136,7 +138,8 @@ class DataPlanes:
     async def run(self) -> None:
         """Run the data plane's loops until cancelled.  Interfaces and rules stay in place."""
         async with asyncio.TaskGroup() as group:
-            self._group_for_standalone = self._group_for_mailbox = group
+            self._group_for_standalone = self._group_for_mailbox = self._group_for_proxy = group
+            self._run_proxy()
             for name, run in (
                 ("overlay", self._overlay.run),
                 ("node-local networks", self.local.run),
@@ -152,8 +155,6 @@ class DataPlanes:
                 ("waking", self._waker.run),
                 ("link changes", self._watch_links),
                 ("rule changes", self._watch_rules),
-                ("proxy", self.proxy.run),
-                ("table of routes", self.proxy.poll),
             ):
                 group.create_task(self._ports.supervise(name, run))
 
@@ -162,6 +163,12 @@ class DataPlanes:
         group, self._group_for_standalone = self._group_for_standalone, None
         if group is not None:
             group.create_task(self._ports.supervise("standalone containers", self.standalone.run))
+
+    def _run_proxy(self) -> None:
+        if (group := self._group_for_proxy) is not None and self.proxy.is_needed:
+            self._group_for_proxy = None
+            group.create_task(self._ports.supervise("proxy", self.proxy.run))
+            group.create_task(self._ports.supervise("table of routes", self.proxy.poll))
 
     def _poll_if_behind_nat(self, node_id: NodeID) -> None:
         group = self._group_for_mailbox
@@ -208,6 +215,7 @@ class DataPlanes:
         self._resolver.follow(self._ipv6_nat.usable(plane))
         self.standalone.follow(plane)
         self.proxy.follow(plane)
+        self._run_proxy()
 
     async def _connected(self, task_id: TaskID) -> None:
         """Wait until a container can reach the addresses that the resolver gives it."""

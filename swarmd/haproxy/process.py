@@ -102,7 +102,7 @@ class HAProxy:
     """See `Proxy`."""
 
     def __init__(self, kernel: Kernel, root: Path) -> None:
-        self._kernel, self._files = kernel, MountedFiles(root)
+        self._kernel, self._root, self._files = kernel, root, MountedFiles(root)
         #: oldest first, by the name of the folder; None before the first look
         self._known: dict[str, _Generation] | None = None
         self._totals: dict[str, Counts] = {}
@@ -111,6 +111,10 @@ class HAProxy:
     def close(self) -> None:
         """Leave the proxy running.  Blocks."""
         self._files.close()
+
+    def may_run(self) -> bool:
+        """See `Proxy`."""
+        return self._root.exists()
 
     async def serving(self) -> Serving | None:
         """See `Proxy`."""

@@ -46,6 +46,10 @@ class LeaderLoops:
 
     async def run(self) -> None:
         """Run the leader's loops until cancelled, restarting any that fails."""
+        with self.routes.watching():
+            await self._run()
+
+    async def _run(self) -> None:
         async with asyncio.TaskGroup() as group:
             for name, run in (
                 ("control", self._control.run),
@@ -60,6 +64,5 @@ class LeaderLoops:
                 ("autoscaling", self.autoscaling.run),
                 ("pre-pulls", self.pre_pulls.run),
                 ("operations on volumes", self.operations.run),
-                ("routes", self.routes.run),
             ):
                 group.create_task(self._supervise(name, run))

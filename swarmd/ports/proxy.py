@@ -98,6 +98,10 @@ class Counts(msgspec.Struct, frozen=True, gc=False):
 class Proxy(Protocol):
     """This node's proxy.  All coroutines raise OSError or ProgramError."""
 
+    def may_run(self) -> bool:
+        """Whether one was started since the host's boot, and not stopped."""
+        ...
+
     async def serving(self) -> Serving | None:
         """What it serves, also if an earlier swarmd started it; None if it does not run."""
         ...

@@ -5,7 +5,7 @@ The table holds private keys, so it has a call of its own.  The tasks come with 
 table    what the routes are, and why one is closed (pure)
 secrets  reads the certificates and passwords that routes name (pure)
 weights  how a service's requests are shared among its tasks and canaries (pure)
-feed     the leader's loop: it issues certificates, and gives the table to the nodes
+feed     the leader issues certificates, and gives the table to the nodes
 loop     a node's loop: it keeps the proxy in line with the table and the data plane
 report   what the nodes say of their proxies, and the rows of `route ls`
 """

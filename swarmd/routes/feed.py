@@ -6,7 +6,7 @@ plane has a routed service ask, so a swarm without routes computes nothing.
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from hashlib import blake2b
 
 import msgspec
@@ -56,12 +56,13 @@ class RouteFeed:
         self._issued: dict[str, str] = {}
         self._renew_at: Timestamp = 0
 
-    async def run(self) -> None:
-        """Follow the store until cancelled."""
+    @contextlib.contextmanager
+    def watching(self) -> Iterator[None]:
+        """Follow the store meanwhile."""
         unwatch = self._store.watch(self._on_change)
         try:
             self._on_change(None)
-            await asyncio.Event().wait()
+            yield
         finally:
             unwatch()
 

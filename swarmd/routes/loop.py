@@ -53,6 +53,8 @@ class ProxyLoop:
         self._proxy, self._kernel, self._links = proxy, kernel, links
         self._bell, self._poll_bell, self._settled = Bell(), Bell(), Settled()
         self._leader = ""
+        #: whether `run` and `poll` have had work; most swarms have no route
+        self.is_needed = False
         self._plane: DataPlane | None = None
         #: of the routed services; replaced, never changed
         self._servers: Servers = {}
@@ -78,8 +80,9 @@ class ProxyLoop:
         """Take the newest data plane, without the backends that no longer serve."""
         gone, come = map(_servers_in, changed_services(self._plane or DataPlane(), plane))
         is_first, self._plane = self._plane is None, plane
-        if gone == come and not is_first:
+        if gone == come and not (is_first and self._proxy.may_run()):
             return
+        self.is_needed = True
         had_routes = bool(self._servers)
         self._servers = {i: one for i, one in self._servers.items() if i not in gone} | come
         if had_routes != bool(self._servers):
@@ -179,7 +182,7 @@ class ProxyLoop:
     async def run(self) -> None:
         """Supervise the proxy until cancelled; it goes on serving afterwards."""
         while True:
-            if self._plane is not None:
+            if self.is_needed:
                 number = self._settled.begin()
                 try:
                     await self._round(number)
@@ -190,7 +193,7 @@ class ProxyLoop:
                     if self._problem:  # a proxy that hangs must not keep tasks from stopping
                         self._settled.end(number)
                     self._problem = problem
-            await self._bell.wait(None if self._is_idle or self._plane is None else LOOK_S)
+            await self._bell.wait(None if self._is_idle else LOOK_S)
 
     async def _round(self, number: int) -> None:
         servers, published = self._servers, self._published

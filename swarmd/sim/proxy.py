@@ -33,6 +33,10 @@ class SimProxy:
     def __init__(self, state: ProxyState, is_alive: Callable[[], bool]) -> None:
         self._state, self._is_alive = state, is_alive
 
+    def may_run(self) -> bool:
+        """See `Proxy`."""
+        return self._state.serving is not None
+
     async def serving(self) -> Serving | None:
         """See `Proxy`."""
         return self._state.serving
