@@ -138,7 +138,7 @@ def test_options_guard_a_route_and_a_bad_one_leaves_the_others_alone(
     swarmd(swarm, "secret", "create", "users", "-", text=USERS)
     client.awaits(401, url, "-u", "ann:wrong")
     assert client.told(url, *ann)["name"] == "api"
-    assert client.ask(url, *ann, "-d", "x" * 2000)[0] == 413
+    assert client.ask(url, *ann, "--http1.1", "-d", "x" * 2000)[0] == 413
     assert client.ask(url, *ann, "--http1.1", "-H", "Transfer-Encoding: chunked", "-dx")[0] == 411
 
     own, key = tmp_path / "own.pem", tmp_path / "key.pem"
