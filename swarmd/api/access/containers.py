@@ -53,7 +53,7 @@ class _Exec(msgspec.Struct, rename="pascal", forbid_unknown_fields=True, omit_de
     detach_keys: str | None = None
     #: docker-py sends these: the engine ignores the first, and the case of the second
     container: str | None = None
-    keys: str | None = msgspec.field(default=None, name="detachKeys")
+    detach_keys_of_py: str | None = msgspec.field(default=None, name="detachKeys")
 
 
 class _Made(msgspec.Struct):

@@ -145,7 +145,7 @@ class Shop:
         nouns = machine.daemon.nouns
         handlers = {**nouns.handlers(), **machine.daemon.routes.handlers()}
         match name:
-            case "":  # the lookup of an image
+            case "" | "distribution":  # the lookup of an image
                 is_missing = any(image in request.target for image in self.missing)
                 return respond.error(404, "manifest unknown") if is_missing else respond.json({})
             case "info":
