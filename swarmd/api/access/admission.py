@@ -16,7 +16,7 @@ from swarmd.model import container_options as options
 from swarmd.model import routes, settings
 from swarmd.model.capabilities import capabilities
 from swarmd.model.dependencies import dependencies
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
 from swarmd.model.network import ENCRYPTED, MTU_OPTION, NetworkSpec
 from swarmd.model.payload import payload_references
 from swarmd.model.spec import (
@@ -49,10 +49,10 @@ OWN_SETTINGS = frozenset(
     f"swarmd.{name}"
     for name in """
         autoscale backup backup-command backup-keep backup-mode backup-trial catch-up concurrency
-        depends-on early-names ipv6 max min min-running move-after one-shot ordered port-map
-        pre-pull prefer canary
-        progress-deadline publish-on rebalance restart-max-delay restore-command scale-down-window
-        scale-tolerance scale-up-window schedule sticky strategy time-limit time-zone timetable
+        canary depends-on early-names ipv6 max min min-running move-after one-shot ordered port-map
+        pre-pull prefer progress-deadline publish-on rebalance restart-max-delay restore-command
+        scale-down-window scale-tolerance scale-up-window schedule sticky strategy time-limit
+        time-zone timetable
     """.split()  # noqa: SIM905
 )
 #: `_options` judges these by their values.
@@ -74,6 +74,8 @@ class Need(NamedTuple):
     field: str
     #: empty if no grant allows it
     grant: str
+    #: it names what does not exist, so a spec that is stored already gets nothing by it
+    is_dangling: bool = False
 
 
 def object_needs(view: View, rights: Rights, kind: Kind, spec: Spec) -> Iterator[Need]:
@@ -115,7 +117,8 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
     for index, config in enumerate(spec.task_template.networks):
         field, network = f"TaskTemplate.Networks[{index}]", view.network(config.target)
         if config.target != "none" and not (network and rights.owns(stack_of(network.spec))):
-            yield Need(field, f"network={network.spec.name if network else config.target}")
+            is_gone = network is None and config.target not in PREDEFINED_NETWORKS
+            yield Need(field, f"network={network.spec.name if network else config.target}", is_gone)
         if config.driver_opts:
             yield Need(f"{field}.DriverOpts", "network-options")
 
@@ -168,7 +171,9 @@ def _routes(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
             # One that does not exist yet could become another stack's.
             found = find_secret(view, stack_of(spec), name)
             if not (found and rights.owns(stack_of(found.spec))):
-                yield Need(f"Labels.{label}", f"secret={found.spec.name if found else name}")
+                yield Need(
+                    f"Labels.{label}", f"secret={found.spec.name if found else name}", not found
+                )
 
 
 def _options(spec: ServiceSpec) -> Iterator[Need]:
@@ -282,7 +287,9 @@ def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]
     for one in payload_references(spec.task_template.container_spec):
         found = live(view, (one.kind, one.name))
         if not (found and rights.owns(found.stack)):
-            yield Need(f"{_CONTAINER}.{one.kind.capitalize()}s", f"{one.kind}={one.name}")
+            yield Need(
+                f"{_CONTAINER}.{one.kind.capitalize()}s", f"{one.kind}={one.name}", not found
+            )
     named = {
         f"Labels.{settings.DEPENDS_ON}": dependencies(spec),
         f"{_CONTAINER}.Labels.{options.NETWORK_OF} or {options.VOLUMES_FROM}": (

@@ -237,10 +237,11 @@ class _Check:
             for version in sorted(versions | ({good.version} if good else set())):
                 spec = view.specs_of(service.id)[version].spec
                 needs = [*admission.service_needs(view, self._rights, spec)]
-                needs += (
-                    () if placement.is_confined(spec) else placement.placement_needs(view, spec)
-                )
-                yield from (Need(f"{service.name}: {field}", grant) for field, grant in needs)
+                if not placement.is_confined(spec):
+                    needs += placement.placement_needs(view, spec)
+                for field, grant, is_dangling in needs:
+                    if not is_dangling:
+                        yield Need(f"{service.name}: {field}", grant)
 
     def task(self, task: Task) -> None:
         """Check a command in a task."""
@@ -338,7 +339,7 @@ class _Check:
             f"\n  {field} needs the grant {shlex.quote(grant)}"
             if grant
             else f"\n  {field} needs the role administer"
-            for field, grant in dict.fromkeys(lacking)
+            for field, grant, _ in dict.fromkeys(lacking)
         ]
         if lines:
             more = f"\n  and {len(lines) - _MOST_NAMED} more" * (len(lines) > _MOST_NAMED)

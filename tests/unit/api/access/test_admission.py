@@ -178,6 +178,16 @@ async def test_a_rollback_to_before_the_quota_gets_its_default_limits(root: Clie
     assert template["Resources"]["Limits"] == {"NanoCPUs": 10**8}
 
 
+async def test_a_removed_secret_of_an_earlier_spec_does_not_close_the_stack(root: Client) -> None:
+    ci, identity = root.of(), (await root.ok("GET /secrets/shop_key"))["ID"]
+    secret = {"SecretID": identity, "SecretName": "shop_key", "File": {"Name": "key"}}
+    await ci.ok(CREATE, _with(Secrets=[secret]))
+    await root.api.cluster.settle()
+    await ci.ok(UPDATE, spec(), version=ci.version)
+    await ci.ok("DELETE /secrets/shop_key")
+    await ci.ok(UPDATE, _with(Image="web:2"), version=ci.version)
+
+
 async def test_a_swarm_without_workers_says_so_at_once(root: Client) -> None:
     await root.api.cluster.commit(Delete(kind=Kind.NODE, id="n2"))
     assert "has no workers) needs the grant managers" in await root.of().refused(CREATE, spec())
