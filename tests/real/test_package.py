@@ -302,7 +302,9 @@ def test_the_docker_command_sees_the_swarm_and_never_loses_its_engine(host: Boot
     assert not docker.sees_swarm()
     docker.works()
     assert host.run("stat", "--format=%U %G %a", "/var/run/docker.sock") == rights
-    assert host.run("find", "/run", "-name", "*swarmd*", "-o", "-name", "docker-*") == ""
+    left = host.run("find", "/run", "-name", "*swarmd*", "-o", "-name", "docker-*").split()
+    # Running tasks may have mounted that folder, and a new installation serves in it again.
+    assert [name for name in left if not name.endswith("-tasks")] == []
     assert host.run("find", "/etc/systemd/system", "-name", "*front*") == ""
 
 
