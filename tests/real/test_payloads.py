@@ -16,6 +16,8 @@ pytestmark = pytest.mark.real
 
 #: Put together here, so that no file of the tests has it in one piece.
 PASSWORD = "-".join(("tell", "nobody", "of", "this"))
+#: For `find`.  The socket for tasks exists as long as the daemon.
+_OF_PAYLOADS = ("-path", "/run/swarmd-*", "!", "-path", "/run/swarmd-*-tasks*")
 LARGEST_CONFIG = 1000 * 1024 - 1
 #: The swarm's only worker.
 WORKER = 3
@@ -151,7 +153,7 @@ def test_users_of_a_container_own_their_files_where_the_engine_remaps_them(
     assert said.split() == ["7:8", "400", PASSWORD]
 
     swarm.docker(1, "swarm", "leave", "--force")
-    assert swarm.lab.run(swarm.host(1), ["find", "/run", "-path", "/run/swarmd-*"]) == ""
+    assert swarm.lab.run(swarm.host(1), ["find", "/run", *_OF_PAYLOADS]) == ""
 
 
 def test_a_stack_that_is_deployed_again_brings_its_changed_files(
@@ -197,7 +199,7 @@ def _read_by_any(swarm: RealSwarm) -> list[str]:
 
 
 def _files_in_memory(swarm: RealSwarm) -> list[str]:
-    find = ["find", "/run", "-mindepth", "2", "-path", "/run/swarmd-*"]
+    find = ["find", "/run", "-mindepth", "2", *_OF_PAYLOADS]
     return swarm.lab.run(swarm.host(WORKER), find).splitlines()
 
 
