@@ -44,6 +44,7 @@ class Cause(StrEnum):
     DEPENDENCY_FAILED = "dependency-failed"
     NO_ROOM_BESIDE = "no-room-beside"
     CANARY = "canary"
+    NO_CANARY = "no-canary"
     CANARY_ENDED = "canary-ended"
     VERSION_PROVEN = "version-proven"
     NEW_REVISION = "new-revision"

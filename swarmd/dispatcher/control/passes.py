@@ -1,7 +1,7 @@
 """The leader's decisions: a sequence of passes over the services affected by a change.
 
-    of a service:  orphan → enforce_options → renew → enforce → stop_canaries → drain → restart
-                   → replicated | global → update → prove → release_homes
+    of a service:  orphan → enforce_options → renew → enforce → prove_before_canary → stop_canaries
+                   → drain → restart → replicated | global → update → prove → release_homes
                    → end_unplaced → release → rebalance → reap
     of a job:      orphan → enforce_options → schedule → retire → expire → enforce → restart
                    → replicated | global job → prove → end_unplaced → release → reap
@@ -32,7 +32,7 @@ from swarmd.dispatcher.control.global_services import global_service
 from swarmd.dispatcher.control.homes import bind_homes, dismiss_claims, release_homes
 from swarmd.dispatcher.control.jobs import expire, global_job, replicated_job, retire, schedule
 from swarmd.dispatcher.control.preempt import preempt
-from swarmd.dispatcher.control.prove import prove
+from swarmd.dispatcher.control.prove import prove, prove_before_canary
 from swarmd.dispatcher.control.reap import reap, reap_gone
 from swarmd.dispatcher.control.rebalance import rebalance
 from swarmd.dispatcher.control.replicated import replicated
@@ -138,7 +138,7 @@ def _row(view: View, service: Service) -> tuple[Pass, ...]:
     tidy = (end_unplaced, release)
     match kind := view.spec(service).mode.kind:
         case ModeKind.REPLICATED:
-            fill = (renew, enforce, stop_canaries, drain, restart, replicated)
+            fill = (renew, enforce, prove_before_canary, stop_canaries, drain, restart, replicated)
             return (*fill, update, prove, release_homes, *tidy, rebalance, reap)
         case ModeKind.GLOBAL:
             return (renew, enforce, restart, global_service, update, prove, *tidy, reap)

@@ -15,12 +15,13 @@ from swarmd.dispatcher.control.slots import Cleanliness, current_tasks
 from swarmd.dispatcher.control.step import NOTHING, Step, earliest, update_config
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.readiness import has_completed, is_confirmed
-from swarmd.model.features import GOOD_VERSIONS_LEVEL
+from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import Version
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import CANARY
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutSpec, level_of
@@ -48,6 +49,23 @@ def prove(view: View, service: Service, now: Timestamp) -> Step:
         if earlier.changes
         else replace(step, wake_at=earliest(step.wake_at, earlier.wake_at))
     )
+
+
+def prove_before_canary(view: View, service: Service, now: Timestamp) -> Step:
+    """Find the version that a canary runs beside, before its update begins.  Without one, promote it.
+
+    A proof that came later would make a canary of tasks whose predecessors have stopped.
+    """
+    current = view.current(service)
+    if CANARY not in current.spec.labels or current.is_promoted or last_good(view, service):
+        return NOTHING
+    if level_of(view.cluster) < CANARY_LEVEL or len(view.specs_of(service.id)) == 1:
+        return NOTHING
+    earlier = _earlier(view, service, now)
+    if earlier.changes:
+        return earlier
+    put = PutSpec(record=replace(current, is_promoted=True), reason=Reason(Cause.NO_CANARY))
+    return Step(changes=(put,))
 
 
 def evidence(view: View, service: Service, now: Timestamp) -> Step | None:

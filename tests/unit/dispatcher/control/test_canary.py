@@ -83,6 +83,27 @@ def test_at_zero_percent_all_tasks_wait_and_take_over_at_once() -> None:
     assert [scene.tables.spec_of(t).image for t in scene.tasks() if t.is_wanted] == ["v2"] * 3
 
 
+def test_a_canary_runs_beside_a_first_version_that_has_only_just_started() -> None:
+    scene = Trial()
+    scene.write(decide_service.remove("web"))
+    scene.pass_time(100)
+    scene.ship(canary("v1"))
+    scene.pass_time(1)
+    scene.ship(canary("v2", "0%"))
+    scene.pass_time(100)
+    assert (scene.runs(), scene.awaits()) == ("v1 v1 v1 v2 v2 v2", "promotion")
+
+
+def test_without_a_version_that_has_worked_an_update_is_no_canary() -> None:
+    scene = Trial()
+    scene.write(decide_service.remove("web"))
+    scene.pass_time(100)
+    scene.ship(canary("slow"))
+    scene.ship(canary("v2", "0%"))
+    scene.pass_time(100)
+    assert (scene.runs(), scene.state(), scene.shares()) == ("v2 v2 v2", "completed", [])
+
+
 def test_an_abort_touches_no_old_task_and_fails_the_deployment() -> None:
     scene = Trial()
     before = [task.id for task in scene.running()]
