@@ -3,7 +3,7 @@
 The hosts are namespaces (see tools/lab), and each runs the machine's dockerd.  The demo runs what a
 user would: `swarmd daemon`, `swarm init`, `swarm join`, `stack deploy`.  It reuses a complete demo,
 and rebuilds an incomplete one.  Exit status 0 means that replicas on all hosts answered the
-published port on every host, at its address and at 127.0.0.1.
+published port on every host, at its address and at 127.0.0.1, and that every host answered a route by HTTPS.
 
 `--prefix` renames the hosts (demo1 to demo3) and demo.env, so that tests do not disturb a running
 demo.
@@ -29,6 +29,7 @@ from tools.lab.underlay import Underlay
 ROOT = Path(__file__).parents[1]
 COMPOSE = Path("compose-examples", "web.yml")
 STACK, SERVICE, PORT = "web", "web_web", 8080
+SITE = "web.localhost"
 HOST_COUNT = 3
 
 #: Longest a command of the demo may take; each takes seconds.
@@ -85,6 +86,7 @@ def up(lab: Lab) -> None:
     _show(daemons[0], "stack", "services", STACK)
     _show(daemons[0], "service", "ps", "--filter", "desired-state=running", SERVICE)
     _show_answers(lab, daemons)
+    _show_route(lab, daemons)
     _print_what_next(lab, time.perf_counter() - began)
 
 
@@ -94,6 +96,7 @@ def down(lab: Lab) -> None:
         lab.destroy()
         Underlay.remove_empty_folder()
         _environment_file(lab).unlink(missing_ok=True)
+        _ca_file(lab).unlink(missing_ok=True)
 
 
 # -- making it
@@ -152,6 +155,10 @@ def _make_swarm(lab: Lab, daemons: Sequence[HostSwarmd]) -> None:
 
 def _environment_file(lab: Lab) -> Path:
     return ROOT / f"{lab.prefix}.env"
+
+
+def _ca_file(lab: Lab) -> Path:
+    return ROOT / f"{lab.prefix}.pem"
 
 
 def _write_environment(lab: Lab, daemons: Sequence[HostSwarmd]) -> None:
@@ -229,6 +236,27 @@ def _show_answers(lab: Lab, daemons: Sequence[HostSwarmd]) -> None:
         raise DemoError(f"not every replica answered at {', '.join(missing)}")
 
 
+def _show_route(lab: Lab, daemons: Sequence[HostSwarmd]) -> None:
+    """Give the service a route, and ask each host for it with the swarm's CA."""
+    _show(daemons[0], "service", "update", "--detach", "--route", f"{SITE}:80", SERVICE)
+    _route_answer(lab, daemons[0].host, "--insecure")  # the first route creates the CA
+    _ca_file(lab).write_text(_swarmd(daemons[0], "route", "ca"))
+    print(f"\nAsking https://{SITE}/ on each host, inside the host:")
+    for daemon in daemons:
+        print(f"  {daemon.host}  {_route_answer(lab, daemon.host, '--cacert', str(_ca_file(lab)))}")
+    _show(daemons[0], "route", "ls")
+
+
+def _route_answer(lab: Lab, host: str, *options: str) -> str:
+    argv = ["curl", "-fs", "-m", "2", "--noproxy", "*", "--resolve", f"{SITE}:443:127.0.0.1"]
+    deadline = time.perf_counter() + _ANSWERS_S
+    while time.perf_counter() < deadline:
+        if answer := lab.run(host, [*argv, *options, f"https://{SITE}/"], is_checked=False):
+            return answer.strip()
+        time.sleep(0.1)
+    raise DemoError(f"{host} does not answer the route: run `swarmd route ls`")
+
+
 def _replicas(manager: HostSwarmd) -> dict[str, str]:
     """Host by host name of the container, as it answers, of each running replica."""
     nodes, tasks = manager.get("/nodes"), manager.get("/tasks")
@@ -271,6 +299,7 @@ The swarm is up after {seconds:.0f} s, and stays up.  Commands to try:
   {swarmd} service logs {SERVICE}
   {swarmd} stack deploy -c compose-examples/web-backend.yml shop
   ip netns exec {lab.prefix}3 curl -s http://127.0.0.1:{PORT}/
+  ip netns exec {lab.prefix}3 curl --cacert {_ca_file(lab).name} https://{SITE}/
   docker -H $SWARMD_HOST service ls              # the docker CLI works as well
   {python} -m tools.lab --prefix {lab.prefix} poweroff {lab.prefix}3
                                                  # a host loses power: its tasks run elsewhere

@@ -91,6 +91,7 @@ def assert_shown(printed: str) -> None:
     assert "is deployed." in printed or "Nothing had to change." in printed
     for words in ("node ls", "stack services web", "service ps"):
         assert f"{HOSTS[0]}$ swarmd {words}" in printed
+    assert all(f"  {host}  hello from " in printed for host in HOSTS)
     assert "3/3" in printed
     assert "Leader" in printed
     assert "Reachable" in printed
