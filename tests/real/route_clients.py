@@ -1,6 +1,6 @@
 """Clients that ask each node until their input ends, and never retry.  Prints what came of it.
 
-Arguments: the CA's file, a host for requests, a host for WebSockets, and the nodes' addresses.
+Arguments: the CA's file, the route's host, and the nodes' addresses.
 """
 
 import http.client
@@ -14,7 +14,8 @@ import time
 from collections import Counter
 from collections.abc import Callable
 
-CA, HOST, SOCKET_HOST, *NODES = sys.argv[1:]
+CA, HOST, *NODES = sys.argv[1:]
+GOING_AWAY = b"\x88\x02\x03\xe9"
 done, answered, lost = threading.Event(), Counter[str](), list[str]()
 
 
@@ -43,18 +44,34 @@ def http2(node: str) -> None:
         answered["HTTP/2"] += 30
 
 
-def websocket(node: str) -> None:
-    with connect(node, SOCKET_HOST) as one:
+def echoes(node: str, path: str) -> bool:
+    """Send messages on a WebSocket.  Whether its task has closed it, in order."""
+    with connect(node, HOST) as one, one.makefile("rb") as read:
         one.sendall(
-            f"GET /api HTTP/1.1\r\nHost: {SOCKET_HOST}\r\nUpgrade: websocket\r\n"
+            f"GET {path} HTTP/1.1\r\nHost: {HOST}\r\nUpgrade: websocket\r\n"
             "Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
             "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n".encode()
         )
-        assert one.recv(999).startswith(b"HTTP/1.1 101")
+        assert read.readline().startswith(b"HTTP/1.1 101")
+        while read.readline().strip():
+            pass
         while not done.wait(0.1):
             one.sendall(b"\x81\x82\0\0\0\0hi")
-            assert one.recv(99) == b"\x81\x02hi"
+            frame = read.read(4)
+            if frame == GOING_AWAY:
+                return True
+            assert frame == b"\x81\x02hi"
             answered["WebSocket"] += 1
+    return False
+
+
+def lasting_websocket(node: str) -> None:
+    assert not echoes(node, "/api")
+
+
+def moving_websocket(node: str) -> None:
+    while echoes(node, "/"):
+        answered["reconnection"] += 1
 
 
 def run(client: Callable[[str], None], node: str) -> None:
@@ -65,11 +82,11 @@ def run(client: Callable[[str], None], node: str) -> None:
 
 
 if __name__ == "__main__":
-    kinds = (http1, http2, websocket)
+    kinds = (http1, http2, lasting_websocket, moving_websocket)
     threads = [threading.Thread(target=run, args=(kind, node)) for kind in kinds for node in NODES]
     for thread in threads:
         thread.start()
-    while len(answered) < len(kinds) and not lost:
+    while not {"HTTP/1.1", "HTTP/2", "WebSocket"} <= answered.keys() and not lost:
         time.sleep(0.05)
     print("asking", flush=True)
     sys.stdin.read()

@@ -1,6 +1,7 @@
 """A web server for the tests of routes: it tells what it was asked, and echoes on WebSockets.
 
-After the stop signal it accepts no connection, and finishes its requests.
+After the stop signal it accepts no connection, finishes its requests, and answers the next message
+of each WebSocket with the close frame "going away".
 """
 
 import base64
@@ -15,6 +16,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 _WEBSOCKET = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
+_GOING_AWAY = b"\x88\x02\x03\xe9"
+stop, talking = threading.Event(), set[threading.Thread]()
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -45,8 +48,12 @@ class Handler(BaseHTTPRequestHandler):
         self.send_header("Sec-WebSocket-Accept", base64.b64encode(accept).decode())
         self.end_headers()
         self.wfile.flush()
+        talking.add(threading.current_thread())
         while head := self.rfile.read(6):  # short frames only
             data = bytes(b ^ head[2 + i % 4] for i, b in enumerate(self.rfile.read(head[1] & 127)))
+            if stop.is_set():
+                self.connection.sendall(_GOING_AWAY)
+                break
             self.connection.sendall(bytes((head[0], len(data))) + data)
         self.close_connection = True
 
@@ -55,7 +62,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
-    server, stop = ThreadingHTTPServer(("", 8000), Handler), threading.Event()
+    server = ThreadingHTTPServer(("", 8000), Handler)
     signal.signal(signal.SIGTERM, lambda *_: stop.set())
     threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
     Path("/ready").touch()
@@ -63,3 +70,5 @@ if __name__ == "__main__":
     server.shutdown()
     server.socket.close()
     time.sleep(0.1)
+    for thread in list(talking):
+        thread.join()

@@ -1,78 +1,22 @@
 """Each node's HAProxy answers the swarm's routes, and loses no request while tasks move."""
 
-import json
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-from tests.real.swarm import DockerError, RealSwarm
+from tests.real.routed import OUTSIDE, Client, asking, create, shop_site, swarmd
+from tests.real.swarm import RealSwarm
 
 pytestmark = pytest.mark.real
 
-OUTSIDE = 4
-_HERE = Path(__file__).parent
 #: The password is "open".
 USERS = "ann:$5$salt$MAzCb8agVQohO4.bXCH321t9vubIqkDr7Rk.2wkYqw1\n"
 
 
-def swarmd(swarm: RealSwarm, *argv: str, text: str = "") -> str:
-    command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[1].url, *argv]
-    done = subprocess.run(
-        command, input=text, capture_output=True, text=True, timeout=120, check=False
-    )
-    if done.returncode and argv[0] != "doctor":
-        raise DockerError(done.stdout + done.stderr)
-    return done.stdout + done.stderr
-
-
-def create(swarm: RealSwarm, name: str, *options: str) -> None:
-    trees = dict.fromkeys(("/usr", "/lib", "/lib64", sys.base_prefix, str(_HERE)))
-    mounts = [f"--mount=type=bind,src={tree},dst={tree},ro" for tree in trees]
-    check = ("--health-cmd", "test -e /ready", "--health-interval", "1m")
-    start = ("--health-start-period", "1m", "--health-start-interval", "300ms")
-    program = (str(Path(sys.executable).resolve()), "-S", str(_HERE / "route_server.py"), name)
-    argv = ("service", "create", "-d", "--name", name, *mounts, *check, *start, *options)
-    swarmd(swarm, *argv, "busybox", *program)
-
-
-class Client:
-    """curl on the host outside."""
-
-    def __init__(self, swarm: RealSwarm, ca: Path) -> None:
-        self.swarm, self.ca = swarm, ca
-
-    def ask(self, url: str, *options: str, node: int = 1) -> tuple[int, str]:
-        argv = ["curl", "-q", "-s", "--noproxy", "*", "-m30", "--cacert", str(self.ca), *options]
-        argv += ["--connect-to", f"::{self.swarm.ip(node)}:", "-w", "%{http_code}", url]
-        said = self.swarm.lab.run(self.swarm.host(OUTSIDE), ["sh", "-c", '"$@"; true', "-", *argv])
-        return int(said[-3:]), said[:-3]
-
-    def told(self, url: str, *options: str, node: int = 1) -> dict[str, str]:
-        status, body = self.ask(url, *options, node=node)
-        assert status == 200, body
-        return dict(json.loads(body))
-
-    def awaits(self, status: int, url: str, *options: str) -> None:
-        for node in self.swarm.numbers:
-            self.swarm.eventually(
-                f"{url} gives {status} on node {node}",
-                lambda node=node: self.ask(url, *options, node=node)[0] == status,
-            )
-
-
 @pytest.fixture(scope="module")
 def client(formed: RealSwarm, tmp_path_factory: pytest.TempPathFactory):
-    create(formed, "web", "--replicas=2", "--route=shop.test:8000", "--route=*.shop.test:8000")
-    create(formed, "api", "--route=shop.test/api:8000", "--route-strip-path")
-    formed.settled("web", 2)
-    formed.settled("api", 1)
-    client = Client(formed, tmp_path_factory.mktemp("routes") / "ca.pem")
-    client.ca.write_text(swarmd(formed, "route", "ca"))
-    client.awaits(200, "https://shop.test/")
-    client.awaits(200, "https://shop.test/api")
-    yield client
+    yield shop_site(formed, tmp_path_factory.mktemp("routes") / "ca.pem", replicas=2)
     formed.empty()
 
 
@@ -93,12 +37,7 @@ def test_a_request_finds_its_service_by_host_and_path(client: Client):
 
 def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: Client):
     swarm = client.swarm
-    argv = [sys.executable, "-S", str(_HERE / "route_clients.py"), str(client.ca)]
-    argv += ["shop.test", "shop.test", *map(swarm.ip, swarm.numbers)]
-    command = swarm.lab.command(swarm.host(OUTSIDE), argv)
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as clients:
-        assert clients.stdout is not None
-        assert clients.stdout.readline() == b"asking\n"
+    with asking(client) as seen:
         update = ("service", "update", "-d", "--update-order=start-first", "--update-parallelism=0")
         for number in range(5):
             before = set(swarm.running("web"))
@@ -113,9 +52,9 @@ def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: 
             if number == 2:
                 swarm.daemons[3].end()
                 swarm.start(3)
-        result = json.loads(clients.communicate(timeout=60)[0])
-    assert result["lost"] == []
-    assert min(result["answered"][kind] for kind in ("HTTP/1.1", "HTTP/2", "WebSocket")) > 100
+    assert seen.lost == []
+    assert min(seen.answered[kind] for kind in ("HTTP/1.1", "HTTP/2", "WebSocket")) > 100
+    assert seen.answered["reconnection"] >= 5
 
 
 def test_options_guard_a_route_and_a_bad_one_leaves_the_others_alone(
