@@ -8,6 +8,7 @@ import re
 from collections.abc import Collection, Iterator
 from hashlib import blake2b
 
+from swarmd.lib.sites import path_key, stem
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Servers, Weights
 
 CONFIG, WORKER_SOCKET = "haproxy.cfg", "worker.sock"
@@ -52,10 +53,14 @@ _FINDING = """\
     http-request set-var(txn.site) var(txn.host),map_str({folder}/hosts.map)
     http-request set-var(txn.site) var(txn.host),field(2,.,0),map_str({folder}/wildcards.map) \
 unless {{ var(txn.site) -m found }}
-    http-request deny deny_status 400 if {{ path -m sub -i /. /%2e }} \
-{{ path -m reg -i '/(\\.|%2e){{1,2}}(/|%2f|;|$)' }}
-    http-request set-var(txn.path) path
-    use_backend %[var(txn.site),concat(,txn.path,/),map_beg({folder}/routes.map,unknown)]
+    # Applications decode a path, so /%61dmin and //admin must meet the rules of /admin.
+    acl is_odd path -m sub % //
+    http-request set-var(txn.path) path unless is_odd
+    http-request set-var(txn.path) path,url_dec,regsub(/+,/,g),regsub([?],_,g) \
+if is_odd !{{ path -m sub %00 }}
+    http-request deny deny_status 400 if !{{ var(txn.path) -m found }} || \
+{{ var(txn.path) -m sub /. }} {{ var(txn.path) -m reg '/\\.{{1,2}}(/|;|$)' }}
+    use_backend %[var(txn.site),concat(,txn.path,/?),map_beg({folder}/routes.map,unknown)]
     default_backend unknown
 
 backend unknown
@@ -90,12 +95,12 @@ def files(
         lines += _backend(route, servers.get(route.service_id, {}), folder)
     hosts = dict.fromkeys(route.host for route in table.routes)
     # The first prefix that matches counts.
-    routes = sorted(table.routes, key=lambda route: -len(route.path))
+    routes = sorted(table.routes, key=lambda route: -len(path_key(route.path)))
     found = {
         CONFIG: lines,
         "hosts.map": [f"{host} {host}" for host in hosts if host[0] != "*"],
         "wildcards.map": [f"{host[2:]} {host}" for host in hosts if host[0] == "*"],
-        "routes.map": [f"{one.host}{one.path}/ {backend_name(one)}" for one in routes],
+        "routes.map": [f"{one.host}{path_key(one.path)} {backend_name(one)}" for one in routes],
         "trusted": list(table.trusted),
         "certificates": list(_certificates(table, folder)),
         **{f"{n}.pem": [one.pem] for n, one in enumerate(table.certificates)},
@@ -171,9 +176,9 @@ def _rules(route: ProxyRoute, folder: str) -> Iterator[str]:
             "http-request return status 411 if { req.hdr(transfer-encoding) -m found } || "
             f"{{ method POST PUT PATCH }} !{{ {length} -m found }}"
         )
-    if route.strips_path and route.path:
-        yield f"http-request replace-path '^{re.escape(route.path)}/?(.*)' '/\\1'"
-        yield f"http-request add-header {_FORWARDED}Prefix {route.path}"
+    if route.strips_path and (prefix := stem(route.path)):
+        yield f"http-request replace-path '^{re.escape(prefix)}/?(.*)' '/\\1'"
+        yield f"http-request add-header {_FORWARDED}Prefix {prefix}"
 
 
 def _servers(route: ProxyRoute, weights: Weights) -> Iterator[str]:

@@ -21,6 +21,7 @@ The other packages share these types.
     setting_types      the types of their values
     port_addresses     the addresses on which published ports answer, stored in a label
     routes             HTTP routes and their options, stored in labels
+    traefik/           reads the labels of Traefik
     per_slot           expands the mount option `per=slot`
     volumes            the volumes of a spec, and uses that lose data
     homes              when a node became a slot's home, or ceased to be; its lease

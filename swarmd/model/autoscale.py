@@ -17,7 +17,7 @@ from swarmd.lib.memo import Memo
 from swarmd.model import settings
 from swarmd.model.mode import ModeKind, Replicated, ServiceMode
 from swarmd.model.names import PREDEFINED_NETWORKS
-from swarmd.model.routes import is_in_mesh, routes_of
+from swarmd.model.routes import claimed_routes, is_in_mesh
 from swarmd.model.schedule import Schedule, check_comes_due, is_known_zone, read_schedule
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
@@ -185,7 +185,7 @@ def _metrics(text: str, spec: ServiceSpec) -> tuple[dict[str, float], str]:
 
 def _target(name: str, text: str, spec: ServiceSpec) -> float:
     if name == "requests":
-        if not routes_of(spec):
+        if not claimed_routes(spec):
             raise ValueError("only the requests of routes are counted: add --route")
         return _number(text)
     if name == "connections":

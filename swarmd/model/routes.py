@@ -8,20 +8,22 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from msgspec.structs import replace
+
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds, size_bytes
 from swarmd.lib.memo import Memo
+from swarmd.lib.sites import is_host, is_path
 from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.setting_types import DURATION, YES_NO, Setting, ValueType, one_of
+from swarmd.model.traefik.routers import leading_routers, traefik_labels
 
 if TYPE_CHECKING:
+    from swarmd.model.cluster import Cluster
     from swarmd.model.spec import ServiceSpec
 
 HTTP_PORT, HTTPS_PORT = 80, 443
-_MOST_ENTRIES, _LAST_PORT, _HOST_CHARS, _PATH_CHARS = 100, 65535, 253, 255
-_PART = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
-_HOST = re.compile(rf"(?:\*\.)?(?:{_PART}\.)*(?![0-9]+$){_PART}")
-_PATH = re.compile(r"(?:/(?!\.\.?(?:/|$))[A-Za-z0-9._~@+=-]+)*")
+_MOST_ENTRIES, _LAST_PORT = 100, 65535
 
 
 class Route(NamedTuple):
@@ -29,19 +31,17 @@ class Route(NamedTuple):
 
     #: in lower case; `*.` stands for one more part of a name
     host: str
-    #: a prefix of whole segments, without a final slash; empty = every path
+    #: a pattern of `lib.sites`; empty = every path
     path: str
+    #: 0 if Traefik's labels name none
     port: int
+    #: it stands for a rule of Traefik that matches an unknown part of these requests
+    is_vague: bool = False
 
     @property
     def address(self) -> str:
         """`shop.example.com/api`."""
         return self.host + self.path
-
-
-def is_host(text: str) -> bool:
-    """Whether a route may have this host."""
-    return len(text) <= _HOST_CHARS and _HOST.fullmatch(text) is not None
 
 
 def host_matches(pattern: str, host: str) -> bool:
@@ -69,7 +69,7 @@ def _route(entry: str) -> Route:
     host, path = host.lower().removesuffix("."), (slash + rest).removesuffix("/")
     if not is_host(host):
         raise ValueError("begin it with a domain name, such as shop.example.com or *.example.com")
-    if len(path) > _PATH_CHARS or not _PATH.fullmatch(path):
+    if not is_path(path):
         raise ValueError("a path is a prefix such as /api/v1, of letters, digits and ._~@+=-")
     return Route(host, path, int(port))
 
@@ -86,7 +86,8 @@ def _routes(label: str, text: str) -> tuple[Route, ...]:
     return tuple(found.values())
 
 
-def _networks(label: str, text: str) -> tuple[str, ...]:
+def networks(label: str, text: str) -> tuple[str, ...]:
+    """The networks in a label's value.  Raises InvalidArgumentError."""
     found = []
     for entry in _entries(label, text):
         try:
@@ -128,7 +129,7 @@ def _timeout(label: str, text: str) -> int:
 
 #: The rows that routes add to the table of settings, by label.
 SETTINGS: dict[str, Setting] = {}
-_NETWORKS = ValueType(_networks, "list", ",")
+_NETWORKS = ValueType(networks, "list", ",")
 
 
 def _row(name: str, kind: ValueType, text: str, **more: Any) -> str:
@@ -176,6 +177,12 @@ TRUSTED_PROXIES = _row(
     "Networks of the proxies whose X-Forwarded-For and X-Forwarded-Proto routes believe",
     of="swarm",
 )
+TRAEFIK_LABELS = _row(
+    "traefik-labels",
+    YES_NO,
+    "Make routes of the labels that services have for Traefik; this replaces their tasks",
+    of="swarm",
+)
 PROXY = _row(
     "proxy",
     YES_NO,
@@ -195,9 +202,38 @@ def option(labels: Mapping[str, str], label: str) -> Any:
     return setting.type.parse(label, text) if text else None
 
 
+def reads_traefik(cluster: "Cluster | None") -> bool:
+    """Whether the swarm makes routes of Traefik's labels."""
+    return cluster is not None and cluster.spec.labels.get(TRAEFIK_LABELS) == "yes"
+
+
+def has_traefik_routers(spec: "ServiceSpec") -> bool:
+    """Whether Traefik's labels give the service its routes, in a swarm that reads them."""
+    is_other = spec.labels.get(ROUTE) or spec.mode.kind.is_job
+    return not is_other and bool(traefik_labels(spec).routers)
+
+
+def with_traefik(spec: "ServiceSpec", cluster: "Cluster | None") -> "ServiceSpec":
+    """The spec as this swarm stores it; the same object if it is so already."""
+    wanted = reads_traefik(cluster) and has_traefik_routers(spec)
+    return spec if spec.reads_traefik == wanted else replace(spec, reads_traefik=wanted)
+
+
+def claimed_routes(spec: "ServiceSpec") -> tuple[Route, ...]:
+    """The routes that a service has, or gets once the swarm reads Traefik's labels."""
+    if not has_traefik_routers(spec):
+        return routes_of(spec)
+    return tuple(
+        Route(*address, first.port, any(t.problem for t in first.targets if t[:2] == address))
+        for address, (first, *_) in leading_routers(spec).items()
+    )
+
+
 @Memo
 def routes_of(spec: "ServiceSpec") -> tuple[Route, ...]:
     """A service's routes; none if the label is absent, or predates its meaning."""
+    if spec.reads_traefik and has_traefik_routers(spec):
+        return claimed_routes(spec)
     try:
         return option(spec.labels, ROUTE) or ()
     except InvalidArgumentError:

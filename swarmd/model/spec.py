@@ -385,6 +385,9 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
     #: deprecated form of `task_template.networks` (API < 1.44); moved there when stored
     networks: tuple[NetworkAttachmentConfig, ...] = ()
     endpoint_spec: EndpointSpec | None = None
+    #: of a stored spec: Traefik's labels give it its routes.  Clients never see it; from
+    #: `features.ROUTES_LEVEL` on
+    reads_traefik: bool = False
 
     @property
     def replicas(self) -> int:

@@ -3,6 +3,7 @@
 The table holds private keys, so it has a call of its own.  The tasks come with the data plane.
 
 table    what the routes are, and why one is closed (pure)
+traefik  turns Traefik's routers into routes (pure)
 secrets  reads the certificates and passwords that routes name (pure)
 weights  how a service's requests are shared among its tasks and canaries (pure)
 feed     the leader issues certificates, and gives the table to the nodes

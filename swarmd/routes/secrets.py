@@ -38,19 +38,24 @@ def secret_text(view: View, crypto: Crypto, stack: str, name: str) -> str:
         raise InvalidArgumentError(f"{error}: create it again") from error
 
 
-def users_in(text: str, name: str) -> tuple[tuple[str, str], ...]:
-    """(user, hash) of each line of the htpasswd file in secret `name`.  Raises InvalidArgumentError."""
+def users_in(text: str, source: str) -> tuple[tuple[str, str], ...]:
+    """(user, hash) of each line of an htpasswd file.  Raises InvalidArgumentError."""
     found = {}
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
         if not line or line.startswith("#"):
             continue
         user, _, hashed = line.partition(":")
+        if hashed.startswith(("$apr1$", "{SHA}")):
+            raise InvalidArgumentError(
+                f"line {number} of {source} has an MD5 or SHA-1 hash, which HAProxy cannot verify: "
+                "make it again with `htpasswd -nB USER`"
+            )
         if not (_USER.fullmatch(user) and _HASH.fullmatch(hashed)):
             raise InvalidArgumentError(
-                f"line {number} of secret {name} is not USER:HASH with bcrypt (cost 10 at most) or "
+                f"line {number} of {source} is not USER:HASH with bcrypt (cost 10 at most) or "
                 "SHA-2: make it with `htpasswd -nB USER`"
             )
         found[user] = hashed
     if not found:
-        raise InvalidArgumentError(f"secret {name} has no user: add one with `htpasswd -nB USER`")
+        raise InvalidArgumentError(f"{source} has no user: add one with `htpasswd -nB USER`")
     return tuple(found.items())

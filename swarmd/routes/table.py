@@ -5,9 +5,10 @@ certificate cannot be used gets one from the swarm's CA.
 """
 
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
+from msgspec.structs import replace
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model import routes, settings
@@ -17,11 +18,20 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.routes import host_matches, option, routes_of
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.traefik.middlewares import Defined, merged
+from swarmd.model.traefik.routers import Router, Section, traefik_labels
 from swarmd.ports import Crypto
 from swarmd.ports.crypto import SiteFacts
 from swarmd.ports.proxy import ProxyRoute
+from swarmd.routes import traefik
 from swarmd.routes.secrets import secret_text, users_in
+from swarmd.routes.traefik import Shadow
 from swarmd.store.view import View
+
+#: Stands for the host of a router of Traefik that names none.
+_ANY_HOST = "*"
+#: By stack and host.
+_Shadows = Mapping[tuple[str, str], Sequence[tuple[Service, Shadow]]]
 
 
 class OwnCertificate(msgspec.Struct, frozen=True):
@@ -40,6 +50,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     #: False if an older service has its host or address
     is_served: bool = True
     problem: str = ""
+    #: if it comes from Traefik's labels
+    router: Router | None = None
 
 
 class Routes(msgspec.Struct, frozen=True):
@@ -54,30 +66,108 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
     entries: list[Entry] = []
     certificates: dict[str, OwnCertificate] = {}
     stacks: dict[str, str] = {}
-    owners: dict[str, str] = {}
-    routed = (service for service in view.services().values() if routes_of(view.spec(service)))
+    owners: dict[str, Entry] = {}
+    middlewares = _middlewares(view)
+    shadows: dict[tuple[str, str], list[tuple[Service, Shadow]]] = {}
+    routed = (service for service in view.services().values() if addresses(view, service))
     for service in sorted(routed, key=lambda one: (one.meta.created_at, one.id)):
-        for entry, certificate in _of_service(view, crypto, service):
+        spec, stack = view.spec(service), _stack(view.spec(service))
+        defined = middlewares.get(stack, {})
+        for entry, certificate in _of_service(view, crypto, service, defined):
             host, address = entry.route.host, entry.route.key[1]
             # Writes refuse both, but a restore of a stack or an old label can bring them.
             if (
-                stacks.setdefault(host, entry.stack) != entry.stack
-                or owners.setdefault(address, service.name) != service.name
+                stacks.setdefault(host, stack) != stack
+                or owners.setdefault(address, entry) != entry
             ):
                 problem = "another service had this host first: remove one of the routes"
-                entries.append(msgspec.structs.replace(entry, is_served=False, problem=problem))
+                problem = entry.problem if entry.route.is_closed else problem
+                entries.append(replace(entry, is_served=False, problem=problem))
                 continue
             entries.append(entry)
             if certificate is not None:
                 certificates[host] = certificates.get(host, certificate)
+        if _has_traefik(view, spec):
+            for shadow in traefik.shadows(spec, defined):
+                shadows.setdefault((stack, shadow.host), []).append((service, shadow))
+            entries += (
+                _closed(service, stack, _ANY_HOST, "", why, is_served=False)
+                for why in traefik.unserved(spec, defined)
+            )
+    if shadows:
+        entries += _for_any_host(stacks, owners, shadows)
+        entries = [_in_shadow(entry, shadows) for entry in entries]
     return Routes(tuple(entries), certificates)
 
 
+def addresses(view: View, service: Service) -> tuple[str, ...]:
+    """The hosts and paths under which `all_routes` lists the service."""
+    spec = view.spec(service)
+    if _has_traefik(view, spec):
+        return tuple(route.address for route in routes.claimed_routes(spec)) or (_ANY_HOST,)
+    return tuple(route.address for route in routes_of(spec))
+
+
+def _stack(spec: ServiceSpec) -> str:
+    return spec.labels.get(NAMESPACE_LABEL, "")
+
+
+def _has_traefik(view: View, spec: ServiceSpec) -> bool:
+    return routes.reads_traefik(view.cluster) and routes.has_traefik_routers(spec)
+
+
+def _middlewares(view: View) -> dict[str, Defined]:
+    """Traefik's, by stack.  Another stack must not decide who gets in."""
+    found: dict[str, list[Section]] = {}
+    for spec in (
+        map(view.spec, view.services().values()) if routes.reads_traefik(view.cluster) else ()
+    ):
+        found.setdefault(_stack(spec), []).append(traefik_labels(spec).middlewares)
+    return {stack: merged(sections) for stack, sections in found.items()}
+
+
+def _closed(
+    service: Service, stack: str, host: str, path: str, problem: str, *, is_served: bool = True
+) -> Entry:
+    route = ProxyRoute(service_id=service.id, host=host, path=path, port=0, is_closed=True)
+    return Entry(
+        service=service.name, stack=stack, route=route, is_served=is_served, problem=problem
+    )
+
+
+def _close(entry: Entry, why: str) -> Entry:
+    route = entry.route
+    bare = ProxyRoute(
+        service_id=route.service_id, host=route.host, path=route.path, port=route.port
+    )
+    return replace(entry, route=replace(bare, is_closed=True), problem=f"it is closed: {why}")
+
+
+def _for_any_host(
+    stacks: Mapping[str, str], taken: Collection[str], shadows: _Shadows
+) -> Iterator[Entry]:
+    """A router without a host closes its path on each host of its stack."""
+    for host, stack in stacks.items():
+        paths = {one.path: (service, one) for service, one in shadows.get((stack, ""), ())}
+        for path, (service, shadow) in paths.items():
+            if host + path not in taken:
+                why = f"it is closed: {shadow.takes(path, None)}"
+                yield _closed(service, stack, host, path, why)
+
+
+def _in_shadow(entry: Entry, shadows: _Shadows) -> Entry:
+    for host in (entry.route.host, "") if entry.is_served and not entry.route.is_closed else ():
+        for _, shadow in shadows.get((entry.stack, host), ()):
+            if why := shadow.takes(entry.route.path, entry.router):
+                return _close(entry, why)
+    return entry
+
+
 def _of_service(
-    view: View, crypto: Crypto, service: Service
+    view: View, crypto: Crypto, service: Service, middlewares: Defined
 ) -> Iterator[tuple[Entry, OwnCertificate | None]]:
     spec = view.spec(service)
-    stack, problem, certificate = spec.labels.get(NAMESPACE_LABEL, ""), "", None
+    stack, problem, fault, certificate = _stack(spec), "", "", None
     try:
         certificate = _certificate(view, crypto, spec, stack)
     except InvalidArgumentError as error:
@@ -85,14 +175,26 @@ def _of_service(
     try:
         common = _options(view, crypto, service, stack)
     except InvalidArgumentError as error:
-        common = ProxyRoute(service_id=service.id, host="", port=0, is_closed=True)
-        problem = f"it is closed: {error}"
-    for host, path, port in routes_of(spec):
-        route = msgspec.structs.replace(common, host=host, path=path, port=port)
-        entry = Entry(service=service.name, stack=stack, route=route, problem=problem)
+        common, fault = ProxyRoute(service_id=service.id, host="", port=0), str(error)
+    found: Iterable[tuple[ProxyRoute, Router | None, str]] = (
+        (replace(common, host=one.host, path=one.path, port=one.port), None, "")
+        for one in routes_of(spec)
+    )
+    if _has_traefik(view, spec):
+        found = traefik.translated(spec, common, middlewares)
+        if not spec.reads_traefik:
+            fault = (
+                "it was rolled back to before --traefik-labels: run "
+                f"`swarmd service update --force {service.name}`"
+            )
+    for route, router, why in found:
+        entry = Entry(
+            service=service.name, stack=stack, route=route, problem=problem, router=router
+        )
+        entry, host = _close(entry, fault or why) if fault or why else entry, route.host
         if certificate and not any(host_matches(name, host) for name in certificate.facts.names):
             other = f"the certificate in {certificate.secrets} is not for {host}: add that name"
-            yield msgspec.structs.replace(entry, problem=problem or other), None
+            yield replace(entry, problem=entry.problem or other), None
         else:
             yield entry, certificate
 
@@ -119,7 +221,7 @@ def _options(view: View, crypto: Crypto, service: Service, stack: str) -> ProxyR
         is_h2c=option(labels, routes.PROTOCOL) == "h2c",
         waits=policy is not None and policy.wakes,
         cookie=option(labels, routes.COOKIE) or "",
-        users=users_in(secret_text(view, crypto, stack, auth), auth) if auth else (),
+        users=users_in(secret_text(view, crypto, stack, auth), f"secret {auth}") if auth else (),
         allowed=option(labels, routes.ALLOW) or (),
         timeout_s=option(labels, routes.TIMEOUT),
         max_body_bytes=option(labels, routes.MAX_BODY) or 0,

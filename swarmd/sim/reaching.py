@@ -9,7 +9,7 @@ from swarmd.model.devices import BRIDGE_PREFIX, VXLAN_PREFIX, bridge_name, vxlan
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.network import Network
 from swarmd.model.node import Node
-from swarmd.model.routes import routes_of
+from swarmd.model.routes import reads_traefik, routes_of
 from swarmd.model.service import Service
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.task import Task
@@ -87,7 +87,10 @@ def _routes(view: View, machine: Machine, wire: Wire) -> str:
     """This node's proxy has every route, and each leads to the running tasks of its service."""
     proxy = machine.host.proxy
     routed = [service for service in view.services().values() if routes_of(view.spec(service))]
-    has = {route.key for route in proxy.table.routes}
+    for spec in map(view.spec, view.services().values()):
+        if spec.reads_traefik and not reads_traefik(view.cluster):
+            return f"{spec.name} has routes from Traefik's labels, which the swarm does not read"
+    has = {route.key for route in proxy.table.routes if not route.is_closed}
     owed = {(one.id, route.address) for one in routed for route in routes_of(view.spec(one))}
     if has != owed:
         return f"the proxy has the routes {sorted(has)}, not {sorted(owed)}"

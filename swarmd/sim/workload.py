@@ -8,7 +8,7 @@ import msgspec
 
 from swarmd.errors import ConflictError, NotFoundError, SwarmError
 from swarmd.model.container_options import API
-from swarmd.model.routes import ROUTE
+from swarmd.model.routes import ROUTE, TRAEFIK_LABELS
 from swarmd.model.settings import EARLY_NAMES, PUBLISH_ON
 from swarmd.sim.client import Client, Found
 from swarmd.sim.history import UnansweredError
@@ -68,6 +68,7 @@ class Workload:
         """Send one request about an object that has no request in progress."""
         chance = self._chance
         every = (*NAMES, *NAMES, *NETWORKS, *PAYLOADS, *JOBS, RELEASED)
+        every += (TRAEFIK_LABELS,) * 2 * self._has_routes
         idle = [name for name in every if name not in self._busy]
         if not idle:
             return
@@ -78,6 +79,8 @@ class Workload:
                 await self._payloads.once(name)
             elif name in JOBS:
                 await self._jobs.once(name)
+            elif name == TRAEFIK_LABELS:
+                await self._switch()
             elif name == RELEASED:
                 await self._releases.once()
             else:
@@ -86,6 +89,22 @@ class Workload:
             self._world.trace("refused", name, type(error).__name__, str(error))
         finally:
             self._busy.discard(name)
+
+    async def _switch(self) -> None:
+        """Turn Traefik's labels on, or now and then off.  That gives services another previous spec."""
+        names = [name for name in NAMES[2:] if name not in self._busy]
+        if len(names) < len(NAMES[2:]):
+            return
+        self._busy.update(names)
+        try:
+            version = await self._client.version("swarm_inspect", "")
+            labels = {TRAEFIK_LABELS: self._chance.choice(("yes", "yes", "no"))}
+            body = json.dumps({"Name": "default", "Labels": labels}).encode()
+            for name in names:
+                self._wishes.previous.pop(name, None)
+            await self._client.write("swarm_update", "POST", "", body, version=version)
+        finally:
+            self._busy.difference_update(names)
 
     # ---- services
 
@@ -172,7 +191,7 @@ class Workload:
         if not wish.is_removed:
             files = await self._payloads.references(wish.files)
             has_route = self._has_routes and wish.mark % 4
-            route = {ROUTE: f"{name}.test/{wish.mark % 2}:80"} if has_route else {}
+            route = _route(name, wish.mark) if has_route else {}
             body = _spec(name, wish, files, self._probes, route)
         kept = self._wishes.previous.pop(name, None)
         self._wishes.services[name] = None
@@ -203,6 +222,17 @@ class Workload:
             self._wishes.networks[name] = before
             raise
         self._wishes.networks[name] = not before
+
+
+def _route(name: str, mark: int) -> dict[str, str]:
+    """Half of the names have Traefik's labels, but for every third version."""
+    if name in NAMES[:2] or mark % 3 == 0:
+        return {ROUTE: f"{name}.test/{mark % 2}:80"}
+    return {
+        "traefik.enable": "true",
+        "traefik.http.routers.web.rule": f"Host(`{name}.test`) && PathPrefix(`/{mark % 2}`)",
+        "traefik.http.services.web.loadbalancer.server.port": "80",
+    }
 
 
 def _spec(

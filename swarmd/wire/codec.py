@@ -31,6 +31,7 @@ from swarmd.model.spec import (
     Privileges,
     RestartCondition,
     RestartPolicy,
+    ServiceSpec,
     UpdateConfig,
     UpdateOrder,
 )
@@ -65,6 +66,7 @@ _ALWAYS: Mapping[type[msgspec.Struct], frozenset[str]] = {
 #: Fields that are the cluster's own: no client writes or reads them.
 _OURS: Mapping[type[msgspec.Struct], frozenset[str]] = {
     NetworkAttachmentConfig: frozenset({"node_local", "is_encrypted"}),
+    ServiceSpec: frozenset({"reads_traefik"}),
 }
 #: int64 and uint64
 _NUMBERS = (-(2**63), 2**64 - 1)

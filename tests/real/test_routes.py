@@ -98,6 +98,39 @@ def test_options_guard_a_route_and_a_bad_one_leaves_the_others_alone(
     assert len({client.told(*forwarded, *jar, node=n)["task"] for n in (1, 1, 2, 2, 3, 3)}) == 1
 
 
+def test_traefiks_labels_become_routes_and_none_opens_a_guarded_path(client: Client):
+    swarm, url, host = client.swarm, "https://old.test", "Host(`old.test`)"
+    labels = {
+        "services.old.loadbalancer.server.port": "8000",
+        "routers.all.rule": host,
+        "routers.admin.rule": f"{host} && PathPrefix(`/admin`)",
+        "routers.admin.middlewares": "users,strip",
+        "routers.up.rule": f"{host} && Path(`/admin/up`)",
+        "routers.up.priority": "99",
+        "routers.sso.rule": f"{host} && PathPrefix(`/sso`)",
+        "routers.sso.middlewares": "sso@file",
+        "middlewares.users.basicauth.users": USERS,
+        "middlewares.strip.stripprefix.prefixes": "/admin",
+    }
+    flags = (f"--label=traefik.http.{key}={value}" for key, value in labels.items())
+    create(swarm, "old", "--label=traefik.enable=true", *flags)
+    swarmd(swarm, "swarm", "update", "--traefik-labels")
+    client.awaits(200, url)
+    wanted = {
+        200: ("/admi", "/admin/up", "/a%20b//c"),
+        400: ("/%61dmin/%zz", "/admin/up%00", "/x%2f..%2fadmin"),
+        401: ("/admin", "/admin.php", "/%61dmin", "//admin", "/admin/up/", "/admin/up/%3f"),
+        503: ("/sso", "/ssology"),
+    }
+    for status, paths in wanted.items():
+        assert {p: client.ask(url + p, "--path-as-is")[0] for p in paths} == dict.fromkeys(
+            paths, status
+        )
+    assert client.told(f"{url}/admin/users", "-u", "ann:open")["path"] == "/users"
+    assert "has the middleware sso@file" in swarmd(swarm, "route", "ls")
+    swarm.docker(1, "service", "rm", "old")
+
+
 def test_a_request_waits_for_a_service_at_zero(client: Client):
     swarm, scaling = client.swarm, ("--autoscale=requests=50", "--min=0", "--max=2")
     create(swarm, "lazy", "--replicas=0", "--route=lazy.test:8000", *scaling)

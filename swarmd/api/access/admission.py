@@ -164,8 +164,10 @@ def _labels(
 
 
 def _routes(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
-    for host in dict.fromkeys(route.host for route in routes.routes_of(spec)):
-        yield Need(f"Labels.{routes.ROUTE}", f"host={host}")
+    # Traefik's labels count also while they are not read: the operator may turn that on later.
+    source = "traefik.http.routers" if routes.has_traefik_routers(spec) else routes.ROUTE
+    for host in dict.fromkeys(route.host for route in routes.claimed_routes(spec)):
+        yield Need(f"Labels.{source}", f"host={host}")
     for label in (routes.AUTH, routes.CERTIFICATE):
         for name in spec.labels.get(label, "").replace(",", " ").split():
             # One that does not exist yet could become another stack's.

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterable
 
 from swarmd.errors import BadRequestError
+from swarmd.lib.sites import is_host
 from swarmd.model.capabilities import capabilities
-from swarmd.model.routes import is_host
 
 MANAGERS = "managers"
 _PLAIN = ("discover", "gpus", MANAGERS, "network-options", "privileged", "unconfined")

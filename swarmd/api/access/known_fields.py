@@ -12,7 +12,9 @@ from swarmd.model.network import IPAMConfig, NetworkSpec
 from swarmd.model.payload import PayloadSpec
 
 KNOWN: Mapping[type, str] = {
-    model.ServiceSpec: "name labels task_template mode update_config rollback_config endpoint_spec",
+    model.ServiceSpec: (
+        "name labels task_template mode update_config rollback_config endpoint_spec reads_traefik"
+    ),
     model.TaskSpec: (
         "container_spec resources restart_policy placement networks log_driver force_update runtime"
     ),

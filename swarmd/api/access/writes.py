@@ -124,6 +124,7 @@ def _essence(spec: ServiceSpec) -> object:
         mode=ServiceMode(replicated=Replicated()) if spec.mode.replicated else spec.mode,
         task_template=replace(template, force_update=0, networks=networks),
         endpoint_spec=replace(endpoint, mode=endpoint.mode or "vip"),
+        reads_traefik=False,
     )
     return without_empty(msgspec.to_builtins(bare))
 

@@ -11,7 +11,7 @@ from swarmd.api.message import Response
 from swarmd.explain.history import EventQuery
 from swarmd.explain.service import explain, with_next_run
 from swarmd.explain.task import explain_task
-from swarmd.model.routes import routes_of
+from swarmd.routes.table import addresses
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_named_task, find_service
 from swarmd.store.recording import subject_of
@@ -29,10 +29,8 @@ async def service(call: Call) -> Response:
     explanation = explain(view, found, now)
     if found.job is not None:
         explanation = with_next_run(explanation, view.spec(found).labels, now)
-    data, routes = data_lines(view, found.name, now), routes_of(view.spec(found))
-    return respond.json(
-        msgspec.structs.replace(explanation, data=data, routes=tuple(r.address for r in routes))
-    )
+    data, routes = data_lines(view, found.name, now), addresses(view, found)
+    return respond.json(msgspec.structs.replace(explanation, data=data, routes=routes))
 
 
 async def task(call: Call) -> Response:

@@ -6,6 +6,7 @@ payload_refs                checks a spec's references to them
 subnet_checks               checks the subnets of a new network
 quota                       sets a stack's quota, and holds writes to it
 steering                    pauses, resumes, promotes and aborts an update
+traefik                     updates services when the swarm begins or ceases to read Traefik's labels
 rollback                    returns a whole stack to one of its revisions
 atomic                      ends an atomic deployment, or takes it back
 cleanup                     deletes old plans, revisions and retired networks

@@ -24,6 +24,7 @@ from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.payload import Payload, PayloadReference, payload_references, with_ids
 from swarmd.model.port_addresses import opened
+from swarmd.model.routes import with_traefik
 from swarmd.model.sameness import is_same_work
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Service, StoredSpec
@@ -267,6 +268,7 @@ class RollbackDecision:
                 exact = (
                     stored.spec if spec.mode.kind.is_job else replace(spec, task_template=template)
                 )
+                exact = with_traefik(exact, self._view.cluster)
                 restored = _as_before(replace(stored, spec=exact), one.service)
                 yield PutSpec(record=_without_canary(self._view, restored))
             elif isinstance(change, PutService):

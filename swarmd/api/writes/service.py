@@ -51,7 +51,7 @@ from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
 from swarmd.model.needed_level import has_secret_variables
 from swarmd.model.payload import payload_ids
-from swarmd.model.routes import is_in_mesh, routes_of
+from swarmd.model.routes import is_in_mesh, routes_of, with_traefik
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.schedule import overlaps_runs
 from swarmd.model.segments import clear_text_problem
@@ -287,6 +287,7 @@ def _free_name(view: View, request_id: RequestID) -> str:
 
 def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     """With ids of networks instead of their names.  Raises if the cluster cannot have it."""
+    spec = with_traefik(spec, view.cluster)
     template = spec.task_template
     _check_placement_level(view, spec)
     if any(one.named_resource_spec for one in reservations(spec).generic_resources):

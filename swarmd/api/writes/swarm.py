@@ -10,6 +10,7 @@ import msgspec
 from swarmd.api.access.listener_settings import operators_certificate, wanted
 from swarmd.api.cluster import Decide
 from swarmd.api.writes.levels import check_level, check_nodes
+from swarmd.api.writes.traefik import with_services
 from swarmd.ca.locks import next_lock
 from swarmd.ca.rotate import Wish, with_wish
 from swarmd.errors import (
@@ -106,7 +107,7 @@ def update(
         changed = msgspec.structs.replace(cluster, spec=spec, join_secrets=secrets, lock=lock)
         changed = _with_root(view, changed, wish, crypto, now)
         _check_api(view, changed, crypto)
-        return [PutCluster(record=changed)]
+        return with_services(view, PutCluster(record=changed), now)
 
     return decide
 

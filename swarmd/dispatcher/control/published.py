@@ -1,17 +1,20 @@
 """Detects conflicts of published ports and routes with other services, and with swarmd's own ports."""
 
+import re
 from collections.abc import Collection, Iterator
 
 from swarmd.defaults import VXLAN_PORT
 from swarmd.model.devices import GOSSIP_PORT
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.routes import HTTP_PORT, HTTPS_PORT, routes_of
+from swarmd.model.routes import HTTP_PORT, HTTPS_PORT, reads_traefik, routes_of
 from swarmd.model.service import Service
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.net.addresses import split_address
 from swarmd.ports import Address
 from swarmd.store.view import PortKey, View
+
+_TRAEFIK = re.compile(r"(^|/)traefik([:@][^/]*)?$")
 
 
 def taken_port(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
@@ -38,7 +41,8 @@ def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
     """
     if not (routes := routes_of(spec)):
         return ""
-    hosts, addresses = {one.host for one in routes}, {one.address for one in routes}
+    hosts = {one.host for one in routes}
+    addresses = {one.address for one in routes if not one.is_vague}
     for other in view.services().values():
         theirs = view.spec(other)
         for route in routes_of(theirs) if other.id != identity else ():
@@ -46,7 +50,7 @@ def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
             if route.host in hosts and stack != spec.labels.get(NAMESPACE_LABEL, ""):
                 owner = f"stack {stack}" if stack else f"service {other.name}, which is in no stack"
                 return f"host {route.host} belongs to {owner}: remove its routes there first"
-            if route.address in addresses:
+            if route.address in addresses and not route.is_vague:
                 return f"route {route.address} leads to service {other.name}: remove it there first"
     return ""
 
@@ -64,8 +68,15 @@ def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> s
                 f"port {port.published_port}/{port.protocol} cannot be published: swarmd uses it "
                 "for traffic between nodes. Publish another port"
             )
-        is_proxys = port.is_ingress and wanted in (("tcp", HTTP_PORT), ("tcp", HTTPS_PORT))
-        if is_proxys and wanted not in had and any(map(routes_of, (spec, *_specs(view)))):
+        if wanted not in (("tcp", HTTP_PORT), ("tcp", HTTPS_PORT)) or wanted in had:
+            continue
+        if reads_traefik(view.cluster) and _TRAEFIK.search(spec.image):
+            return (
+                f"port {port.published_port}/tcp cannot be published: with --traefik-labels the "
+                f"swarm does Traefik's work there. Remove the service {spec.name} from its file; "
+                "to keep its middlewares, give it no ports and 0 replicas"
+            )
+        if port.is_ingress and any(map(routes_of, (spec, *_specs(view)))):
             return (
                 f"port {port.published_port}/tcp cannot be published: the swarm's routes answer "
                 "there. Use --route, or publish another port"

@@ -17,6 +17,7 @@ from swarmd.dispatcher.control.versions import missing
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
 from swarmd.model.autoscale import policy_of
 from swarmd.model.names import registry_of
+from swarmd.model.routes import reads_traefik
 from swarmd.model.sameness import is_same_work
 from swarmd.model.service import Service, StoredSpec, UpdateState, UpdateStatus
 from swarmd.ports import Timestamp
@@ -66,5 +67,7 @@ def obstacle(view: View, service: Service, to: StoredSpec | None) -> str:
     if gone := missing(view, to.spec):
         which = "previous" if to.version == service.previous_spec_version else "last good"
         return f"the {which} spec needs what was removed: {', '.join(gone)}"
+    if to.spec.reads_traefik and not reads_traefik(view.cluster):
+        return "that spec has routes from Traefik's labels, which the swarm no longer reads"
     taken = taken_port(view, service.id, to.spec) or taken_route(view, service.id, to.spec)
     return taken or cycle_problem(view, to.spec)

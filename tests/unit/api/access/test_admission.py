@@ -81,6 +81,7 @@ DOORS = [
     ("network=proxy alias=postgres", "Aliases", _in("proxy", "postgres")),
     ("service=bank_db", "depends-on", spec(labels={"swarmd.depends-on": "bank_db"})),
     ("host=*.shop.test", "route", spec(labels={"swarmd.route": "*.shop.test:80"})),
+    ("host=a.test", "traefik", spec(labels={"Traefik.http.routers.a.Rule": "Host(`a.test`)"})),
     ("host=shop.test", "route", spec(labels={"swarmd.route": "Shop.test/api:80"})),
     ("secret=bank_key", "route-auth", spec(labels={"swarmd.route-auth": "bank_key"})),
     ("secret=later", "route-certificate", spec(labels={"swarmd.route-certificate": "key,later"})),

@@ -1,0 +1,36 @@
+"""Turns the reading of Traefik's labels on or off, by an update of each service that has them."""
+
+from collections.abc import Sequence
+
+from swarmd.api.writes import service as decide_service
+from swarmd.api.writes.levels import check_level
+from swarmd.errors import PreconditionError, SwarmError
+from swarmd.model.features import ROUTES_LEVEL
+from swarmd.model.routes import reads_traefik, with_traefik
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import forked
+from swarmd.store.entry import Change, PutCluster
+from swarmd.store.view import View
+
+
+def with_services(view: View, put: PutCluster, now: Timestamp) -> Sequence[Change]:
+    """The change of the swarm, and the updates that it needs.  One that is refused refuses all."""
+    changes: list[Change] = [put]
+    if reads_traefik(put.record) == reads_traefik(view.cluster):
+        return changes
+    check_level(view, ROUTES_LEVEL, "Traefik's labels")
+    after = forked(view, changes, now)
+    for service in view.services().values():
+        spec = view.spec(service)
+        if with_traefik(spec, put.record) is spec:
+            continue
+        decide = decide_service.update(service.id, view.index, spec, "", auth_from="spec")
+        try:
+            update = decide(after, now)
+        except SwarmError as error:
+            raise PreconditionError(
+                f"--traefik-labels cannot change, because of service {service.name}: {error}"
+            ) from error
+        changes += update
+        after = forked(after, update, now)
+    return changes

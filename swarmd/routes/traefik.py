@@ -1,0 +1,133 @@
+"""Turns Traefik's routers into the proxy's routes.
+
+A request that Traefik would give to a router which cannot be honoured must reach no other route.  So
+such a router also closes the routes that may get its requests, but only those of its own stack.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.sites import covers
+from swarmd.model import routes
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.traefik.middlewares import Defined, Rules, rules_of
+from swarmd.model.traefik.routers import Router, leading_routers, traefik_labels
+from swarmd.ports.proxy import ProxyRoute
+from swarmd.routes.secrets import users_in
+
+
+class Shadow(NamedTuple):
+    """Requests that Traefik may give to a router, although another route has a longer path."""
+
+    #: empty = any
+    host: str
+    path: str
+    router: Router
+    #: why it is not known which of these requests; empty if it is all of them
+    problem: str
+
+    def takes(self, path: str, own: Router | None) -> str:
+        """Why a route of this host, whose router is `own`, is closed; empty if it is not."""
+        name, other = f"Traefik's router {self.router.name:.80}", self.router
+        if not covers(self.path, path):
+            return ""
+        if self.problem:
+            return f"{name} may be meant for its requests, and {self.problem}"
+        if own is None or own is other:
+            return ""
+        if path != self.path and other.priority > own.priority and other.is_secure >= own.is_secure:
+            return f"{name} has a higher priority and hides it: raise its own, or remove it"
+        return ""
+
+
+def shadows(spec: ServiceSpec, defined: Defined) -> Iterator[Shadow]:
+    """Those of a service's routers.  One that only redirects to HTTPS has none."""
+    for router in traefik_labels(spec).routers:
+        if not _only_redirects(router, defined):
+            yield from (Shadow(host, path, router, why) for host, path, why in router.targets)
+
+
+def unserved(spec: ServiceSpec, defined: Defined) -> Iterator[str]:
+    """A sentence for each router that names no host."""
+    for router in traefik_labels(spec).routers:
+        reasons = [one.problem for one in router.targets if not one.host]
+        if (reasons or not router.targets) and not _only_redirects(router, defined):
+            why = reasons[0] if reasons else router.problem
+            yield f"Traefik's router {router.name:.80} is not served: {why}"
+
+
+def translated(
+    spec: ServiceSpec, common: ProxyRoute, defined: Defined
+) -> Iterator[tuple[ProxyRoute, Router, str]]:
+    """Each route, its router, and why it must be closed.  `common` has the service's own options."""
+    for (host, path), (router, *others) in leading_routers(spec).items():
+        bare = replace(common, host=host, path=path, port=router.port)
+        try:
+            route = _route(bare, router, defined, spec.labels)
+        except InvalidArgumentError as error:
+            yield bare, router, f"Traefik's router {router.name:.80}: {error}"
+            continue
+        if not spec.labels.get(routes.HTTP):
+            serves = _serves_http(bare, route, [router, *others], defined, spec.labels)
+            route = replace(route, redirects=not serves)
+        yield route, router, ""
+
+
+def _only_redirects(router: Router, defined: Defined) -> bool:
+    try:
+        return not router.is_secure and rules_of(router.middlewares, defined).redirects
+    except InvalidArgumentError:
+        return False
+
+
+def _serves_http(
+    bare: ProxyRoute,
+    route: ProxyRoute,
+    routers: Sequence[Router],
+    defined: Defined,
+    labels: Mapping[str, str],
+) -> bool:
+    """Whether plain HTTP has a router, with the very rules of HTTPS.  Otherwise it is redirected."""
+    for router in (one for one in routers if one.is_plain):
+        try:
+            plain = _route(replace(bare, port=router.port), router, defined, labels)
+        except InvalidArgumentError:
+            return False
+        return plain == route and not rules_of(router.middlewares, defined).redirects
+    return False
+
+
+def _route(
+    bare: ProxyRoute, router: Router, defined: Defined, labels: Mapping[str, str]
+) -> ProxyRoute:
+    """Raises InvalidArgumentError.  The service's own password and networks replace the router's."""
+    vague = (one.problem for one in router.targets if one[:2] == (bare.host, bare.path))
+    if problem := next(filter(None, vague), router.problem):
+        raise InvalidArgumentError(problem)
+    if _only_redirects(router, defined):
+        raise InvalidArgumentError("it redirects to HTTPS, which has no such router: give it tls")
+    rules = rules_of(router.middlewares, defined)
+    return replace(
+        bare,
+        strips_path=bare.strips_path or rules.strips(bare.path),
+        is_h2c=bare.is_h2c or router.is_h2c,
+        cookie=bare.cookie or router.cookie,
+        users=bare.users if labels.get(routes.AUTH) else _users(rules),
+        allowed=bare.allowed if labels.get(routes.ALLOW) else _allowed(rules),
+        max_body_bytes=bare.max_body_bytes or rules.max_body_bytes,
+    )
+
+
+def _users(rules: Rules) -> tuple[tuple[str, str], ...]:
+    if rules.users is None:
+        return ()
+    if "$$" in rules.users:
+        raise InvalidArgumentError("a hash of its basicauth has $$: double a $ only in stack files")
+    return users_in(rules.users, "its basicauth")
+
+
+def _allowed(rules: Rules) -> tuple[str, ...]:
+    return () if rules.allowed is None else routes.networks("sourcerange", rules.allowed)
