@@ -9,6 +9,7 @@
     pods        pod specs and containers            storage     their volumes
     affinity    their placement                     exposure    Kubernetes Services
     variables   their environment                   policies    priorities, disruption budgets
+    ingress     Ingress objects, as routes          ingress_options   their annotations and secrets
     marathon_tasks   the ports, volumes and health checks of Marathon
 
 A translator marks each field that it uses.  The report lists all others as left out, so a field

@@ -8,6 +8,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.importing.affinity import translate_placement
 from swarmd.importing.exposure import expose, is_headless, separate_namespaces
 from swarmd.importing.fields import Field, reasons_by_key
+from swarmd.importing.ingress import Ingresses
 from swarmd.importing.manifests import (
     Neighbours,
     Pod,
@@ -46,7 +47,7 @@ _REASONS = reasons_by_key(
 )
 _UNUSED = {
     **dict.fromkeys(("ConfigMap", "Secret", "PersistentVolumeClaim"), _REASONS["data"]),
-    "Ingress": "a swarm does not route HTTP: publish the port, or deploy a reverse proxy",
+    "Ingress": "it has no rule with a path",
     "PriorityClass": "no imported workload uses it",
     "Namespace": "the stack takes its place",
 }
@@ -58,8 +59,10 @@ def translate(stack: Stack, manifests: Sequence[Field]) -> None:
     stack.objects += [(one, _REASONS) for one in objects]
     classes = [one for one in objects if one["kind"].text() == "PriorityClass"]
     pods: list[Pod] = []
+    ingresses = Ingresses(stack)
     for neighbours in _by_namespace(objects):
-        pods += _translate_namespace(stack, neighbours, classes)
+        pods += _translate_namespace(stack, neighbours, classes, ingresses)
+    ingresses.finish()
     separate_namespaces(stack, pods)
     for one in objects:
         if not one.is_marked:
@@ -82,7 +85,7 @@ def _by_namespace(objects: Sequence[Field]) -> list[Sequence[Field]]:
 
 
 def _translate_namespace(
-    stack: Stack, objects: Sequence[Field], classes: Sequence[Field]
+    stack: Stack, objects: Sequence[Field], classes: Sequence[Field], ingresses: Ingresses
 ) -> list[Pod]:
     neighbours = Neighbours(objects)
     pods = Pods([pod for one in objects if (pod := _workload(stack, neighbours, one))])
@@ -95,6 +98,8 @@ def _translate_namespace(
     for one in objects:
         if one["kind"].text() == "PodDisruptionBudget":
             translate_budget(one, pods)
+        elif one["kind"].text() == "Ingress":
+            ingresses.add(one, neighbours, pods)
         elif one["kind"].text() == "HorizontalPodAutoscaler" and not _autoscaler(one, pods):
             add_step(stack, one)
     return list(pods)

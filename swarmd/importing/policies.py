@@ -10,7 +10,7 @@ from swarmd.model import settings
 
 _HIGHEST = 999_999_999
 _BUILT_IN = {"system-node-critical": _HIGHEST, "system-cluster-critical": _HIGHEST - 1}
-_PROXY = "Replace the {} {}: add `ports` to its backends, or deploy a reverse proxy."
+_PROXY = "Replace the {} {}: give its backends the label swarmd.route."
 #: Kinds without which the stack behaves differently → the step.
 _STEPS = {
     **dict.fromkeys(("Ingress", "HTTPRoute", "GRPCRoute", "IngressRoute", "Route"), _PROXY),

@@ -1,0 +1,156 @@
+"""Translates the annotations and secrets of an Ingress to the options of routes."""
+
+import re
+from dataclasses import dataclass, field
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.importing.fields import Field
+from swarmd.importing.manifests import Neighbours, data_of, identity
+from swarmd.importing.stack import Stack, hashed, inert
+from swarmd.model import routes
+from swarmd.routes.secrets import users_in
+
+_NGINX = "nginx.ingress.kubernetes.io/"
+_NAME_LENGTH = 40
+#: The annotations, of any controller, that may keep clients out or answer in the backend's place.
+_GUARD = re.compile(
+    r"auth|(allow|white|deny|black|block)-?list|source-range|cidr|snippet|middleware|plugin|oidc"
+    r"|security|waf|access|polic|verify|tls\.options|backend-config|passthrough|-redirect$",
+    re.IGNORECASE,
+)
+_PRIVATE = re.compile("internal|private|intranet|vpn|tailscale", re.IGNORECASE)
+
+
+@dataclass
+class Options:
+    """What an Ingress says of all its paths."""
+
+    #: label → value; empty = the default
+    labels: dict[str, str] = field(default_factory=dict)
+    #: None = where it has TLS
+    redirects: bool | None = None
+    rewrite: str = ""
+    has_patterns: bool = False
+    is_canary: bool = False
+    closed_because: str = ""
+
+    @property
+    def is_guarded(self) -> bool:
+        """Whether it keeps some clients out, or may."""
+        return bool(self.closed_because or self.labels[routes.AUTH] or self.labels[routes.ALLOW])
+
+    def close(self, source: Field, why: str) -> None:
+        """Leave out a field without which the routes must not answer."""
+        source.left_out(f"{why}: the routes are closed")
+        self.closed_because = self.closed_because or f"{inert(source.path)} is left out"
+
+    def put(self, source: Field, label: str, value: str) -> None:
+        """Translate a field to a label, if a manager would take it."""
+        self.labels[label] = ""
+        try:
+            routes.option({label: value}, label)
+        except InvalidArgumentError:  # its text quotes the input
+            if label == routes.ALLOW:
+                self.close(source, "it is no list of networks")
+            else:
+                source.left_out(f"the label {label} cannot have this value")
+        else:
+            self.labels[label] = value
+            source.to(f"the label {label}")
+
+
+def options_of(stack: Stack, ingress: Field, neighbours: Neighbours) -> Options:
+    """Read the annotations, and declare the secret of its passwords."""
+    notes, options = ingress["metadata.annotations"].entries(), Options()
+
+    def note(name: str) -> Field:
+        return notes.get(_NGINX + name, Field(None, ingress.origin))
+
+    allowed = note("allowlist-source-range") or note("whitelist-source-range")
+    options.put(allowed, routes.ALLOW, allowed.text())
+    size, timeout = note("proxy-body-size"), note("proxy-read-timeout")
+    options.put(size, routes.MAX_BODY, "" if size.text() == "0" else size.text())
+    options.put(timeout, routes.TIMEOUT, timeout.text() and timeout.text().removesuffix("s") + "s")
+    options.labels |= dict.fromkeys((routes.COOKIE, routes.PROTOCOL, routes.AUTH), "")
+    if note("affinity").text() == "cookie":
+        cookie = note("session-cookie-name").to(f"the label {routes.COOKIE}")
+        options.put(cookie or note("affinity"), routes.COOKIE, cookie.text("INGRESSCOOKIE"))
+        note("affinity").to(f"the label {routes.COOKIE}")
+    if (protocol := note("backend-protocol")).text("HTTP").upper() in ("HTTP", "GRPC"):
+        options.put(protocol, routes.PROTOCOL, "h2c" * (protocol.text().upper() == "GRPC"))
+    else:
+        options.close(protocol, "the proxy speaks only HTTP and h2c to tasks")
+    if note("auth-type").text() == "basic":
+        for name in ("auth-type", "auth-secret", "auth-secret-type"):
+            note(name).to(f"the label {routes.AUTH}")
+        note("auth-realm").left_out("the realm is the host")
+        is_map = note("auth-secret-type").text() == "auth-map"
+        _passwords(
+            stack, options, note("auth-secret") or note("auth-type"), neighbours, is_map=is_map
+        )
+    for name, value in (("ssl-redirect", "false"), ("force-ssl-redirect", "true")):
+        if note(name).to(f"the label {routes.HTTP}, or its default").text() == value:
+            options.redirects = value == "true"
+    options.rewrite = note("rewrite-target").to(f"{routes.STRIP_PATH}, where it strips").text()
+    options.has_patterns = note("use-regex").text() == "true" or bool(options.rewrite)
+    options.is_canary = note("canary").text() == "true"
+    _others(options, ingress)
+    return options
+
+
+def _others(options: Options, ingress: Field) -> None:
+    """Close the routes for each unread field that may guard them."""
+    notes = ingress["metadata.annotations"].entries()
+    chosen = (one for key, one in notes.items() if re.search("(class|scheme|entrypoints)$", key))
+    for source in (ingress["spec.ingressClassName"], *chosen):
+        if _PRIVATE.search(source.text()):
+            options.close(source, "that controller may be private, and routes are public")
+        else:
+            source.to("the swarm's proxy")
+    for key, source in notes.items():
+        if not source.is_marked and _GUARD.search(key):
+            options.close(source, "routes have no such rule")
+        elif not source.is_marked:
+            source.left_out("routes have no such option")
+
+
+def _passwords(
+    stack: Stack, options: Options, source: Field, neighbours: Neighbours, *, is_map: bool
+) -> None:
+    space, _, name = source.text().rpartition("/")
+    secret = neighbours.named.get(("Secret", name))
+    if secret is None or space not in ("", neighbours.namespace or "default"):
+        options.close(source, "its Secret is not in the input, in the same namespace")
+        return
+    entries = {key: one for key, one in data_of(secret).items() if is_map or key == "auth"}
+    data = b"\n".join(f"{key}:".encode() * is_map + one[1] for key, one in entries.items())
+    try:
+        users_in(data.decode(errors="replace"), "its Secret")
+    except InvalidArgumentError as error:
+        options.close(source, str(error))
+        return
+    options.labels[routes.AUTH] = _declare(stack, secret, "users", data, neighbours)
+    for entry, _data in entries.values():
+        entry.to(f"the secret {options.labels[routes.AUTH]}")
+
+
+def certificate(stack: Stack, source: Field, neighbours: Neighbours) -> str:
+    """Declare the secret of a `secretName`, and return its name; empty if it is left out."""
+    secret = neighbours.named.get(("Secret", source.text()))
+    entries = data_of(secret) if secret else {}
+    parts = [entries[key] for key in ("tls.crt", "tls.key") if key in entries and entries[key][1]]
+    if secret is None or len(parts) <= 1:
+        source.left_out("the input lacks its certificate or key: the swarm provides a certificate")
+        return ""
+    name = _declare(stack, secret, "tls", b"\n".join(data for _, data in parts), neighbours)
+    source.to(f"the label {routes.CERTIFICATE}")
+    for entry in (secret["type"], *(entry for entry, _ in parts)):
+        entry.to(f"the secret {name}")
+    return name
+
+
+def _declare(stack: Stack, secret: Field, kind: str, data: bytes, neighbours: Neighbours) -> str:
+    name = identity(secret)[1]
+    key = hashed(name, (neighbours.namespace, name, kind), _NAME_LENGTH)
+    stack.payload("secrets", key, data)
+    return key
