@@ -109,6 +109,8 @@ def test_traefiks_labels_become_routes_and_none_opens_a_guarded_path(client: Cli
         "routers.up.priority": "99",
         "routers.sso.rule": f"{host} && PathPrefix(`/sso`)",
         "routers.sso.middlewares": "sso@file",
+        "routers.board.rule": f"{host} && PathPrefix(`/dashboard`)",
+        "routers.board.service": "api@internal",
         "middlewares.users.basicauth.users": USERS,
         "middlewares.strip.stripprefix.prefixes": "/admin",
     }
@@ -120,7 +122,7 @@ def test_traefiks_labels_become_routes_and_none_opens_a_guarded_path(client: Cli
         200: ("/admi", "/admin/up", "/a%20b//c"),
         400: ("/%61dmin/%zz", "/admin/up%00", "/x%2f..%2fadmin"),
         401: ("/admin", "/admin.php", "/%61dmin", "//admin", "/admin/up/", "/admin/up/%3f"),
-        503: ("/sso", "/ssology"),
+        503: ("/sso", "/ssology", "/dashboard"),
     }
     for status, paths in wanted.items():
         assert {p: client.ask(url + p, "--path-as-is")[0] for p in paths} == dict.fromkeys(
