@@ -34,8 +34,9 @@ from swarmd.errors import (
     UnavailableError,
     WireError,
 )
-from swarmd.model.features import RIGHTS_LEVEL
+from swarmd.model.features import RIGHTS_LEVEL, ROUTES_LEVEL
 from swarmd.model.ids import RequestID, Version, id_from, id_of
+from swarmd.model.labels import TRAFFIC_LABELS
 from swarmd.model.settings import API_LABELS, PUBLISH_ON
 from swarmd.model.user import Caller
 from swarmd.peers.methods import FORWARD
@@ -243,17 +244,23 @@ class Forwarder:
                     raise lost or error from None
             await asyncio.sleep(RETRY_S)
 
-    async def _ask(self, name: str, request: Request, request_id: RequestID) -> Answered:
-        if self._leadership.is_leader():
-            return await self._here(name, request, request_id)
-        if PUBLISH_ON.encode() in request.body:  # an older leader would not refuse it
+    def _refuse_newer(self, name: str, request: Request) -> None:
+        """Refuse what an older leader would accept and ignore."""
+        if PUBLISH_ON.encode() in request.body:
             check_port_addresses(self._cluster.view())
-        if API_LABELS in request.body:  # nor these
+        if API_LABELS in request.body:
             check_level(
                 self._cluster.view(), RIGHTS_LEVEL, "the labels swarmd.api and swarmd.api-*"
             )
-        if name.startswith("service_") and b"Swap" in request.body:  # nor this
+        if any(mark in request.body for mark in TRAFFIC_LABELS):
+            check_level(self._cluster.view(), ROUTES_LEVEL, "routes, probes and canaries")
+        if name.startswith("service_") and b"Swap" in request.body:
             refuse_swap(read_json(request, parse, None))
+
+    async def _ask(self, name: str, request: Request, request_id: RequestID) -> Answered:
+        if self._leadership.is_leader():
+            return await self._here(name, request, request_id)
+        self._refuse_newer(name, request)
         try:
             answered = await self._there(name, request, request_id)
         except NotFoundError as error:

@@ -19,6 +19,7 @@ from swarmd.errors import (
     SwarmError,
     UnavailableError,
 )
+from swarmd.model.labels import TRAFFIC_LABELS
 from swarmd.model.settings import API_LABELS, PUBLISH_ON
 
 #: What the API says of one object.
@@ -31,6 +32,9 @@ _IGNORED_BEFORE = {
         "managers, or remove the address"
     ),
     API_LABELS: "has no remote API and no socket for tasks: upgrade swarmd on all managers",
+    **dict.fromkeys(
+        TRAFFIC_LABELS, "has no routes, probes and canaries: upgrade swarmd on all managers"
+    ),
 }
 _CONNECT_S = 10.0
 _UNQUOTED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~")

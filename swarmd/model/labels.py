@@ -1,4 +1,4 @@
-"""Docker's labels on the container of a task, and how filters match labels."""
+"""Docker's labels on the container of a task, how filters match labels, and which are new."""
 
 from collections.abc import Iterable, Mapping
 
@@ -7,6 +7,8 @@ SERVICE_ID_LABEL = "com.docker.swarm.service.id"
 TASK_ID_LABEL = "com.docker.swarm.task.id"
 SERVICE_NAME_LABEL = "com.docker.swarm.service.name"
 TASK_NAME_LABEL = "com.docker.swarm.task.name"
+#: In JSON, the labels of routes, probes and canaries begin so.  Older managers would ignore them.
+TRAFFIC_LABELS = (b'"swarmd.route', b'"swarmd.ready"', b'"swarmd.live"', b'"swarmd.canary')
 
 
 def has_labels(labels: Mapping[str, str], wanted: Iterable[str]) -> bool:

@@ -192,11 +192,18 @@ def test_hosts_can_be_downgraded_until_the_last_manager_is_upgraded(
 
 
 @pytest.mark.parametrize("swarm", [PREVIOUS], indirect=True, ids=["level 5"])
-def test_no_older_node_opens_a_port_that_has_an_address(swarm: RealSwarm) -> None:
+def test_no_older_node_ignores_a_ports_address_a_route_a_probe_or_a_canary(
+    swarm: RealSwarm,
+) -> None:
     mesh = (*CREATE, "mesh", "--replicas=3", "-p", "127.0.0.1:8080:80", *SERVE)
     too_old = f"too old for ports with an address: {swarm.host(1)}."
     assert "cannot limit a port" in _swarmd(swarm, 1, *mesh, status=1)
+    newer = ("--route=shop.test:80", "--ready=tcp://:80", "--canary=10%")
+    commands = [(*CREATE, "newer", flag, *SERVE) for flag in newer]
+    assert all("has no routes" in _swarmd(swarm, 1, *one, status=1) for one in commands)
     _upgrade(swarm, 2)
+    swarm.awaited("it leads", partial(_lead, swarm, 1))
+    assert all("too old for routes" in _swarmd(swarm, 2, *one, status=1) for one in commands)
     for leader in (1, 2):
         swarm.awaited("it leads", partial(_lead, swarm, leader))
         # The second is named too, until the leader has recorded its upgrade.
