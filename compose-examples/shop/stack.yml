@@ -6,9 +6,10 @@
 #   openssl rand -hex 16 > db_password                    # once
 #   swarmd stack deploy --detach=false --with-registry-auth -c stack.yml shop
 #   curl -d tea http://127.0.0.1:8088/orders              # {"id": 1, "version": "1", "banner": "Welcome"}
+#   swarmd route ca > ca.pem && curl --cacert ca.pem https://shop.localhost/orders    # or set DOMAIN
 #
 # For a release, build, push and deploy with another VERSION.  The migration runs first.  Then each new
-# replica must be healthy before an old one stops, and a version that fails is rolled back.
+# replica must be ready before an old one stops, and a version that fails is rolled back.
 
 x-app: &app
   image: ${REGISTRY:?name the registry that has the image}/shop:${VERSION:?name the version}
@@ -26,14 +27,12 @@ services:
     depends_on:
       db: {condition: service_healthy}
       migrate: {condition: service_completed_successfully}
-    healthcheck:
-      test: [CMD, wget, -qO-, "http://127.0.0.1:8000/health"]
-      interval: 2s
-      timeout: 5s
-      start_period: 1m
-      start_interval: 1s
+    labels:
+      swarmd.ready: http://:8000/health timeout=5s
     deploy:
       replicas: 3
+      labels:
+        swarmd.route: ${DOMAIN:-shop.localhost}:8000
       update_config: {order: start-first, failure_action: rollback}
       rollback_config: {order: start-first}
       restart_policy: {delay: 1s}

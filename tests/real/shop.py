@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Literal
 
 from tests.real.registry import PASSWORD, USER, outside_registry
-from tests.real.shop_load import PORT, Load, ask, outside
+from tests.real.shop_load import PORT, SITE, Load, ask, outside
 from tests.real.swarm import RealSwarm
 from tools.images import bases, oci
 
@@ -118,7 +118,8 @@ class Shop:
     def make_token(self) -> None:
         """From now on, `deploy` runs on the host outside, with the rights of a CI job."""
         assert self.swarmd("swarm", "update", "--api-listen", ":2376").returncode == 0
-        rights = ("--role=deploy", "--stack=shop", f"--grant=port={PORT}", "--grant=managers")
+        grants = (f"--grant={one}" for one in (f"port={PORT}", f"host={SITE}", "managers"))
+        rights = ("--role=deploy", "--stack=shop", *grants)
         self.environment["SWARMD_TOKEN"] = self.swarmd("token", "create", *rights, "ci").stdout
         self.swarm.eventually("the API listens", lambda: not self._as_ci("node", "ls").returncode)
 

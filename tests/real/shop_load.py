@@ -4,6 +4,8 @@ import contextlib
 import http.client
 import itertools
 import json
+import socket
+import ssl
 import threading
 import time
 from collections.abc import Iterator
@@ -13,7 +15,7 @@ from typing import Any, NamedTuple
 from tests.real.swarm import RealSwarm
 from tools.lab.linux import CLONE_NEWNET, setns
 
-PORT = 8088
+PORT, SITE = 8088, "shop.localhost"
 #: Five orders a second, each on a new connection.
 _PAUSE_S = 0.2
 _PATIENCE_S = 10.0
@@ -49,11 +51,16 @@ def outside(swarm: RealSwarm, threads: int = 1) -> ThreadPoolExecutor:
     return ThreadPoolExecutor(threads, initializer=setns, initargs=(namespace, CLONE_NEWNET))
 
 
-def ask(address: str, method: str, item: str = "") -> tuple[int, dict[str, Any]]:
-    """Status and JSON of a request for /orders.  Call it in a thread of `outside`."""
+def ask(
+    address: str, method: str, item: str = "", trust: ssl.SSLContext | None = None
+) -> tuple[int, dict[str, Any]]:
+    """Status and JSON of a request for /orders; with `trust`, by the route.  Call it `outside`."""
     connection = http.client.HTTPConnection(address, PORT, timeout=_PATIENCE_S)
     with contextlib.closing(connection):
-        connection.request(method, "/orders", item.encode())
+        if trust:
+            with socket.create_connection((address, 443), _PATIENCE_S) as plain:
+                connection.sock = trust.wrap_socket(plain, server_hostname=SITE)
+        connection.request(method, "/orders", item.encode(), {"Host": SITE})
         answer = connection.getresponse()
         body = answer.read()
     is_json = answer.headers.get_content_type() == "application/json"
@@ -61,16 +68,22 @@ def ask(address: str, method: str, item: str = "") -> tuple[int, dict[str, Any]]
 
 
 class Load:
-    """Orders from each host in turn.  As a load balancer would, it leaves out hosts that are off."""
+    """Orders from each host in turn: half by the published port, and half by HTTPS.
+
+    As a load balancer would, it leaves out hosts that are off.
+    """
 
     def __init__(self, swarm: RealSwarm) -> None:
         self._swarm = swarm
+        self._trust: ssl.SSLContext | None = None
         self._orders: list[Future[Seen]] = []
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
         """Order until the block ends.  It may run again; the orders add up."""
         stop = threading.Event()
+        routes: Any = self._swarm.daemons[1].get("/swarmd/routes")
+        self._trust = ssl.create_default_context(cadata=routes["CACertificate"])
         threads = int(_PATIENCE_S / _PAUSE_S)
         with outside(self._swarm, threads) as customers, ThreadPoolExecutor(1) as clock:
             ticking = clock.submit(self._tick, customers, stop)
@@ -110,8 +123,9 @@ class Load:
 
     def _order(self, number: int, place: int) -> Seen:
         sent = Seen(number, time.perf_counter(), 0, place)
+        trust = self._trust if number % 4 < 2 else None  # with two hosts, each gets both kinds
         try:
-            status, body = ask(self._swarm.ip(place), "POST", sent.row[1])
+            status, body = ask(self._swarm.ip(place), "POST", sent.row[1], trust)
         except (OSError, http.client.HTTPException) as error:
             status, body = 0, {"error": repr(error)}
         told = {key: body[key] for key in ("version", "banner", "error") if key in body}
