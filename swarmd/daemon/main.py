@@ -37,6 +37,7 @@ from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.remote import RemoteApi
 from swarmd.api.server import Guards, Server
 from swarmd.api.socket_activation import FRONT, Inherited, take, turn_away
+from swarmd.ca.acme import AcmeClient
 from swarmd.ca.crypto import X509Crypto
 from swarmd.config import AgentConfig, DaemonConfig
 from swarmd.daemon import systemd
@@ -169,6 +170,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
                 task_probes=NamespaceProbes(),
                 prometheus=HTTPPrometheus(),
                 proxy=proxy,
+                acme=AcmeClient(),
                 resolver_sockets=listen,
                 probe=is_answered,
                 standby=Standby(kernel, Path(f"{root_for(config.state_dir)}-names")),

@@ -52,6 +52,9 @@ class _Exporter:
             if manager.is_leader():
                 yield from metrics.of_cluster(manager.store.view())
                 yield from metrics.of_backups(manager.store.view(), manager.store.now())
+                yield from metrics.of_routes(
+                    manager.store.view(), X509Crypto(), manager.store.now()
+                )
 
     async def answer(self, _request: web.Request) -> web.Response:
         if self._clock.monotonic() >= self._fresh_until:

@@ -12,6 +12,7 @@ from swarmd.lib.golang import duration_text
 from swarmd.model.base import docker_name
 from swarmd.model.cluster import Quota
 from swarmd.model.history import (
+    CertificateSummary,
     ClusterSummary,
     Event,
     NetworkSummary,
@@ -88,6 +89,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.BACKUP: "a client took a backup on {0}",
     Cause.VOLUME: "an operation worked on the data of {0}",
     Cause.REFUSAL: "a request was refused: {0}",
+    Cause.CERTIFICATE: "{0}",
 }
 #: The texts of events that change nothing, with the object's name and its node's.
 _ACCESSES = {
@@ -95,6 +97,7 @@ _ACCESSES = {
     Cause.EXEC: "command run in {0} on {1}",
     Cause.BACKUP: "backup taken",
     Cause.REFUSAL: "refused: {0}",
+    Cause.CERTIFICATE: "{0}",
 }
 
 
@@ -118,7 +121,7 @@ class ShownEvent(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     service_id: str
     node_id: str
     hostname: str
-    #: create | update | remove | terminal | exec | backup | volume | refusal
+    #: create | update | remove | terminal | exec | backup | volume | refusal | certificate
     action: str
     text: str
     fields: tuple[FieldChange, ...]
@@ -171,7 +174,7 @@ def fields_of(view: View, summary: Summary) -> fields.Fields:
             return fields.of_payload(summary)
         case ClusterSummary():
             return dict(_settings("", summary.spec))
-        case TaskSummary() | OperationSummary():
+        case TaskSummary() | OperationSummary() | CertificateSummary():
             return {}
 
 

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator
 from hashlib import blake2b
 
 from swarmd.lib.sites import path_key, stem
+from swarmd.ports.acme import CHALLENGE_PATH
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Servers, Weights
 
 CONFIG, WORKER_SOCKET = "haproxy.cfg", "worker.sock"
@@ -88,6 +89,7 @@ def files(
         _START.format(folder=folder, socket=WORKER_SOCKET, client_s=max(60, client_s)),
         "frontend routes",
         *_indented(_binds(ports, folder, has_ipv6=has_ipv6)),
+        *_indented(_challenges(table, folder)),
         *_indented(_client(table.trusted, folder)),
         _FINDING.format(folder=folder),
     ]
@@ -102,6 +104,7 @@ def files(
         "wildcards.map": [f"{host[2:]} {host}" for host in hosts if host[0] == "*"],
         "routes.map": [f"{one.host}{path_key(one.path)} {backend_name(one)}" for one in routes],
         "trusted": list(table.trusted),
+        "challenged": list(table.challenged),
         "certificates": list(_certificates(table, folder)),
         **{f"{n}.pem": [one.pem] for n, one in enumerate(table.certificates)},
         **{f"{backend_name(one)}.allowed": list(one.allowed) for one in routes if one.allowed},
@@ -130,6 +133,17 @@ def _certificates(table: ProxyTable, folder: str) -> Iterator[str]:
         below = own if one.host[0] == "*" else ()
         others = (f" !{host}" for host in below if host.partition(".")[2] == one.host[2:])
         yield f"{folder}/{number}.pem {one.host}{''.join(others)}"
+
+
+def _challenges(table: ProxyTable, folder: str) -> Iterator[str]:
+    """It answers any token, which helps only the owner of the account's key."""
+    if table.challenged:
+        yield (
+            "http-request return status 200 content-type text/plain "
+            f"lf-string %[path,field(4,/)].{table.thumbprint} if {{ path_beg {CHALLENGE_PATH} }} "
+            f"{{ path -m reg '^{CHALLENGE_PATH}[A-Za-z0-9_-]+$' }} "
+            f"{{ req.hdr(host),field(1,:),lower,rtrim(.) -m str -f {folder}/challenged }}"
+        )
 
 
 def _client(trusted: Collection[str], folder: str) -> Iterator[str]:

@@ -16,6 +16,7 @@ from swarmd.manager.stack_cleanup import clean_up
 from swarmd.ports.bundle import Ports
 from swarmd.raft.member import RaftDriver
 from swarmd.routes.feed import RouteFeed
+from swarmd.routes.ordering import Ordering
 from swarmd.store.store import Store
 from swarmd.volumes.loop import Operations
 
@@ -42,11 +43,12 @@ class LeaderLoops:
         self.pre_pulls = PrePulls(store, node.pull_on)
         self.operations = Operations(store, ports.crypto)
         self.routes = RouteFeed(store, ports.crypto)
+        self._ordering = Ordering(store, ports, self.routes.take_certificates)
         self._supervise = ports.supervise
 
     async def run(self) -> None:
         """Run the leader's loops until cancelled, restarting any that fails."""
-        with self.routes.watching():
+        with self.routes.watching(), self._ordering.watching():
             await self._run()
 
     async def _run(self) -> None:
@@ -66,3 +68,5 @@ class LeaderLoops:
                 ("operations on volumes", self.operations.run),
             ):
                 group.create_task(self._supervise(name, run))
+            await self._ordering.needed.wait()
+            group.create_task(self._supervise("certificates", self._ordering.run))

@@ -2,7 +2,7 @@
 
 Raft keeps these keys apart from its log (`raft.keys`).  When a secret is removed, its key is
 deleted from this manager's disk.  That makes its data unreadable in the journal, the snapshots and
-any copies of them.  Saved plans are treated like secrets.
+any copies of them.  Saved plans and the certificates of routes are treated like secrets.
 """
 
 import asyncio
@@ -36,13 +36,16 @@ class SecretKeys:
         with (
             self._store.ringing(Kind.SECRET, self._bell.ring),
             self._store.ringing(Kind.PLAN, self._bell.ring),
+            self._store.ringing(Kind.CERTIFICATE, self._bell.ring),
         ):
             while True:
                 await self._bell.wait(LOOK_AGAIN_S)
                 await asyncio.sleep(PAUSE_S)
                 view = self._store.view()
                 try:
-                    await self._raft.retain_keys({*view.secrets(), *view.plans()})
+                    await self._raft.retain_keys(
+                        {*view.secrets(), *view.plans(), *view.certificates()}
+                    )
                 except UnavailableError:
                     self._bell.ring()  # the member is starting
                 except OSError as error:

@@ -107,5 +107,5 @@ QUOTAS_LEVEL = 8
 PROBES_LEVEL = 8
 #: Adds canaries and their share of connections, and updates that a user pauses.
 CANARY_LEVEL = 8
-#: Adds HTTP routes, and their CA.
+#: Adds HTTP routes, their CA, and certificates by ACME.
 ROUTES_LEVEL = 8

@@ -90,8 +90,15 @@ class OperationSummary(_Stored, frozen=True, tag="o"):
     backup: str
 
 
+class CertificateSummary(_Stored, frozen=True, tag="r"):
+    """An order of a route's certificate that has ended.  The event's reason says how."""
+
+    host: str
+
+
 Summary = (
     OperationSummary
+    | CertificateSummary
     | TaskSummary
     | ServiceSummary
     | NodeSummary

@@ -76,11 +76,13 @@ class Cause(StrEnum):
     BACKUP = "backup"
     VOLUME = "volume"
     REFUSAL = "refusal"
+    CERTIFICATE = "certificate"
 
     @property
     def is_access(self) -> bool:
         """Whether somebody reached for an object or its data, and changed no record of it."""
-        return self in (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP, Cause.VOLUME, Cause.REFUSAL)
+        reached = (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP, Cause.VOLUME, Cause.REFUSAL)
+        return self in reached or self is Cause.CERTIFICATE
 
 
 class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):

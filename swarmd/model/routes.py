@@ -3,10 +3,12 @@
 Hosts, paths and names are limited to characters that mean nothing in a proxy's configuration.
 """
 
+import contextlib
 import ipaddress
 import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
@@ -127,6 +129,21 @@ def _timeout(label: str, text: str) -> int:
     return found // 10**9
 
 
+def _email(label: str, text: str) -> str:
+    found = re.fullmatch(r"[A-Za-z0-9._+=~-]{1,64}@([^*]+\.[^*]+)", text)
+    if not (found and is_host(found[1].lower())):
+        raise InvalidArgumentError(f"label {label}: write one address, such as ops@example.com")
+    return text
+
+
+def _directory(label: str, text: str) -> str:
+    place = r"(?:[A-Za-z0-9][A-Za-z0-9.-]{0,252}|\[[0-9a-fA-F:]+\])(?::[0-9]{1,5})?"
+    with contextlib.suppress(ValueError):
+        if re.fullmatch(rf"https://{place}(?:/[!-~]{{0,500}})?", text) and urlsplit(text).port != 0:
+            return text
+    raise InvalidArgumentError(f"label {label}: write a URL such as https://ca.internal/directory")
+
+
 #: The rows that routes add to the table of settings, by label.
 SETTINGS: dict[str, Setting] = {}
 _NETWORKS = ValueType(networks, "list", ",")
@@ -181,6 +198,34 @@ TRAEFIK_LABELS = _row(
     "traefik-labels",
     YES_NO,
     "Make routes of the labels that services have for Traefik; this replaces their tasks",
+    of="swarm",
+)
+ACME_EMAIL = _row(
+    "acme-email",
+    ValueType(_email),
+    'Order the certificates of routes with this contact; it accepts the CA\'s terms ("": off)',
+    of="swarm",
+)
+ACME_DIRECTORY = _row(
+    "acme-directory",
+    ValueType(_directory),
+    "The CA's ACME directory",
+    default="https://acme-v02.api.letsencrypt.org/directory",
+    of="swarm",
+)
+ACME_CA = _row(
+    "acme-ca", ValueType(_name), "The secret with the root of a private directory's TLS", of="swarm"
+)
+ACME_BINDING = _row(
+    "acme-binding",
+    ValueType(_name),
+    "The secret with KEY_ID:HMAC_KEY, if the CA wants an external account",
+    of="swarm",
+)
+ACME_SKIP_CHECK = _row(
+    "acme-skip-check",
+    YES_NO,
+    "Order without checking that a name leads to this swarm",
     of="swarm",
 )
 PROXY = _row(

@@ -19,6 +19,7 @@ from swarmd.ports import (
     Random,
     Signers,
 )
+from swarmd.ports.acme import Acme
 from swarmd.ports.proxy import Proxy
 from swarmd.ports.resolver import Listen, Probe, StandbyResolver
 from swarmd.ports.task_probes import TaskProbes
@@ -43,6 +44,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     signers: Signers
     task_probes: TaskProbes
     proxy: Proxy
+    acme: Acme
     #: binds the resolver's sockets
     resolver_sockets: Listen
     #: whether anything comes back from a node's address in a cluster network

@@ -70,6 +70,9 @@ class ProxyTable(msgspec.Struct, frozen=True, kw_only=True):
     certificates: tuple[SiteCertificate, ...] = ()
     #: networks whose forwarded headers are believed
     trusted: tuple[str, ...] = ()
+    #: the hosts whose ACME challenges the proxy answers, and the thumbprint of the account's key
+    challenged: tuple[str, ...] = ()
+    thumbprint: str = ""
 
 
 class Serving(msgspec.Struct, frozen=True):

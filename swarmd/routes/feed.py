@@ -17,6 +17,15 @@ from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
 from swarmd.ports.proxy import ProxyTable, SiteCertificate
+from swarmd.routes.certificates import (
+    Records,
+    account_of,
+    due,
+    hosts_of,
+    opened,
+    records_of,
+    wish_of,
+)
 from swarmd.routes.table import Routes, all_routes, proxy_nodes, trusted_proxies
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind, PutCluster, level_of
@@ -55,6 +64,8 @@ class RouteFeed:
         #: by host; a new leader issues its own
         self._issued: dict[str, str] = {}
         self._renew_at: Timestamp = 0
+        #: the records of ACME as they were at one moment, so that new ones share a reload
+        self._ordered: tuple[Records, Timestamp] | None = None
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
@@ -81,6 +92,11 @@ class RouteFeed:
                     await asyncio.sleep(_GATHER_S)
                     continue
             return b""
+
+    def take_certificates(self) -> None:
+        """Serve the certificates that are stored now, and the challenges of the hosts that are due."""
+        self._ordered = records_of(self._store.view()), self._store.now()
+        self._on_change(None)
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         if touched is None or any(one.kind in _KINDS for one in touched):
@@ -109,7 +125,14 @@ class RouteFeed:
         table = ProxyTable(trusted=trusted_proxies(view))
         if ca is not None:
             self._issued = {host: pem for host, pem in self._issued.items() if host in hosts}
-            certificates = tuple([await self._certificate(host, found, ca) for host in hosts])
+            self._ordered = self._ordered or (records_of(view), self._store.now())
+            records, at = self._ordered
+            certificates = tuple([await self._certificate(h, found, records, ca) for h in hosts])
+            wish, _ = wish_of(view, self._crypto)
+            account = account_of(records, wish) if wish else None
+            if wish and account and (waiting := tuple(due(hosts_of(found), records, wish, at))):
+                thumbprint = account.thumbprint
+                table = msgspec.structs.replace(table, challenged=waiting, thumbprint=thumbprint)
             table = msgspec.structs.replace(table, routes=served, certificates=certificates)
         self._nodes = nodes
         if table != self._published.table:
@@ -117,10 +140,14 @@ class RouteFeed:
             self._published = Published(digest=digest, table=table)
             self._packed = pack(self._published)
 
-    async def _certificate(self, host: str, found: Routes, ca: RouteCA) -> SiteCertificate:
+    async def _certificate(
+        self, host: str, found: Routes, records: Records, ca: RouteCA
+    ) -> SiteCertificate:
         """The best one that the swarm has for a host."""
         if own := found.certificates.get(host):
             return SiteCertificate(host=host, pem=own.facts.pem, is_own=True)
+        if (record := records.get(host)) and record.expires_at:
+            return SiteCertificate(host=host, pem=opened(self._crypto, record).pem)
         if host not in self._issued:
             now, root = self._store.now(), (ca.certificate, ca.key)
             self._issued[host] = self._crypto.issue_site(host, root, now, now + _LIFE)

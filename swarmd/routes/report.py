@@ -13,6 +13,7 @@ from swarmd.peers.fan_out import for_ready_nodes
 from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Crypto, Seconds, Timestamp
+from swarmd.routes.certificates import problem_of, records_of, wish_of
 from swarmd.routes.table import Entry, Routes, all_routes, proxy_nodes
 from swarmd.store.view import View
 from swarmd.wire.packed import unpack
@@ -41,9 +42,9 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     stack: str
     port: int
     ready_tasks: int
-    #: "swarm CA", or "secret NAME"
+    #: "swarm CA", "secret NAME", or the issuer of one from ACME
     certificate: str
-    #: empty if swarmd renews the certificate
+    #: empty for a certificate of the swarm's CA
     expires_at: str
     requests: int
     errors: int
@@ -85,30 +86,52 @@ def node_problems(view: View, reports: Mapping[NodeID, ProxyReport]) -> Iterator
             yield from (f"{name}: {problem}" for problem in reports[node.id].problems)
 
 
+class Certified(msgspec.Struct, frozen=True):
+    """The certificate of a host."""
+
+    issuer: str = "swarm CA"
+    #: 0 for one of the swarm's CA
+    expires_at: Timestamp = 0
+    problem: str = ""
+
+
+def certified(view: View, crypto: Crypto, found: Routes, now: Timestamp) -> dict[str, Certified]:
+    """By served host."""
+    records, (wish, fault) = records_of(view), wish_of(view, crypto)
+
+    def of(host: str) -> Certified:
+        if own := found.certificates.get(host):
+            expired = f"its certificate has expired: put a new one into secret {own.secrets}"
+            until = own.facts.not_after
+            return Certified(f"secret {own.secrets}", until, expired if until < now else "")
+        problem = problem_of(host, records, wish, now) if wish else ""
+        problem = f"no certificate is ordered: {fault}" if fault else problem
+        if (record := records.get(host)) and record.expires_at:
+            return Certified(record.issuer, record.expires_at, problem)
+        is_awaited = wish and wish.covers(host)
+        return Certified("swarm CA (ordering)" if is_awaited else "swarm CA", 0, problem)
+
+    return {entry.route.host: of(entry.route.host) for entry in found.entries if entry.is_served}
+
+
 def route_problems(view: View, crypto: Crypto, now: Timestamp) -> Iterator[str]:
     """A sentence for each fault of a route that the committed state shows."""
     found = all_routes(view, crypto)
+    hosts = certified(view, crypto, found, now)
     for entry in found.entries:
-        if problem := _problem(entry, found, now):
+        if problem := entry.problem or hosts.get(entry.route.host, Certified()).problem:
             yield f"Route {entry.route.key[1]} of service {entry.service}: {problem}."
 
 
-def _problem(entry: Entry, found: Routes, now: Timestamp) -> str:
-    own = found.certificates.get(entry.route.host)
-    if own and own.facts.not_after < now and not entry.problem:
-        return f"its certificate has expired: put a new one into secret {own.secrets}"
-    return entry.problem
-
-
 def row(
-    view: View, entry: Entry, found: Routes, reports: Mapping[NodeID, ProxyReport], now: Timestamp
+    view: View, entry: Entry, hosts: Mapping[str, Certified], reports: Mapping[NodeID, ProxyReport]
 ) -> Row:
     """A route with its tasks, its certificate and the sums of the nodes' counters."""
     route, told = entry.route, reports.values() if entry.is_served else ()
-    own, address = found.certificates.get(route.host) if entry.is_served else None, route.key[1]
+    certificate, address = hosts[route.host] if entry.is_served else Certified(), route.key[1]
     counts = [one.counts.get(address, (0, 0)) for one in told]
     refusals = (one.refusals.get(key) for one in told for key in (address, route.host))
-    problem = _problem(entry, found, now) or next(filter(None, refusals), "")
+    problem = entry.problem or next(filter(None, refusals), certificate.problem)
     tasks = view.tasks_of(route.service_id).values()
     ingress = {network.id for network in view.networks().values() if network.is_ingress}
     return Row(
@@ -121,8 +144,8 @@ def row(
             is_serving(view, task) and any(a.network_id in ingress for a in task.attachments)
             for task in tasks
         ),
-        certificate=f"secret {own.secrets}" if own else "swarm CA",
-        expires_at=rfc3339(own.facts.not_after) if own else "",
+        certificate=certificate.issuer,
+        expires_at=rfc3339(certificate.expires_at) if certificate.expires_at else "",
         requests=sum(requests for requests, _ in counts),
         errors=sum(errors for _, errors in counts),
         problem=problem,

@@ -8,7 +8,7 @@ The simulated environment:
     disk            a disk that loses unsynced writes
     memory_files    secrets and configs of tasks
     proxy           the HTTP proxy of routes
-    crypto signers  plain-text certificates, external CAs
+    crypto signers  plain-text certificates, external CAs, an ACME directory
     net             streams and datagrams, with network faults
     engine          the calls to an engine
     engine_state    its containers, and the registry

@@ -109,7 +109,7 @@ class SimCrypto:
     def site_facts(self, text: str) -> SiteFacts:
         """As `Crypto.site_facts`, for what `issue_site` writes."""
         match text.split():
-            case ["site", host, until, _]:
+            case ["site", host, until, _, *_]:
                 return SiteFacts(pem=text, names=(host,), not_after=int(until))
             case _:
                 raise InvalidArgumentError("not a certificate")

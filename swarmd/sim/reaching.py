@@ -15,7 +15,7 @@ from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.task import Task
 from swarmd.ports import Container
 from swarmd.sim.packets import Backend, Wire, ask, limits, published, virtual
-from swarmd.sim.world import Machine
+from swarmd.sim.world import Machine, World
 from swarmd.store.view import View
 
 
@@ -105,6 +105,17 @@ def _routes(view: View, machine: Machine, wire: Wire) -> str:
                 view, ingress, wire.routed(machine, ingress, address), address
             ):
                 return f"the route of {service.name} {problem}"
+    return ""
+
+
+def uncertified(view: View, world: World) -> str:
+    """Each proxy shows the one certificate that the CA has issued for a host, unless it has refused."""
+    issued = dict(world.acme.issued.values())
+    refused = {one.host for one in view.certificates().values() if one.failures}
+    for machine in world.machines:
+        for one in machine.host.proxy.table.certificates:
+            if one.host not in refused and not one.pem.startswith(issued.get(one.host, "none")):
+                return f"{machine.name} does not show the CA's certificate for {one.host}"
     return ""
 
 

@@ -5,9 +5,12 @@ import gc
 from collections.abc import Callable
 from random import Random
 
+import msgspec
+
 from swarmd.ca.tokens import join_token
 from swarmd.model.cluster import ClusterSpec, RaftSettings
 from swarmd.model.node import Role
+from swarmd.model.routes import ACME_DIRECTORY, ACME_EMAIL
 from swarmd.sim.application import APPLICATION_S, Application
 from swarmd.sim.application_checks import ApplicationChecks
 from swarmd.sim.checkers import Checkers
@@ -20,6 +23,7 @@ from swarmd.sim.fleet_checks import FleetChecks
 from swarmd.sim.loop import SimLoop
 from swarmd.sim.operators import Operator
 from swarmd.sim.outcome import MIX, Mix, Outcome
+from swarmd.sim.reaching import uncertified
 from swarmd.sim.releases import Canaries, CanaryChecks
 from swarmd.sim.rivals import Rivals
 from swarmd.sim.sitting import Sitting
@@ -39,6 +43,8 @@ OPERATIONS, FEWER_OPERATIONS = 0.3, 0.08
 FAULTS = 2
 #: Snapshots are taken often enough to matter.
 SPEC = ClusterSpec(name="default", labels={}, raft=RaftSettings(snapshot_interval=200))
+#: With `--routes`.
+ACME = {ACME_EMAIL: "ops@example.com", ACME_DIRECTORY: "https://ca.test/directory"}
 
 
 def run(
@@ -129,7 +135,9 @@ class _Run:
         await world.until(lambda: all(machine.is_up for machine in world.machines), START_S)
         first = world.machines[0].daemon
         assert first is not None
-        await first.init(InitRequest(spec=SPEC))
+        world.acme.is_strict = self._mix.routes
+        spec = msgspec.structs.replace(SPEC, labels=ACME) if self._mix.routes else SPEC
+        await first.init(InitRequest(spec=spec))
         secrets = first.view().cluster
         assert secrets is not None
         for position, machine in enumerate(world.machines[1:], start=1):
@@ -199,5 +207,7 @@ class _Run:
         if view is None:
             return "no manager has a state"
         if self._own_checks and (problem := self._own_checks.unsettled(view)):
+            return problem
+        if self._mix.routes and (problem := uncertified(view, self._world)):
             return problem
         return unwell(view, self._wishes, self._world.machines)

@@ -1,9 +1,14 @@
-"""External CAs: each has a root's key, and signs for whoever shows a certificate that it trusts."""
+"""External CAs: those of nodes, which sign for whoever they trust, and an ACME directory."""
+
+import asyncio
+from collections.abc import Callable, Sequence
 
 import msgspec
 
 from swarmd.errors import UnavailableError
-from swarmd.ports import SINCE, CertificateFacts, Credentials, Crypto, Timestamp
+from swarmd.ports import SINCE, CertificateFacts, Credentials, Crypto, Seconds, Timestamp
+from swarmd.ports.acme import Account, AcmeError
+from swarmd.sim.host import Host
 
 _SECOND = 1_000_000_000
 _LIFE: Timestamp = 30 * 86_400 * _SECOND
@@ -62,3 +67,77 @@ def _facts(asked: dict[str, object]) -> CertificateFacts:
         not_before=since * _SECOND,
         not_after=since * _SECOND + _LIFE,
     )
+
+
+class SimAcme:
+    """The Acme port of all processes.  Every name leads to all hosts whose proxy runs."""
+
+    def __init__(self, hosts: Callable[[], Sequence[Host]], violate: Callable[[str], None]) -> None:
+        self._hosts, self._violate = hosts, violate
+        self._keys = 0
+        self.life: Timestamp = 90 * 86_400 * _SECOND
+        #: the host of each order; its URL is its index
+        self.orders: list[str] = []
+        #: order → (host, certificate)
+        self.issued: dict[str, tuple[str, str]] = {}
+        #: a second certificate for a host is a violation
+        self.is_strict = False
+        #: faults: names that lead elsewhere; what it answers to orders, by host or "" for all
+        self.elsewhere: set[str] = set()
+        self.errors: dict[str, AcmeError] = {}
+        self.calls = 0
+        #: in how long it wants certificates renewed
+        self.renew_s: Seconds | None = None
+
+    async def new_key(self) -> tuple[str, str]:
+        """As `Acme.new_key`."""
+        self._keys += 1
+        return f"key{self._keys}", f"print-of-key{self._keys}"
+
+    async def check(self, host: str, thumbprint: str, address: str = "") -> str:
+        """As `Acme.check`."""
+        await asyncio.sleep(0.01)
+        asked = [one for one in self._hosts() if one.proxy.serving and address in ("", one.address)]
+        tables = [one.proxy.table for one in asked if address or host not in self.elsewhere]
+        is_ours = any(host in one.challenged and one.thumbprint == thumbprint for one in tables)
+        return "" if is_ours else "another server answers at an address of its name"
+
+    async def register(self, account: Account) -> str:
+        """As `Acme.register`."""
+        await self._call("")
+        return f"account of {account.key}"
+
+    async def order(self, account: Account, host: str, key: str) -> str:
+        """As `Acme.order`."""
+        assert account.url == f"account of {account.key}", key
+        await self._call(host)
+        self.orders.append(host)
+        return str(len(self.orders) - 1)
+
+    async def finish(self, account: Account, host: str, key: str, order: str) -> tuple[str, str]:
+        """As `Acme.finish`.  The answer takes a while, so a leader may die without it."""
+        assert self.orders[int(order)] == host, key
+        await self._call("")
+        if order not in self.issued:
+            if problem := await self.check(host, f"print-of-{account.key}"):
+                raise AcmeError(f"the CA could not verify its name: {problem}")
+            if self.is_strict and any(
+                h == host and o != order for o, (h, _) in self.issued.items()
+            ):
+                self._violate(f"{host} got a second certificate")
+            until = self._hosts()[0].clock.wall() + self.life
+            self.issued.setdefault(order, (host, f"site {host} {until} order{order}"))
+        await asyncio.sleep(1)
+        return self.issued[order][1], "Simulated CA"
+
+    async def hint(self, account: Account, chain: str) -> tuple[Seconds | None, Seconds]:
+        """As `Acme.hint`."""
+        del account, chain
+        await self._call("")
+        return self.renew_s, 60.0
+
+    async def _call(self, host: str) -> None:
+        self.calls += 1
+        await asyncio.sleep(0.2)
+        if error := self.errors.get("") or self.errors.get(host):
+            raise error

@@ -31,7 +31,7 @@ from swarmd.sim.meters import IdleMeters, SimPrometheus
 from swarmd.sim.net import Fabric, SimNetwork
 from swarmd.sim.probes import Probes
 from swarmd.sim.proxy import SimProxy
-from swarmd.sim.signers import SimSigners
+from swarmd.sim.signers import SimAcme, SimSigners
 from swarmd.sim.task_probes import Servers, SimTaskProbes
 from swarmd.sim.trace import Trace
 from swarmd.sim.volumes import SimArchive, SimVolumeFiles, Storage
@@ -90,6 +90,7 @@ class World:
         self._is_over = False
         self.servers = Servers()
         self.signers = SimSigners()
+        self.acme = SimAcme(lambda: [machine.host for machine in self.machines], self.violate)
         self.prometheus = SimPrometheus()
         self.fabric = Fabric(loop, Random(f"net {seed}"), self.trace)
         self.registry = Registry()
@@ -158,6 +159,7 @@ class World:
             task_probes=SimTaskProbes(self.servers, machine.engine),
             prometheus=self.prometheus,
             proxy=SimProxy(host.proxy, lambda: process.is_alive),
+            acme=self.acme,
             resolver_sockets=kernel.listen,
             probe=self.probe_from(host),
         )

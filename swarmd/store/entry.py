@@ -14,7 +14,7 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.errors import WireError
-from swarmd.model.cluster import Cluster
+from swarmd.model.cluster import Certificate, Cluster
 from swarmd.model.ids import RequestID, TaskID, Version
 from swarmd.model.network import Network
 from swarmd.model.node import Node
@@ -54,6 +54,7 @@ class Kind(StrEnum):
     STACK_OBJECT = "stack object"
     PLAN = "plan"
     OPERATION = "operation"
+    CERTIFICATE = "certificate"
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
@@ -146,6 +147,15 @@ class PutOperation(_Change, frozen=True, kw_only=True, tag="o"):
     record: Operation
 
 
+class PutCertificate(_Change, frozen=True, kw_only=True, tag="r"):
+    """A route's certificate.  From `model.features.ROUTES_LEVEL` on."""
+
+    record: Certificate
+    #: with a reason, it is an event of this service
+    service_id: str = ""
+    reason: Reason | None = None
+
+
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     """About 100 bytes: a task's new desired state, or what was observed of it."""
 
@@ -177,11 +187,12 @@ Put = (
     | PutStackObject
     | PutPlan
     | PutOperation
+    | PutCertificate
 )
 Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)
 #: Changes whose records are sealed with a key of their own.
-_SEALED = (PutSecret, PutPlan)
+_SEALED = (PutSecret, PutPlan, PutCertificate)
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -292,7 +303,7 @@ def decode_slice(data: bytes) -> tuple[Put, ...]:
 
 
 def keys_of(changes: Iterable[Change]) -> Keys:
-    """The keys of secrets and plans, which raft keeps apart to destroy them later (`raft.keys`)."""
+    """The keys of sealed records, which raft keeps apart to destroy them later (`raft.keys`)."""
     secrets = (change.record for change in changes if isinstance(change, _SEALED))
     return {secret.id: secret.key for secret in secrets if secret.key}
 
@@ -307,7 +318,7 @@ def _with_keys(changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:
     )
 
 
-def _with_key(secret: Secret | SavedPlan, keys: Keys) -> Secret | SavedPlan:
+def _with_key(secret: Secret | SavedPlan | Certificate, keys: Keys) -> msgspec.Struct:
     key = keys.get(secret.id, NO_KEY)
     return msgspec.structs.replace(secret, key=b"" if key == NO_KEY else key)
 

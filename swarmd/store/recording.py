@@ -13,6 +13,7 @@ import msgspec
 from swarmd.model.cluster import Cluster
 from swarmd.model.features import HISTORY_LEVEL, RIGHTS_LEVEL
 from swarmd.model.history import (
+    CertificateSummary,
     ClusterSummary,
     Event,
     NetworkSummary,
@@ -29,7 +30,16 @@ from swarmd.model.operation import Action, Operation, Phase
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.task import Task, TaskState
-from swarmd.store.entry import Change, Delete, Entry, Kind, PatchTask, PutOperation, reason_of
+from swarmd.store.entry import (
+    Change,
+    Delete,
+    Entry,
+    Kind,
+    PatchTask,
+    PutCertificate,
+    PutOperation,
+    reason_of,
+)
 from swarmd.store.rows import ROW_OF, ROW_OF_PUT
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
@@ -74,6 +84,8 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     """Append the event, if any, of a change that was just applied to the record `old`."""
     if isinstance(change, PutOperation):
         _record_operation(tables, entry, change.record)
+    elif isinstance(change, PutCertificate):
+        _record_certificate(tables, entry, change)
     summarize = SUMMARIES.get(kind)
     if summarize is None:
         return
@@ -131,6 +143,19 @@ def _record_operation(tables: Tables, entry: Entry, one: Operation) -> None:
     number, reason = _next_number(tables), Reason(Cause.VOLUME, one.subject)
     event = Event(number, tables.time, entry.principal, subject, summary, summary, reason)
     tables.object_history = tables.object_history.appended(event)
+
+
+def _record_certificate(tables: Tables, entry: Entry, change: PutCertificate) -> None:
+    if change.reason and (service := tables.service(change.service_id)):
+        subject, summary = (
+            subject_of(tables, Kind.SERVICE, service),
+            CertificateSummary(change.record.host),
+        )
+        number = _next_number(tables)
+        event = Event(
+            number, tables.time, entry.principal, subject, summary, summary, change.reason
+        )
+        tables.object_history = tables.object_history.appended(event)
 
 
 def _next_number(tables: Tables) -> int:

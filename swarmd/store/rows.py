@@ -24,6 +24,7 @@ from swarmd.model.task import Task
 from swarmd.store.entry import (
     Kind,
     Put,
+    PutCertificate,
     PutCluster,
     PutConfig,
     PutContainer,
@@ -201,6 +202,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.operations().values(),
         write=Tables.put_operation,
         delete=Tables.delete_operation,
+    ),
+    Row(
+        kind=Kind.CERTIFICATE,
+        put=PutCertificate,
+        find=lambda view, identity: view.certificates().get(identity),
+        each=lambda view: view.certificates().values(),
+        write=Tables.put_certificate,
+        delete=Tables.delete_certificate,
     ),
 )
 

@@ -10,6 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.lib.layered import fork
+from swarmd.model.cluster import Certificate
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -43,7 +44,10 @@ RESULTS_KEPT = 10_000
 #: A layer keeps deleted records in memory, and these can hold secrets.  The scheduler reads the
 #: last two for every node, which a layer would slow down.
 _COPIED_WHOLE = frozenset(
-    ("_secrets", "_configs", "_revisions", "_plans", "_stack_objects", "_nodes", "_usage")
+    (
+        *("_secrets", "_configs", "_revisions", "_plans", "_certificates", "_stack_objects"),
+        *("_nodes", "_usage"),
+    )
 )
 
 
@@ -273,6 +277,16 @@ class Tables(View):
         """Delete a saved plan."""
         self._take("_plans")
         self._plans.pop(identity, None)
+
+    def put_certificate(self, certificate: Certificate) -> None:
+        """Add or replace."""
+        self._take("_certificates")
+        self._certificates[certificate.id] = certificate
+
+    def delete_certificate(self, identity: str) -> None:
+        """Delete a certificate."""
+        self._take("_certificates")
+        self._certificates.pop(identity, None)
 
     def put_operation(self, operation: Operation) -> None:
         """Add or replace."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMappin
 from typing import NamedTuple, TypeVar, cast
 
 from swarmd.model.autoscale import scaled
-from swarmd.model.cluster import Cluster
+from swarmd.model.cluster import Certificate, Cluster
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -87,6 +87,7 @@ class View:
         self._stacks: MutableMapping[str, dict[str, StackRevision]] = {}
         self._stack_objects: dict[str, dict[str, StackObject]] = {}
         self._plans: dict[str, SavedPlan] = {}
+        self._certificates: dict[str, Certificate] = {}
         self._operations: MutableMapping[str, Operation] = {}
         self._open_operations: MutableMapping[str, Operation] = {}
         #: service → version → spec
@@ -203,6 +204,12 @@ class View:
     def plans(self) -> Mapping[str, SavedPlan]:
         """The saved plans by id, oldest first."""
         return self._plans
+
+    # ---- routes
+
+    def certificates(self) -> Mapping[str, Certificate]:
+        """The certificates from ACME, and the account, by id."""
+        return self._certificates
 
     # ---- operations on volumes
 

@@ -34,6 +34,7 @@ from swarmd.raft import snapshot
 from swarmd.raft.membership import Configuration
 from swarmd.store import apply as store
 from swarmd.store.entry import (
+    PutCertificate,
     PutNetwork,
     PutNode,
     PutOperation,
@@ -73,7 +74,7 @@ PAYLOADS: tuple[Any, ...] = (
     ),
     *(PutPlan, PutStackObject, PutStackRevision, NodeDescription),
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
-    *(PutOperation, Order, Report, Ask, Answer),
+    *(PutCertificate, PutOperation, Order, Report, Ask, Answer),
     *(Notice, list[Notice], frozenset[Notice]),
     *(Offer, Source, Search, list[bytes], _Listing),
     *(

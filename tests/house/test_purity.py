@@ -34,6 +34,7 @@ IO = {
     "api.extensions": "history leadership plan rebalance saved_plans volumes whatif",
     "api.proxy": "events hijack remote_containers upstream",
     "autoscale": "loop",
+    "ca": "acme acme_calls",
     "cli": "main registry wait",
     "cli.commands": (
         "background backup completion console_run docker_cli doctor front importing pipe rebuild "
@@ -80,11 +81,11 @@ IO = {
     "peers": "api_tunnel dispatcher_client fan_out listener pool",
     "ports": "bundle",
     "raft": "links member snapshotter waiting",
-    "routes": "feed loop",
+    "routes": "feed loop ordering",
     "sim": (
         "application chance client council data disk engine engine_state faults fleet host jobs "
         "kernel loop many members memory_files net operators payloads probes proxy releases rivals "
-        "run sitting task_probes tenant volumes workload world writers"
+        "run signers sitting task_probes tenant volumes workload world writers"
     ),
     "store": "store",
     "usage": "collector",

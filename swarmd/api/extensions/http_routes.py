@@ -6,7 +6,7 @@ from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
 from swarmd.model.ids import NodeID
 from swarmd.ports import Crypto, Timestamp
-from swarmd.routes.report import ProxyReport, node_problems, row
+from swarmd.routes.report import ProxyReport, certified, node_problems, row
 from swarmd.routes.table import all_routes
 from swarmd.store.view import View
 
@@ -37,7 +37,8 @@ class RouteHandlers:
         if name := request.query.get("service"):
             entries = [entry for entry in entries if entry.service == name]
         reports = await self._reports(view) if entries else {}
-        rows = [row(view, entry, found, reports, self._now()) for entry in entries]
+        hosts = certified(view, self._crypto, found, self._now())
+        rows = [row(view, entry, hosts, reports) for entry in entries]
         problems = list(node_problems(view, reports)) if entries else []
         if problems and request.rights.stacks:  # they name other stacks' services
             problems = ["not every node answers routes: ask an administrator"]

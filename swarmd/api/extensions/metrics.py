@@ -12,8 +12,10 @@ from swarmd.model.ids import ServiceID
 from swarmd.model.node import NodeState
 from swarmd.model.operation import Action, Phase
 from swarmd.model.task import TaskState
-from swarmd.ports import Timestamp
+from swarmd.ports import Crypto, Timestamp
 from swarmd.raft.interface import Status
+from swarmd.routes.report import certified
+from swarmd.routes.table import all_routes
 from swarmd.store.view import View
 from swarmd.usage.recorder import Sample
 from swarmd.volumes.status import overdue, scheduled
@@ -107,6 +109,14 @@ def of_cluster(view: View) -> Iterator[Metric]:
     states = Counter(task.state for task in view.tasks())
     tasks = [([state.value], states[state]) for state in TaskState]
     yield _metric("tasks", "Tasks by state, including ended ones that are kept.", "state", tasks)
+
+
+def of_routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Metric]:
+    """The certificates from ACME and from secrets.  Only the leader reports them."""
+    hosts = certified(view, crypto, all_routes(view, crypto), now).items()
+    rows = [([host], one.expires_at / 1e9) for host, one in hosts if one.expires_at]
+    text = "When the certificate of a route's host expires."
+    yield _metric("route_certificate_expiry_timestamp_seconds", text, "host", rows)
 
 
 def of_backups(view: View, now: Timestamp) -> Iterator[Metric]:

@@ -23,6 +23,7 @@ from swarmd.model.ids import RequestID, id_from
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
 from swarmd.model.payload import Payload, PayloadSpec, Secret, has_data, has_same_data
+from swarmd.model.routes import ACME_BINDING, ACME_CA, ACME_EMAIL
 from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, BACKUP_SECRET, BACKUP_TO
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutConfig, PutSecret
@@ -164,6 +165,12 @@ def remove(kind: Kind, reference: str) -> Decide:
                 f"secret '{payload.spec.name}' has the API's certificate: first name another one "
                 "with `swarmd swarm update --api-certificate`"
             )
+        for label in (ACME_CA, ACME_BINDING) if labels.get(ACME_EMAIL) else ():
+            if labels.get(label) == payload.spec.name:
+                raise InvalidArgumentError(
+                    f"secret '{payload.spec.name}' is needed to order certificates: first name "
+                    f"another one with `swarmd swarm update --{label.partition('.')[2]}`"
+                )
         return [Delete(kind=kind, id=identity) for identity in view.revisions(payload)]
 
     return decide

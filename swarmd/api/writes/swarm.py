@@ -20,9 +20,16 @@ from swarmd.errors import (
 )
 from swarmd.lib.redact import redacted
 from swarmd.model.cluster import HOUR, Cluster, ClusterSpec, JoinSecrets
-from swarmd.model.features import LOCK_LEVEL, OPERATIONS_LEVEL, RIGHTS_LEVEL, ROTATION_LEVEL
+from swarmd.model.features import (
+    LOCK_LEVEL,
+    OPERATIONS_LEVEL,
+    RIGHTS_LEVEL,
+    ROTATION_LEVEL,
+    ROUTES_LEVEL,
+)
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, check_swarm_settings
 from swarmd.ports import Crypto, Timestamp
+from swarmd.routes.certificates import wish_in
 from swarmd.store.entry import Change, PutCluster
 from swarmd.store.sequencer import check_version
 from swarmd.store.view import View
@@ -92,6 +99,8 @@ def update(
         if spec.labels.get(BACKUP_TO):
             check_level(view, OPERATIONS_LEVEL, "backups of volumes")
             credentials_in(view, crypto, spec.labels.get(BACKUP_SECRET, ""))
+        if wish_in(view, crypto, spec.labels):
+            check_level(view, ROUTES_LEVEL, "certificates by ACME")
         secrets = JoinSecrets(
             worker=renewal.worker or cluster.join_secrets.worker,
             manager=renewal.manager or cluster.join_secrets.manager,

@@ -70,7 +70,14 @@ class WorkQueue:
                 case Kind.CONTAINER | Kind.OPERATION:
                     if one.is_deleted or one.kind is Kind.OPERATION:
                         self.release_waiting()  # for its addresses, or for its slot
-                case Kind.CLUSTER | Kind.NETWORK | Kind.STACK | Kind.STACK_OBJECT | Kind.PLAN:
+                case (
+                    Kind.CLUSTER
+                    | Kind.NETWORK
+                    | Kind.STACK
+                    | Kind.STACK_OBJECT
+                    | Kind.PLAN
+                    | Kind.CERTIFICATE
+                ):
                     pass  # they concern no service more than others: see `_shared`
                 case _:
                     assert_never(one.kind)

@@ -1,0 +1,190 @@
+"""The calls of the Acme port, by the `acme` library.  They block."""
+
+import contextlib
+import ssl
+import tempfile
+import time
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from email.utils import parsedate_to_datetime
+from typing import Any
+from urllib.parse import urlsplit
+
+import requests
+from acme import challenges, crypto_util, errors, messages
+from acme.client import ClientNetwork, ClientV2
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.x509.oid import NameOID
+from josepy.b64 import b64encode
+from josepy.errors import Error as JoseError
+from josepy.jwa import ES256
+from josepy.jwk import JWK, JWKEC
+
+from swarmd import __version__
+from swarmd.lib.printable import one_line
+from swarmd.ports import Seconds
+from swarmd.ports.acme import Account, AcmeError
+
+_ANSWER_S = 30
+#: How long `finish` waits for the CA's work.
+_FINISH_S: Seconds = 90.0
+_TEXT_CHARS = 300
+#: What the library raises for an answer that is not ACME.
+_MALFORMED = (errors.Error, JoseError, ValueError, KeyError, TypeError, AttributeError)
+#: The account or the connection is at fault, not the host.
+_OF_ACCOUNT = ("accountDoesNotExist", "badNonce", "serverInternal", "userActionRequired")
+
+
+def new_key() -> tuple[str, str]:
+    """As `Acme.new_key`."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+    return pem, b64encode(JWKEC(key=key).thumbprint()).decode()
+
+
+def register(account: Account) -> str:
+    """As `Acme.register`."""
+    with _client(account) as client:
+        binding = None
+        if account.binding:
+            public = JWK.load(account.key.encode()).public_key()
+            binding = messages.ExternalAccountBinding.from_data(
+                public, *account.binding, client.directory
+            )
+        elif client.external_account_required():
+            text = "the CA wants an external account: name its secret with --acme-binding"
+            raise AcmeError(text, is_down=True)
+        asked = messages.NewRegistration.from_data(
+            email=account.email, terms_of_service_agreed=True, external_account_binding=binding
+        )
+        try:
+            return str(client.new_account(asked).uri)
+        except errors.ConflictError as known:
+            return known.location
+
+
+def order(account: Account, host: str, key: str) -> str:
+    """As `Acme.order`."""
+    with _client(account) as client:
+        return str(client.new_order(crypto_util.make_csr(key.encode(), [host])).uri)
+
+
+def finish(account: Account, host: str, key: str, url: str) -> tuple[str, str]:
+    """As `Acme.finish`.  The order's state says what is left to do."""
+    request = crypto_util.make_csr(key.encode(), [host])
+    with _client(account) as client:
+        waited_s = 0.0
+        while waited_s < _FINISH_S:
+            answer = _read(client, url)
+            body = messages.Order.from_json(answer.json())
+            if body.status == messages.STATUS_VALID:
+                chain = _read(client, body.certificate).text
+                return chain, _issuer(chain)
+            if body.status == messages.STATUS_READY:
+                client.begin_finalization(messages.OrderResource(body=body, csr_pem=request))
+            elif body.status != messages.STATUS_PROCESSING:
+                for authorization in body.authorizations:
+                    _authorize(client, authorization)
+                if body.status != messages.STATUS_PENDING:
+                    raise AcmeError(f"the CA has given up the order: {_words(body.error)}")
+            pause_s = max(1.0, _retry_after(answer))
+            if (waited_s := waited_s + pause_s) < _FINISH_S:
+                time.sleep(pause_s)
+        raise AcmeError("the CA is slow to issue it", is_down=True, wait_s=pause_s)
+
+
+def hint(account: Account, chain: str) -> tuple[Seconds | None, Seconds]:
+    """As `Acme.hint`."""
+    with _client(account) as client:
+        renew_at, ask_at = client.renewal_time(chain.encode())
+    return (_until(renew_at) if renew_at else None), _until(ask_at)
+
+
+def _authorize(client: ClientV2, url: str) -> None:
+    """Tell the CA to fetch the challenge, unless it has.  Raises AcmeError if that has failed."""
+    body = messages.Authorization.from_json(_read(client, url).json())
+    offered = [one for one in body.challenges if isinstance(one.chall, challenges.HTTP01)]
+    if body.status == messages.STATUS_VALID:
+        return
+    if not offered:
+        raise AcmeError("the CA does not offer HTTP-01 for this name")
+    if body.status != messages.STATUS_PENDING:
+        raise AcmeError(f"the CA could not verify its name: {_words(offered[0].error)}")
+    if offered[0].status == messages.STATUS_PENDING:
+        client.answer_challenge(offered[0], offered[0].chall.response(client.net.key))
+
+
+def _read(client: ClientV2, url: str) -> requests.Response:
+    nothing: Any = None
+    return client.net.post(url, nothing, new_nonce_url=client.directory["newNonce"])
+
+
+@contextlib.contextmanager
+def _client(account: Account) -> Iterator[ClientV2]:
+    """Turns every failure within into an AcmeError."""
+    answers: list[requests.Response] = []
+    with tempfile.NamedTemporaryFile("w") as roots:
+        roots.write(account.roots)
+        roots.flush()
+        # Without the host's roots, `requests` has its own.
+        trusted: Any = roots.name if account.roots else ssl.get_default_verify_paths().cafile
+        net = ClientNetwork(
+            JWK.load(account.key.encode()),
+            messages.RegistrationResource(uri=account.url) if account.url else None,
+            ES256,
+            verify_ssl=trusted or True,
+            user_agent=f"swarmd/{__version__}",
+            timeout=_ANSWER_S,
+        )
+        # The library's errors lack the status and the headers.
+        net.session.hooks["response"].append(lambda answer, **_: answers.append(answer))
+        try:
+            with net.session:
+                yield ClientV2(ClientV2.get_directory(account.directory, net), net)
+        except (OSError, x509.ExtensionNotFound, *_MALFORMED) as error:
+            raise _failure(account, error, answers[-1] if answers else None) from error
+
+
+def _failure(account: Account, error: Exception, last: requests.Response | None) -> AcmeError:
+    ca = f"the CA at {urlsplit(account.directory).netloc}"
+    if isinstance(error, requests.exceptions.SSLError):
+        text = f"the TLS of {ca} is not trusted: name a secret with its root in --acme-ca"
+        return AcmeError(text, is_down=True)
+    if last is None or (isinstance(error, OSError) and not isinstance(error, ValueError)):
+        return AcmeError(f"{ca} cannot be reached", is_down=True)
+    wait_s = _retry_after(last)
+    if not isinstance(error, messages.Error):
+        what = "does not answer as an ACME directory" if last.ok else f"answers {last.status_code}"
+        return AcmeError(f"{ca} {what}", is_down=True, wait_s=wait_s)
+    if error.code == "rateLimited":
+        return AcmeError(f"{ca} limits this swarm: {_words(error)}", wait_s=wait_s or 3600.0)
+    is_down = last.status_code >= 500 or error.code in _OF_ACCOUNT
+    return AcmeError(f"{ca} refuses: {_words(error)}", is_down=is_down, wait_s=wait_s)
+
+
+def _words(error: messages.Error | None) -> str:
+    text = (error.detail or error.typ) if error else "it names no reason"
+    return one_line(str(text)[:_TEXT_CHARS]).rstrip(". ")
+
+
+def _retry_after(answer: requests.Response) -> Seconds:
+    """0 without a valid header.  The library misreads a date outside of UTC."""
+    text = answer.headers.get("Retry-After", "0")
+    try:
+        return float(text[:9]) if text.isdecimal() else max(0, _until(parsedate_to_datetime(text)))
+    except (ValueError, OverflowError):
+        return 0.0
+
+
+def _until(moment: datetime) -> Seconds:
+    """A moment without a zone is in the host's, as the library makes them."""
+    return (moment.astimezone(UTC) - datetime.now(UTC)).total_seconds()  # noqa: TID251
+
+
+def _issuer(chain: str) -> str:
+    name = x509.load_pem_x509_certificate(chain.encode()).issuer
+    kinds = (NameOID.ORGANIZATION_NAME, NameOID.COMMON_NAME)
+    found = (str(one.value) for kind in kinds for one in name.get_attributes_for_oid(kind))
+    return one_line(next(found, "ACME")[:64])

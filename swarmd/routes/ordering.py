@@ -1,0 +1,287 @@
+"""The leader's loop that orders and renews the certificates of routes by ACME.
+
+An order is stored before the CA may issue its certificate, so a new leader finishes the same order.
+The proxies get new certificates between two rounds, so one reload serves many.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.errors import InvalidArgumentError, SequenceError, UnavailableError
+from swarmd.lib.bell import Bell
+from swarmd.model.cluster import HOUR, Certificate
+from swarmd.model.ids import RequestID
+from swarmd.model.node import NodeState
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.routes import ACME_EMAIL
+from swarmd.model.spec import SECOND
+from swarmd.ports import Seconds, Timestamp
+from swarmd.ports.acme import Account, AcmeError
+from swarmd.ports.bundle import Ports
+from swarmd.routes import certificates
+from swarmd.routes.certificates import ACCOUNT, Keys, Wish, opened, records_of
+from swarmd.routes.table import all_routes, proxy_nodes
+from swarmd.store.apply import Touched
+from swarmd.store.entry import Change, Delete, Kind, PutCertificate
+from swarmd.store.sequencer import Write, nothing
+from swarmd.store.store import Store
+from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
+
+log = logging.getLogger(__name__)
+
+#: Hosts in one round.
+BATCH = 25
+_GATHER_S: Seconds = 1.0
+#: How long it waits for all proxies to answer a challenge.  A firewall may hide some.
+_PROXIES_S: Seconds = 20.0
+#: (first, longest) pause before a name is checked again.  That costs the CA nothing.
+_CHECK_AGAIN = 5 * SECOND, 300 * SECOND
+_KINDS = frozenset((Kind.SERVICE, Kind.SPEC, Kind.SECRET, Kind.CLUSTER))
+
+
+class Ordering:
+    """Orders during one leadership term.  `publish` gives the stored certificates to the proxies."""
+
+    def __init__(self, store: Store, ports: Ports, publish: Callable[[], None]) -> None:
+        self._store, self._publish = store, publish
+        self._acme, self._crypto, self._random = ports.acme, ports.crypto, ports.random
+        self._bell = Bell()
+        #: set once there is work; most swarms never have any
+        self.needed = asyncio.Event()
+        self._wish: Wish | None = None
+        #: host → id of its service
+        self._hosts: Mapping[str, str] = {}
+        #: host whose name leads elsewhere → (when to check it again, the pause before that)
+        self._checks: dict[str, tuple[Timestamp, Timestamp]] = {}
+        #: id of a record → when to ask for the CA's hint again
+        self._hints: dict[str, Timestamp] = {}
+
+    @contextlib.contextmanager
+    def watching(self) -> Iterator[None]:
+        """Follow the store meanwhile."""
+        unwatch = self._store.watch(self._on_change)
+        try:
+            self._on_change(None)
+            yield
+        finally:
+            unwatch()
+
+    def _on_change(self, touched: Sequence[Touched] | None) -> None:
+        view = self._store.glance()
+        is_on = view.certificates() or (view.cluster and view.cluster.spec.labels.get(ACME_EMAIL))
+        if is_on and (touched is None or any(one.kind in _KINDS for one in touched)):
+            self.needed.set()
+            self._bell.ring()
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        while True:
+            try:
+                wake_at = await self._round()
+            except (UnavailableError, SequenceError) as error:
+                log.debug("could not store a certificate's state", extra={"reason": str(error)})
+                wake_at = 0
+            await self._bell.wait(max(0, wake_at - self._store.now()) / SECOND)
+            await asyncio.sleep(_GATHER_S)
+
+    async def _round(self) -> Timestamp:
+        """Returns when there is work again."""
+        await self._store.write(Write(request_id=RequestID(""), principal="", decide=nothing))
+        view, now = self._store.view(), self._store.now()
+        wish, _ = certificates.wish_of(view, self._crypto)
+        self._hosts = certificates.hosts_of(all_routes(view, self._crypto))
+        for old, new in certificates.tidied(view, self._hosts, wish, now):
+            await self._put(old, new)
+        if wish != self._wish:
+            self._wish, self._checks, self._hints = wish, {}, {}
+        hosts = [host for host in self._hosts if wish and wish.covers(host)]
+        account = await self._account(wish) if wish and hosts else None
+        records, now = records_of(self._store.view()), self._store.now()
+        self._publish()  # with the challenges of all that are due by `now`
+        if wish is None or account is None:
+            return now + HOUR
+        self._checks = {host: one for host, one in self._checks.items() if host in self._hosts}
+        turns = {host: self._turn(host, records, wish) for host in hosts}
+        free_at = certificates.paused_until(account, wish)
+        if free_at > now:
+            return min(free_at, now + HOUR)
+        if batch := sorted((h for h in hosts if turns[h] <= now), key=turns.__getitem__)[:BATCH]:
+            await self._order_all(batch, wish, account.thumbprint)
+            return now
+        serving = [records[h] for h in hosts if certificates.due_at(records.get(h), wish) > now]
+        return min(now + HOUR, await self._ask_hints(serving, wish, account), *turns.values())
+
+    def _turn(self, host: str, records: certificates.Records, wish: Wish) -> Timestamp:
+        record, checked = records.get(host), self._checks.get(host, (0, 0))[0]
+        due_at = certificates.due_at(record, wish)
+        return max(due_at, certificates.paused_until(record, wish), checked)
+
+    async def _account(self, wish: Wish) -> Certificate:
+        records = records_of(self._store.view())
+        if found := certificates.account_of(records, wish):
+            return found
+        key, thumbprint = await self._acme.new_key()
+        directory, email = wish.account.directory, wish.account.email
+        new = Certificate(host=ACCOUNT, directory=directory, email=email, thumbprint=thumbprint)
+        await self._put(records.get(ACCOUNT), new := self._sealed(new, Keys(key=key)))
+        return new
+
+    # ---- orders
+
+    async def _order_all(self, hosts: Sequence[str], wish: Wish, thumbprint: str) -> None:
+        await self._await_proxies([host for host in hosts if host not in self._checks], thumbprint)
+        async with asyncio.TaskGroup() as group:
+            checked = hosts if wish.checks else ()
+            checks = {h: group.create_task(self._acme.check(h, thumbprint)) for h in checked}
+        for host in hosts:
+            view = self._store.view()
+            if certificates.wish_of(view, self._crypto)[0] != wish:
+                return
+            if host in checks and (problem := checks[host].result()):
+                await self._leads_elsewhere(host, problem)
+            elif certificates.paused_until(self._record(ACCOUNT), wish) <= self._store.now():
+                self._checks.pop(host, None)
+                await self._attempt(host, wish)
+
+    async def _await_proxies(self, hosts: Sequence[str], thumbprint: str) -> None:
+        """The CA may ask any node, and each has to reload first."""
+
+        async def await_one(address: str) -> None:
+            for host in hosts:
+                while await self._acme.check(host, thumbprint, address):  # noqa: ASYNC110
+                    await asyncio.sleep(0.5)
+
+        view = self._store.view()
+        wanted = proxy_nodes(view)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_PROXIES_S), asyncio.TaskGroup() as group:
+                for node in view.nodes().values():
+                    if node.id in wanted and node.status.state is NodeState.READY:
+                        group.create_task(await_one(node.status.addr))
+
+    async def _leads_elsewhere(self, host: str, problem: str) -> None:
+        first, longest = _CHECK_AGAIN
+        pause = min(longest, 2 * self._checks.get(host, (0, 0))[1] or first)
+        self._checks[host] = self._store.now() + pause, pause
+        text = (
+            f"{problem}. Point the name at this swarm; if only the nodes cannot reach it, run "
+            "`swarmd swarm update --acme-skip-check`"
+        )
+        record = self._record(host)
+        await self._put_failure(record, replace(record, problem=text))
+
+    async def _attempt(self, host: str, wish: Wish) -> None:
+        try:
+            await self._order(host, wish)
+        except AcmeError as error:
+            now, record, account = self._store.now(), self._record(host), self._record(ACCOUNT)
+            await self._put(account, certificates.account_failed(account, wish, error, now))
+            await self._put_failure(record, certificates.failed(record, wish, error, now))
+        else:
+            account = self._record(ACCOUNT)
+            await self._put(account, certificates.mended(account))
+
+    async def _order(self, host: str, wish: Wish) -> None:
+        own, record = self._record(ACCOUNT), self._record(host)
+        if not own.url:
+            url = await self._acme.register(self._credentials(wish, own))
+            await self._put(own, own := replace(own, url=url))
+        account, keys = self._credentials(wish, own), opened(self._crypto, record)
+        if not (record.url and record.thumbprint == own.thumbprint):
+            keys = replace(keys, key=(await self._acme.new_key())[0])
+            url = await self._acme.order(account, host, keys.key)
+            begun = self._sealed(replace(record, url=url, thumbprint=own.thumbprint), keys)
+            await self._put(record, record := begun)
+        chain, issuer = await self._acme.finish(account, host, keys.key, record.url)
+        now = self._store.now()
+        try:
+            facts = self._crypto.site_facts(f"{chain}\n{keys.key}")
+        except InvalidArgumentError as error:
+            raise AcmeError("the CA has sent a damaged certificate") from error
+        if host not in facts.names or facts.not_after <= now:
+            raise AcmeError("the CA has sent a certificate that is expired, or for another name")
+        new = Certificate(
+            host=host,
+            directory=account.directory,
+            issuer=issuer,
+            issued_at=now,
+            expires_at=facts.not_after,
+        )
+        new = self._sealed(replace(new, renew_at=certificates.renewal(new)), Keys(pem=facts.pem))
+        news = f"{host} got a certificate from {issuer}, valid until {rfc3339(new.expires_at)}"
+        await self._put(record, new, news)
+        log.info("a route got a certificate", extra={"host": host, "issuer": issuer})
+
+    # ---- the CA's hints
+
+    async def _ask_hints(
+        self, records: Sequence[Certificate], wish: Wish, own: Certificate
+    ) -> Timestamp:
+        """Returns when to ask again.  A hint is stored only if it matters before then."""
+        now, account = self._store.now(), self._credentials(wish, own)
+        self._hints = {one.id: self._hints.get(one.id, now) for one in records}
+        waiting = [one for one in records if self._hints[one.id] <= now]
+        for record in waiting[:BATCH]:
+            chain = opened(self._crypto, record).pem.partition("-----BEGIN PRIVATE")[0]
+            try:
+                renew_s, again_s = await self._acme.hint(account, chain)
+            except AcmeError as error:
+                log.info("the CA gave no hint for renewals", extra={"reason": str(error)})
+                self._hints |= {one.id: now + HOUR for one in waiting}
+                break
+            ask_at = self._hints[record.id] = now + int(min(max(again_s, 60), 86_400) * SECOND)
+            if renew_s is not None:
+                renew_at = certificates.renewal(record, now + int(renew_s * SECOND))
+                if min(renew_at, record.renew_at) <= ask_at:
+                    await self._put(record, replace(record, renew_at=renew_at))
+                    self._bell.ring()
+        return min(self._hints.values(), default=now + HOUR)
+
+    # ---- the records
+
+    def _record(self, host: str) -> Certificate:
+        """The stored one, or an empty one."""
+        stored = records_of(self._store.glance()).get(host)
+        return stored or self._sealed(Certificate(host=host), Keys())
+
+    def _credentials(self, wish: Wish, own: Certificate) -> Account:
+        return replace(wish.account, key=opened(self._crypto, own).key, url=own.url)
+
+    def _sealed(self, record: Certificate, keys: Keys) -> Certificate:
+        return certificates.sealed(self._crypto, record, keys, self._random.token(44))
+
+    async def _put_failure(self, old: Certificate, new: Certificate) -> None:
+        """Only the first of a series is an event: a CA's texts differ each time."""
+        if old.problem != new.problem:
+            log.warning(
+                "a route got no certificate", extra={"host": new.host, "reason": new.problem}
+            )
+        news = "" if old.problem else f"{new.host} got no certificate: {new.problem}"
+        await self._put(old, new, news)
+
+    async def _put(self, old: Certificate | None, new: Certificate | None, news: str = "") -> None:
+        """Replace a record.  Raises SequenceError if an earlier write has landed meanwhile."""
+
+        def decide(view: View, _now: Timestamp) -> Iterator[Change]:
+            if new and records_of(view).get(new.host) not in (None, old):
+                raise SequenceError
+            if old and old.id in view.certificates() and not (new and new.id == old.id):
+                yield Delete(kind=Kind.CERTIFICATE, id=old.id)
+            if new:
+                reason = Reason(Cause.CERTIFICATE, news) if news else None
+                service_id = self._hosts.get(new.host, "")
+                yield PutCertificate(record=new, service_id=service_id, reason=reason)
+
+        if new != old:
+            await self._store.write(
+                Write(
+                    request_id=RequestID(""),
+                    principal="routes",
+                    decide=lambda view, now: list(decide(view, now)),
+                )
+            )

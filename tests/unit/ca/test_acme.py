@@ -1,0 +1,93 @@
+"""The ACME client against a server on the loopback that answers as it is told."""
+
+import json
+from collections.abc import AsyncIterator
+from datetime import UTC, datetime, timedelta
+from email.utils import format_datetime
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from swarmd.ca.acme import AcmeClient
+from swarmd.ca.crypto import X509Crypto
+from swarmd.ports.acme import Account, AcmeError
+
+LIMITED = json.dumps({"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too\nmany."})
+
+
+class Server:
+    def __init__(self) -> None:
+        self.status, self.text, self.headers = 200, "", {}
+        self.port = 0
+
+    async def answer(self, request: web.BaseRequest) -> web.Response:
+        if request.path == "/directory":
+            url = f"http://127.0.0.1:{self.port}/call"
+            return web.json_response(
+                dict.fromkeys(("newOrder", "renewalInfo"), url) | {"newNonce": url}
+            )
+        if request.method == "HEAD":
+            return web.Response(headers={"Replay-Nonce": "AAAA"})
+        text = self.text.replace("TOKEN", request.path.rpartition("/")[2])
+        return web.Response(status=self.status, text=text, headers=self.headers)
+
+    async def account(self) -> Account:
+        key, _ = await AcmeClient().new_key()
+        directory = f"http://127.0.0.1:{self.port}/directory"
+        return Account(directory=directory, email="ops@example.com", key=key, url="account")
+
+
+@pytest.fixture
+async def server(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Server]:
+    monkeypatch.setenv("no_proxy", "*")
+    made = Server()
+    async with RawTestServer(made.answer) as running:
+        made.port = running.port
+        yield made
+
+
+def from_now(**time: int) -> datetime:
+    return datetime.now(UTC) + timedelta(**time)  # noqa: TID251
+
+
+@pytest.mark.parametrize(
+    ("answer", "words", "is_down", "wait_s"),
+    [
+        ((429, LIMITED, "7200"), r"limits this swarm: too\\nmany$", False, 7200),
+        ((429, LIMITED, "soon"), "limits this swarm", False, 3600),
+        ((503, "<html>", "date"), "answers 503", True, 86_400),
+        ((200, "<html>", ""), "does not answer as an ACME directory", True, 0),
+        ((400, '{"detail": "bad name"}', ""), "refuses: bad name", False, 0),
+    ],
+)
+async def test_a_refusal_is_a_clause_with_the_time_to_wait(
+    server: Server, answer, words, is_down, wait_s
+):
+    status, text, retry_after = answer
+    retry_after = retry_after.replace("date", format_datetime(from_now(days=1), usegmt=True))
+    server.status, server.text, server.headers = status, text, {"Retry-After": retry_after}
+    account = await server.account()
+    with pytest.raises(AcmeError, match=words) as caught:
+        await AcmeClient().order(account, "shop.test", account.key)
+    assert (caught.value.is_down, caught.value.wait_s) == (is_down, pytest.approx(wait_s, rel=0.01))
+
+
+async def test_the_hint_is_a_time_in_the_cas_window(server: Server):
+    crypto, now = X509Crypto(), int(from_now().timestamp()) * 10**9
+    chain = crypto.issue_site("shop.test", crypto.new_site_root("id", now), now, now + 10**15)
+    window = {"start": from_now(days=2).isoformat(), "end": from_now(days=3).isoformat()}
+    server.text, server.headers = json.dumps({"suggestedWindow": window}), {"Retry-After": "86400"}
+    renew_s, again_s = await AcmeClient().hint(await server.account(), chain)
+    assert 1.9 < renew_s / 86_400 < 3
+    assert again_s == pytest.approx(86_400, rel=0.1)
+
+
+@pytest.mark.parametrize(
+    ("status", "text", "is_ours"),
+    [(200, "TOKEN.print", True), (200, "TOKEN.other", False), (200, "", False), (404, "", False)],
+)
+async def test_only_the_accounts_answer_shows_that_a_name_leads_here(server, status, text, is_ours):
+    server.status, server.text = status, text
+    problem = await AcmeClient(server.port).check("shop.test", "print", "127.0.0.1")
+    assert problem == ("" if is_ours else "another server answers at an address of its name")

@@ -1,0 +1,154 @@
+"""Certificates by ACME in a simulated swarm, from the command line to each node's proxy."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from swarmd.api.extensions.metrics import of_routes
+from swarmd.model.spec import SECOND
+from swarmd.ports.acme import AcmeError
+from swarmd.routes import certificates
+from swarmd.routes.certificates import records_of
+from swarmd.sim.crypto import SimCrypto
+from swarmd.sim.signers import SimAcme
+from swarmd.store.apply import restore, snapshot
+from tests.unit.routes.test_swarm import create, do, proxies
+from tests.unit.stacks.simulated import Shop, simulated
+
+ON = "swarm update --acme-directory https://ca.test/ --acme-email ops@example.com"
+WEB = create("web", "--replicas 0 --route a.test:80")
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Shop]:
+    with simulated(1, tmp_path) as made:
+        yield made
+
+
+@pytest.fixture
+def ca(shop: Shop) -> SimAcme:
+    return shop.swarm.world.acme
+
+
+def shown(shop: Shop, host: str = "a.test") -> set[str]:
+    """The orders whose certificates the proxies have; a number stands for the swarm's CA."""
+    tables = [proxy.table for proxy in proxies(shop)]
+    found = {one.pem.split()[3] for t in tables for one in t.certificates if one.host == host}
+    return {one if one.startswith("order") else "swarm CA" for one in found}
+
+
+def replace_leader(shop: Shop) -> None:
+    world = shop.swarm.world
+    (leader,) = (one for one in world.machines if one.manager and one.manager.is_leader())
+    shop.swarm.loop.call_soon(lambda: world.kill(leader, power=True))
+    shop.swarm.loop.call_later(5, world.revive, leader)
+    shop.wait(30)
+
+
+def test_many_hosts_cost_one_order_each_and_few_reloads(shop: Shop, ca: SimAcme):
+    hosts = [f"h{number}.test" for number in range(30)]
+    routes = ",".join(f"{host}:80" for host in (*hosts, "*.all.test"))
+    do(shop, ON, create("web", f"--replicas 0 --route {routes}"), create("other", ""))
+    assert "swarm CA (ordering)" in shop.ok("route ls")
+    for number in range(12):
+        do(shop, f"service update -d --label-add n={number} other")
+    assert (ca.orders, shown(shop, "h29.test")) == (hosts, {"order29"})
+    assert [(one.starts, one.table.challenged) for one in proxies(shop)] == [(4, ())] * 3
+    assert shop.ok("route ls").count("Simulated CA") == 30
+    assert "h29.test got a certificate from Simulated CA" in shop.ok("history web")
+    (metric,) = of_routes(shop.view, SimCrypto(bytes), shop.view.time)
+    assert [sample.labels["host"] for sample in metric.samples] == hosts
+
+
+def test_a_new_leader_finishes_the_order_that_the_old_one_began(shop: Shop, ca: SimAcme):
+    do(shop, ON, WEB, wait_s=0)
+    assert shop.swarm.loop.run_until_complete(shop.swarm.world.until(lambda: bool(ca.issued), 30))
+    replace_leader(shop)
+    replace_leader(shop)
+    assert (ca.orders, shown(shop)) == (["a.test"], {"order0"})
+
+
+def test_a_name_that_leads_elsewhere_is_not_ordered_until_the_operator_insists(shop, ca):
+    ca.elsewhere.add("a.test")
+    do(shop, ON, WEB, wait_s=30)
+    assert (ca.calls, shown(shop)) == (0, {"swarm CA"})
+    for command in ("route ls", "service explain web", "history web"):
+        assert shop.ok(command).count("another server answers") == 1
+    do(shop, "swarm update --acme-skip-check")
+    assert "the CA could not verify its name" in shop.ok("route ls")
+
+
+def test_the_pause_that_the_ca_asks_for_outlasts_the_leader_and_spares_other_hosts(shop, ca):
+    ca.errors["a.test"] = AcmeError("the CA limits this swarm", wait_s=600)
+    do(shop, ON, WEB)
+    ca.errors.clear()
+    replace_leader(shop)
+    do(shop, create("other", "--replicas 0 --route b.test:80"), wait_s=45)
+    assert ca.orders == ["b.test"]
+    assert "limits this swarm; the next attempt is at" in shop.ok("route ls")
+
+
+def test_the_old_certificate_goes_on_while_the_ca_is_down(shop: Shop, ca: SimAcme):
+    ca.life = 60 * SECOND
+    do(shop, ON, WEB, wait_s=35)
+    ca.errors[""], ca.life = AcmeError("the CA cannot be reached", is_down=True), 3600 * SECOND
+    shop.wait(15)
+    assert shown(shop) == {"order0"}
+    assert "its certificate is not renewed: the CA cannot be reached" in shop.ok("route ls")
+    ca.errors.clear()
+    shop.wait(20)
+    assert (shown(shop), len(shop.ok("route ls").splitlines())) == ({"order1"}, 2)
+
+
+def test_the_cas_hint_brings_a_renewal_forward(shop: Shop, ca: SimAcme):
+    ca.life, ca.renew_s = 180 * SECOND, 0
+    do(shop, ON, WEB, wait_s=75)
+    assert shown(shop) == {"order1"}
+
+
+def test_a_certificate_waits_for_its_route_to_return_and_then_goes(shop, ca, monkeypatch):
+    do(shop, ON, WEB)
+    do(shop, "service rm web")
+    do(shop, WEB)
+    assert (ca.orders, shown(shop)) == (["a.test"], {"order0"})
+    do(shop, "swarm update --acme-email=")
+    assert (list(records_of(shop.view)), shown(shop)) == (["a.test"], {"order0"})
+    monkeypatch.setattr(certificates, "KEEP_UNUSED", SECOND)
+    do(shop, "service rm web")
+    do(shop, create("other", ""))
+    assert not shop.view.certificates()
+
+
+def test_another_directory_gets_a_new_order_and_another_address_a_new_account(shop, ca):
+    do(shop, ON, WEB)
+    account = records_of(shop.view)[""]
+    do(shop, "swarm update --acme-email new@example.com")
+    assert (records_of(shop.view)[""].thumbprint != account.thumbprint, ca.orders) == (
+        True,
+        ["a.test"],
+    )
+    do(shop, "swarm update --acme-directory https://other.test/")
+    assert shown(shop) == {"order1"}
+
+
+def test_keys_are_in_snapshots_but_kept_apart_on_disk_and_destroyed_when_replaced(shop: Shop):
+    def files_with(key: bytes) -> set[str]:
+        disks = (machine.host.disk.files.items() for machine in shop.swarm.world.machines)
+        return {name.split("-")[0] for disk in disks for name, one in disk if key in one.durable}
+
+    do(shop, ON, WEB, wait_s=10)
+    assert restore(snapshot(shop.view)).certificates() == shop.view.certificates()
+    keys = [one.key for one in shop.view.certificates().values()]
+    assert list(map(files_with, keys)) == [{"raft/keys"}] * 2
+    do(shop, "swarm update --acme-directory https://other.test/", wait_s=10)
+    assert list(map(files_with, keys)) == [set()] * 2
+
+
+def test_the_secrets_of_the_settings_must_exist_and_stay(shop: Shop):
+    assert "secret eab does not exist" in shop(f"{ON} --acme-binding eab").err
+    (shop.folder / "eab").write_text("kid:" + "a" * 43)
+    shop.ok(f"secret create eab {shop.folder}/eab")
+    assert "secret eab has no certificate" in shop(f"{ON} --acme-ca eab").err
+    shop.ok(f"{ON} --acme-binding eab")
+    assert "is needed to order certificates" in shop("secret rm eab").err
