@@ -56,5 +56,5 @@ def set_up(level: str, layout: str) -> None:
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level.upper())
-    for noisy in ("asyncio", "aiohttp", "pysyncobj"):
+    for noisy in ("acme", "asyncio", "aiohttp", "pysyncobj"):
         logging.getLogger(noisy).setLevel(logging.WARNING)
