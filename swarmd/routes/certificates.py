@@ -217,7 +217,7 @@ def tidied(
         elif is_used:
             if one.unused_since:
                 yield one, replace(one, unused_since=0)
-        elif now >= max(one.expires_at, one.retry_at) or (
+        elif (not one.url and now >= max(one.expires_at, one.retry_at)) or (
             one.unused_since and now >= one.unused_since + KEEP_UNUSED
         ):
             yield one, None
