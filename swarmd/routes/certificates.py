@@ -9,11 +9,12 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.sites import is_host
 from swarmd.model import routes
 from swarmd.model.cluster import HOUR, Certificate
 from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.payload import NONCE, seal
-from swarmd.model.routes import is_host, option
+from swarmd.model.routes import option
 from swarmd.model.spec import SECOND
 from swarmd.ports import Crypto, Timestamp
 from swarmd.ports.acme import Account, AcmeError
