@@ -64,7 +64,7 @@ class ClusterHandlers:
             **Payloads(Kind.CONFIG, crypto).handlers(),
         }
         planned = {**nodes.HANDLERS, **services.HANDLERS, **payloads, **networks.PLANNED}
-        planning = Planning({**planned, **nodes.PLANNED, **job_runs.HANDLERS})
+        planning = Planning({**planned, **nodes.PLANNED, **job_runs.HANDLERS, **steering.HANDLERS})
         self._routed = {
             **_ROUTED,
             **Settings(crypto).handlers(),

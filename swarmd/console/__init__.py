@@ -12,7 +12,7 @@ For a user who is limited to stacks or has the role deploy, it asks with that us
     mirror shortages    its copy of nodes and tasks, and its phrases for what waiting tasks lack
     details    what a page loads on demand
     volumes    the volumes of all nodes and their operations, loaded once for all pages
-    actions    scale, update, restart, roll back and drain, each with its plan
+    actions    scale, update, restart, roll back, steer an update and drain, each with its plan
     stacks     deploys uploaded Compose files, and rolls stacks back
     planner    plans an upload with `swarmd.deploy`, in a process with limits
     logs terminal    the two streams from containers

@@ -36,6 +36,12 @@ class Rollback(_Action):
     """Restore a service's previous spec."""
 
 
+class Steer(_Action):
+    """Pause, resume, promote or abort a service's update."""
+
+    verb: Literal["pause", "resume", "promote", "abort"]
+
+
 class Update(_Action):
     """Replace a service's spec.  The API checks what a user who is not root asks for."""
 
@@ -48,7 +54,7 @@ class Availability(_Action):
     availability: Literal["active", "pause", "drain"]
 
 
-Action: TypeAlias = Scale | Restart | Rollback | Update | Availability
+Action: TypeAlias = Scale | Restart | Rollback | Steer | Update | Availability
 
 
 async def plan(client: Client, user: User, action: Action) -> Json:
@@ -77,7 +83,8 @@ async def apply(client: Client, user: User, action: Action) -> None:
         await client.post(request["Path"], request["Body"], request["Query"])
     except HttpError as error:
         raise _explained(error) from None
-    log.info("%s applied %s to %s", user.name, type(action).__name__.lower(), action.id)
+    verb = action.verb if isinstance(action, Steer) else type(action).__name__.lower()
+    log.info("%s applied %s to %s", user.name, verb, action.id)
 
 
 def _explained(error: HttpError) -> HttpError:
@@ -95,13 +102,20 @@ async def _request(client: Client, user: User, action: Action) -> Json:
     }
     if isinstance(action, Restart) and "JobStatus" in found:
         return {"Method": "POST", "Path": f"/swarmd{path}/run", "Query": query, "Body": {}}
+    if isinstance(action, Steer):
+        return {
+            "Method": "POST",
+            "Path": f"/swarmd{path}/{action.verb}",
+            "Query": query,
+            "Body": {},
+        }
     if isinstance(action, Rollback):
         query["rollback"] = "previous"
     body = _changed(found["Spec"], action)
     return {"Method": "POST", "Path": f"{path}/update", "Query": query, "Body": body}
 
 
-def _changed(spec: Json, action: Action) -> Json:
+def _changed(spec: Json, action: Scale | Restart | Rollback | Update | Availability) -> Json:
     match action:
         case Scale():
             if "Replicated" not in spec["Mode"]:

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Collection, Mapping, Sequence
 
-from swarmd.console.client import Client, Json
+from swarmd.console.client import Client, HttpError, Json
 from swarmd.console.summary import ListedTask, task_row
 from swarmd.model.reason import Cause
 from swarmd.model.task import TaskState
@@ -40,6 +40,7 @@ async def tasks(client: Client, service: str) -> list[Json]:
             "updated": task.updated_at,
             "ended": task.status.state.is_terminal,
             "error": task.status.err,
+            "isUnready": task.is_unready,
             "upToDate": task.id in current,
             "phase": phases.get(task.id, ""),
         }
@@ -59,6 +60,18 @@ def _phases(listed: Sequence[ListedTask], current: Collection[str]) -> dict[str,
         for task in last.values()
         if task.is_wanted or (task.status.state.is_terminal and task.status.state in _PHASES)
     }
+
+
+async def routes(client: Client, service: str) -> Json:
+    """A service's routes, and the faults of the nodes that should answer them."""
+    name = (await client.get(f"/services/{service}"))["Spec"]["Name"]
+    try:
+        found = await client.get("/swarmd/routes", {"service": name})
+    except HttpError as error:
+        if error.status != 404:
+            raise
+        return {"Routes": [], "Problems": []}  # the daemon is older than routes
+    return {"Routes": found["Routes"], "Problems": found["Problems"]}
 
 
 async def specs(client: Client, service: str) -> Json:

@@ -77,6 +77,7 @@ class Console:
             ("GET", "/volumes/sizes", read, _of_swarm(volumes.measured.get)),
             ("GET", "/operations", read, _of_swarm(volumes.operations.get)),
             ("GET", f"/services/{_ID}/tasks", read, self._detail(details.tasks)),
+            ("GET", f"/services/{_ID}/routes", read, self._detail(details.routes)),
             ("GET", f"/services/{_ID}/specs", operate, self._detail(details.specs)),
             ("POST", "/actions/plan", operate, self._change(actions.plan, actions.Action)),
             ("POST", "/actions/apply", operate, self._change(actions.apply, actions.Action)),

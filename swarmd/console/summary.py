@@ -73,6 +73,12 @@ class ListedTask(_Part, frozen=True, kw_only=True):
         return self.desired_state.rank < TaskState.SHUTDOWN.rank
 
     @property
+    def is_unready(self) -> bool:
+        """Whether it should serve, but fails its readiness probe."""
+        is_live = self.is_wanted and not self.status.state.is_terminal
+        return is_live and self.status.err.startswith(NOT_READY)
+
+    @property
     def is_waiting(self) -> bool:
         """Whether the scheduler has tried it, and cannot assign it yet."""
         return bool(self.status.err) and self.status.state is TaskState.PENDING and self.is_wanted
@@ -202,6 +208,8 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         "completed": counts.get("CompletedTasks", 0),
         "jobState": counts.get("JobState", ""),
         "update": service.get("UpdateStatus"),
+        "canaryShare": counts.get("CanaryShare"),
+        "steering": _steering(service.get("UpdateStatus") or {}, "CanaryShare" in counts),
         "canRollBack": "PreviousSpec" in service,
         "ports": [
             f"{address and f'{bracketed(address)}:'}"
@@ -217,6 +225,24 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         # Tells the service's page when to reload its details.
         "stamp": [service["Version"]["Index"], sum(task.version.index for task in tasks)],
     }
+
+
+def _has_failed(update: Json) -> bool:
+    """An update that waits for a user is called paused, too."""
+    return update.get("State", "").endswith("paused") and "Awaits" not in update
+
+
+def _steering(update: Json, is_canary: bool) -> list[str]:
+    """The verbs that apply.  A canary that waits needs a pause only to hold back its verdict."""
+    state, awaits, has_failed = update.get("State"), update.get("Awaits"), _has_failed(update)
+    is_judged = awaits == "promotion" and "Trial" in update
+    applies = {
+        "promote": is_canary and not has_failed,
+        "pause": state in ("updating", "rollback_started") or is_judged,
+        "resume": has_failed or awaits == "resume",
+        "abort": is_canary or state in ("updating", "paused"),
+    }
+    return [verb for verb, is_offered in applies.items() if is_offered]
 
 
 def _automation(labels: Mapping[str, str]) -> Json:
@@ -276,9 +302,9 @@ def _problem(service: Json, tasks: Sequence[ListedTask], shortage: str) -> str:
         text = f"{name(first)} {verb}: {shortage or first.status.err}"
         return text.replace(f"{verb}: waiting for ", f"{verb} for ", 1)
     update = service["update"] or {}
-    if update.get("State", "").endswith("paused"):
+    if _has_failed(update):
         return f"{service['name']}: {update.get('Message', 'update paused')}"
-    if unready := [t for t in tasks if t.is_wanted and t.status.err.startswith(NOT_READY)]:
+    if unready := [task for task in tasks if task.is_unready]:
         first = min(unready, key=lambda task: task.slot)
         verb = f"and {len(unready) - 1} more are" if unready[1:] else "is"
         return f"{name(first)} {verb} {first.status.err}"

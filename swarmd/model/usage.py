@@ -54,6 +54,8 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     cores: Points = ()
     memory_bytes: Points = ()
     connections: Points = ()
+    #: empty if no proxy has counted them
+    requests: Points = ()
 
     def plus(self, other: "Series") -> "Series":
         """The sum of two series that end at the same moment."""
@@ -61,6 +63,7 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
             cores=_added(self.cores, other.cores),
             memory_bytes=_added(self.memory_bytes, other.memory_bytes),
             connections=_added(self.connections, other.connections),
+            requests=_added(self.requests, other.requests),
         )
 
 

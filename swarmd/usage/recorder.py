@@ -10,7 +10,7 @@ from swarmd.model.ids import ServiceID, TaskID
 from swarmd.model.usage import POINTS, STEP_S, Current, Load, Series
 from swarmd.ports import DiskSpace, Reading, Seconds
 
-#: Series are kept for so many services that no longer use this node.  A full one takes 17 KiB.
+#: Series are kept for so many services that no longer use this node.  A full one takes 23 KiB.
 MOST_IDLE = 100
 
 
@@ -44,7 +44,7 @@ class _Track:
     """The points of one service, up to the current step."""
 
     def __init__(self) -> None:
-        self.columns = (array("f", [0]), array("f", [0]), array("f", [0]))
+        self.columns = tuple(array("f", [0]) for _ in range(4))
         #: samples in the last point
         self._count = 0
 
@@ -56,7 +56,7 @@ class _Track:
 
     def add(self, load: Load) -> None:
         self._count += 1
-        values = (load.cores, load.memory_bytes, load.connections)
+        values = (load.cores, load.memory_bytes, load.connections, load.requests)
         for column, value in zip(self.columns, values, strict=True):
             column[-1] += (value - column[-1]) / self._count
 
@@ -91,10 +91,16 @@ class Recorder:
     def series(self, service_id: ServiceID) -> Series:
         """A service's load since it first used this node, for at most a day."""
         track = self._tracks.get(service_id)
+        is_counted = self.sample is not None and service_id in self.sample.requests
         if track is None:
-            return Series()
-        cores, memory, connections = (column.tolist() for column in track.columns)
-        return Series(cores=cores, memory_bytes=memory, connections=connections)
+            return Series(requests=[0] if is_counted else ())
+        cores, memory, connections, requests = (column.tolist() for column in track.columns)
+        return Series(
+            cores=cores,
+            memory_bytes=memory,
+            connections=connections,
+            requests=requests if is_counted or any(requests) else (),
+        )
 
 
 def _between(before: Sample, after: Sample) -> Current:

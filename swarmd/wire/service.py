@@ -118,6 +118,8 @@ class ServiceCounts(msgspec.Struct, frozen=True, rename="pascal"):
     missing_metric: str | msgspec.UnsetType = msgspec.UNSET
     #: not Docker's: "not run yet", "retrying" or "failed", which the counts do not tell apart
     job_state: str | msgspec.UnsetType = msgspec.UNSET
+    #: not Docker's: the percentage for the current version, while that is a canary
+    canary_share: int | msgspec.UnsetType = msgspec.UNSET
 
 
 class _Version(msgspec.Struct, frozen=True, rename="pascal"):

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from swarmd.api import respond
@@ -28,7 +29,7 @@ from tests.browser import SET_HIDDEN, checked_page, chromium, confirm, console, 
 from tests.real.swarm import LONGEST_S
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import request, service, worker
-from tests.unit.console.parts import Daemon
+from tests.unit.console.parts import Daemon, canary
 
 pytestmark = pytest.mark.real
 
@@ -195,6 +196,52 @@ def test_an_update_is_shown_by_slot_and_leaves_its_differences(
     press(page, "Restart")
     confirm(page, "web.2 is replaced on host-n1", "Restart")
     assert swarm.run(swarm.api.get("service_inspect", "web"))["Spec"]["TaskTemplate"]["ForceUpdate"]
+
+
+def test_a_service_shows_its_routes_requests_and_unready_tasks(
+    swarm: Simulated, page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    labels = {"swarmd.route": "shop.test/api:8000,*.shop.test:8000", "swarmd.route-auth": "gone"}
+    swarm.run(swarm.api.create(service(Labels=labels)))
+    swarm.run(swarm.cluster.settle())
+    follow(page, "web")
+    routes = page.get_by_role("region", name="Routes")
+    expect(routes.get_by_role("link")).to_have_attribute("href", "https://shop.test/api")
+    expect(row(page, "*.shop.test")).to_contain_text("2 tasksswarm CA" + "\N{EN DASH}" * 2)
+    expect(routes.get_by_role("alert").first).to_contain_text(re.compile("shop.test: .*gone"))
+    chart = page.get_by_role("figure", name="Requests")
+    expect(chart).to_contain_text("Not measured")
+
+    task = min(swarm.cluster.view().tasks(), key=lambda task: task.slot)
+    unready = replace(task.status, err="not ready: status 503", is_unready=True)
+    swarm.run(swarm.cluster.commit(PatchTask(id=task.id, status=unready)))
+    expect(page.locator(".slot .badge")).to_have_text(["not ready", "running"])
+    expect(row(page, "*.shop.test")).to_contain_text("1 task")
+    monkeypatch.setitem(DAY, "Requests", [40, 0])
+    page.reload()
+    expect(chart).to_contain_text(re.compile("0/s.*peak 40/s"))
+    for width in (1060, 640, 390):
+        page.set_viewport_size({"width": width, "height": 900})
+        assert page.evaluate("document.documentElement.scrollWidth") <= width
+
+
+def test_a_canary_waits_beside_the_old_tasks_and_is_steered(swarm: Simulated, page: Page) -> None:
+    swarm.run(canary(swarm))
+    follow(page, "web")
+    sees(page, "canary 10%")
+    expect(page.locator(".slot b")).to_have_text(["web.1 canary", "web.1", "web.2"])
+    expect(page.get_by_role("region", name="Why")).to_have_count(0)
+    expect(page.get_by_role("figure")).to_have_count(3)
+    for verb, planned, message in (
+        ("Promote", "web.2 is replaced on host-n1", "canary promoted"),
+        ("Pause", "waits until you resume it", "paused by a user"),
+        ("Resume", "The update goes on", "resumed"),
+        ("Abort", "busybox:2 → busybox:latest", "update aborted"),
+    ):
+        press(page, verb)
+        confirm(page, planned, verb)
+        sees(page, message)
+        expect(page.get_by_role("button", name=verb)).to_have_count(0)
 
 
 def test_logs_are_followed_with_a_colour_for_each_replica(swarm: Simulated, page: Page) -> None:

@@ -34,6 +34,12 @@ def test_a_request_finds_its_service_by_host_and_path(client: Client):
     status, head = client.ask("http://shop.test/a?b", "-i")
     assert (status, "location: https://shop.test/a?b" in head) == (308, True)
 
+    def is_recorded():
+        client.told("https://shop.test/", node=3)
+        return any(client.swarm.daemons[1].get("/swarmd/services/web/usage")["Requests"])
+
+    client.swarm.eventually("the service's usage has its requests", is_recorded)
+
 
 def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: Client):
     swarm = client.swarm

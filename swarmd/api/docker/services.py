@@ -18,7 +18,7 @@ from swarmd.api.writes import service as decide_service
 from swarmd.api.writes.quota import with_default_limits
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
-from swarmd.dispatcher.control.versions import last_good, previous
+from swarmd.dispatcher.control.versions import canary_share, last_good, previous
 from swarmd.errors import InvalidArgumentError, NotPermittedError, UnclassifiedError
 from swarmd.model.autoscale import policy_of
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
@@ -346,9 +346,10 @@ def _serving(view: View, service: Service) -> ServiceCounts:
         running += task.is_running
         node = view.node(task.node_id)
         wanted += node is not None and node.status.state is not NodeState.DOWN
-    slots = view.scaled_spec(service).slots
+    slots, share = view.scaled_spec(service).slots, canary_share(view, service)
     return ServiceCounts(
         running_tasks=running,
         desired_tasks=wanted if slots is None else slots,
         missing_metric=(service.scaling and service.scaling.problem) or msgspec.UNSET,
+        canary_share=msgspec.UNSET if share is None else share,
     )

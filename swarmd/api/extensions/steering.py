@@ -6,11 +6,14 @@ from functools import partial
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
+from swarmd.api.read import read_object_version
 from swarmd.api.writes.steering import VERBS, steer
 
 
 async def _steer(verb: str, call: Call) -> Response:
-    await call.write(steer(verb, call.request.params["id"]))
+    has_version = "version" in call.request.query
+    version = read_object_version(call.request, "service") if has_version else None
+    await call.write(steer(verb, call.request.params["id"], version))
     return respond.empty()
 
 

@@ -58,6 +58,7 @@ class UsageHandlers:
                 "Cores": [round(value, 4) for value in series.cores],
                 "MemoryBytes": [round(value) for value in series.memory_bytes],
                 "Connections": [round(value, 3) for value in series.connections],
+                "Requests": [round(value, 3) for value in series.requests],
                 "Missing": _missing(view, answered),
             }
         )

@@ -15,6 +15,7 @@ from swarmd.model.service import Awaited, Failure, Service, UpdateState, UpdateS
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.find import find_service
+from swarmd.store.sequencer import check_version
 from swarmd.store.view import View
 
 
@@ -95,11 +96,14 @@ VERBS: Mapping[str, Callable[[View, Service, Timestamp], list[Change]]] = {
 }
 
 
-def steer(verb: str, reference: str) -> Decide:
-    """The write of one of the `VERBS`."""
+def steer(verb: str, reference: str, version: int | None = None) -> Decide:
+    """The write of one of the `VERBS`.  With a `version`, it is refused if the spec has changed since."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         check_level(view, CANARY_LEVEL, f"`service {verb}`")
-        return VERBS[verb](view, find_service(view, reference), now)
+        service = find_service(view, reference)
+        if version is not None:
+            check_version(view, service.seen_version, version)
+        return VERBS[verb](view, service, now)
 
     return decide

@@ -1,9 +1,11 @@
-// A service's CPU, memory and connections over the last day.
+// A service's CPU, memory, connections and requests over the last day.
 import { useLoaded } from "./api.js";
 import { usagePeriodMs } from "./node.js";
 import { Alert, bytes, count, html, number, time, useState } from "./ui.js";
 
-function Chart({ title, values = [], stepMs, format }) {
+const perSecond = (value) => `${number(value)}/s`;
+
+function Chart({ title, values = [], stepMs, format, empty = "No samples yet" }) {
   const [pointed, setPointed] = useState(null);
   const points = values.length === 1 ? [values[0], values[0]] : values;
   const last = points.length - 1;
@@ -27,18 +29,19 @@ function Chart({ title, values = [], stepMs, format }) {
     </svg>
     <div class="axis">${last > 0
       ? html`<span>${timeOf(0)}</span><span>peak ${format(peak)}</span><span>now</span>`
-      : "No samples yet"}</div>
+      : empty}</div>
   </figure>`;
 }
 
-export function Usage({ swarm, service }) {
+export function Usage({ swarm, service, hasRoutes }) {
   const { data, error } = useLoaded(`/services/${service.id}/usage`, { everyMs: 3 * usagePeriodMs(swarm) });
-  if (data && !data.Cores.length && !service.running) return null;
+  if (data && !data.Cores.length && !service.running && !hasRoutes) return null;
   const stepMs = data?.StepSeconds * 1000;
   return html`<div class="charts" style=${service.colour}>
       <${Chart} title="CPU" values=${data?.Cores} stepMs=${stepMs} format=${(value) => `${number(value)} cores`} />
       <${Chart} title="Memory" values=${data?.MemoryBytes} stepMs=${stepMs} format=${bytes} />
-      <${Chart} title="Connections" values=${data?.Connections} stepMs=${stepMs} format=${(value) => `${number(value)}/s`} />
+      <${Chart} title="Connections" values=${data?.Connections} stepMs=${stepMs} format=${perSecond} />
+      ${hasRoutes && html`<${Chart} title="Requests" values=${data?.Requests} stepMs=${stepMs} format=${perSecond} empty="Not measured" />`}
     </div>
     <${Alert} text=${error && `Usage cannot be loaded. ${error} Retrying…`} />
     ${data?.Missing.length > 0 && html`<p class="muted">The charts lack ${count(data.Missing.length, "node")} that did not answer.</p>`}`;

@@ -34,14 +34,16 @@ function Difference({ one }) {
       ${one.Kind} ${one.Name}
     </h3>
     <${Fields} fields=${one.Fields} />
+    ${one.CanaryShare != null && html`<p>The new version runs as a canary, with ${one.CanaryShare}% of the traffic.</p>`}
     <ul>${tasks.map((task) => html`<li>${move(task)}</li>`)}</ul>${more}
     ${warnings.filter(Boolean).map((text) => html`<p class="alert warn">${text}</p>`)}
     ${one.Remedy && html`<pre>${one.Remedy}</pre>`}
   </section>`;
 }
 
-/** `build` makes the request from the form's values. Without a form the plan is loaded at once. */
-export function Change({ title, verb, endpoint, build, onClose, children }) {
+/** `build` makes the request from the form's values. Without a form the plan is loaded at once.
+ * `effect` says what a change does that its plan may not show. */
+export function Change({ title, verb, endpoint, build, effect, onClose, children }) {
   const [{ plan, request, error, isBusy }, setState] = useState({});
   async function attempt(work) {
     setState({ plan, request, isBusy: true });
@@ -58,23 +60,25 @@ export function Change({ title, verb, endpoint, build, onClose, children }) {
     else attempt(() => call(`${endpoint}/apply`, { ...request, version: plan.version }).then(onClose));
   }
   useEffect(() => void (children || makePlan({})), []);
+  const isIdle = plan && !plan.differences.length && !effect;
   // A double click must not apply the plan that its first click loaded.
   const ignoreDouble = (event) => event.detail > 1 && event.preventDefault();
   return html`<${Dialog} title=${title} onClose=${onClose}><form onSubmit=${submit}>
     <section hidden=${Boolean(plan)}>${children}</section>
     <section aria-live="polite">${plan && html`
       <p class="muted">This is the plan. Nothing has changed yet. ${plan.notes && "See the warnings at its end."}</p>
+      ${effect && html`<p>${effect}</p>`}
       ${plan.differences.map((one) => html`<${Difference} one=${one} />`)}
       ${[...new Set(plan.differences.map((one) => one.Quota))].filter(Boolean).map((text) => html`<p>Quota: afterwards, ${text}.</p>`)}
       ${plan.notes && html`<p class="alert warn">${plan.notes}</p>`}
-      ${!plan.differences.length && html`<${Empty}>Nothing would change.<//>`}`}
+      ${isIdle && html`<${Empty}>Nothing would change.<//>`}`}
     </section>
     <footer class="row">
       <${Alert} text=${error} />
       <button type="button" onClick=${onClose}>Cancel</button>
       ${plan && children && html`<button type="button" onClick=${() => setState({})}>Back</button>`}
       <button class="primary" aria-disabled=${Boolean(isBusy)} onClick=${ignoreDouble}
-        disabled=${plan && !plan.differences.length}>
+        disabled=${isIdle}>
         ${isBusy ? "Working…" : plan ? verb : "Show plan"}
       </button>
     </footer>
@@ -82,10 +86,10 @@ export function Change({ title, verb, endpoint, build, onClose, children }) {
 }
 
 /** A button that changes a service or node. `request` is an object, or a function of the form's values. */
-export function Action({ verb, target, request, children }) {
+export function Action({ verb, target, request, effect, children }) {
   const [isOpen, setOpen] = useState(false);
   const build = (values) => ({ id: target.id, ...(children ? request(values) : request) });
   return html`<button onClick=${() => setOpen(true)}>${verb}</button>
     ${isOpen && html`<${Change} title="${verb} ${target.name}" verb=${verb} endpoint="/api/actions"
-      build=${build} onClose=${() => setOpen(false)} children=${children} />`}`;
+      build=${build} effect=${effect} onClose=${() => setOpen(false)} children=${children} />`}`;
 }

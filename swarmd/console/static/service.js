@@ -4,7 +4,9 @@ import { Usage } from "./charts.js";
 import { History } from "./history.js";
 import { modeText, stackLink } from "./lists.js";
 import { Logs } from "./logs.js";
+import { usagePeriodMs } from "./node.js";
 import { Action } from "./plan.js";
+import { Routes } from "./routes.js";
 import { taskName } from "./swarm.js";
 import { Terminal } from "./terminal.js";
 import { Timeline } from "./timeline.js";
@@ -68,7 +70,18 @@ function updateRequest({ spec: text, image, version }) {
   return { action: "update", spec, version: Number(version) };
 }
 
+const STEERING = {
+  promote: ["Promote", "All tasks get the canary's version."],
+  pause: ["Pause", "Tasks that are being replaced finish that. Then the update waits until you resume it."],
+  resume: ["Resume", "The update goes on."],
+  abort: ["Abort", "The service returns to its last good version."],
+};
+
+const Steering = ({ service }) => service.steering.map((verb) => html`<${Action} key=${verb}
+  verb=${STEERING[verb][0]} effect=${STEERING[verb][1]} target=${service} request=${{ action: "steer", verb }} />`);
+
 const Actions = ({ service, may }) => html`
+  <${Steering} service=${service} />
   ${service.mode === "replicated" && !service.limits && html`<${Action} verb="Scale" target=${service}
     request=${({ replicas }) => ({ action: "scale", replicas: Number(replicas) })}>
     <label>Replicas<input name="replicas" type="number" min="0" required defaultValue=${service.desired} /></label>
@@ -90,7 +103,13 @@ function Spec({ service }) {
     <div class="halves">${card("Current spec", data.current)}${card("Previous spec", data.previous)}</div>`;
 }
 
-const Tasks = (props) => html`<${Usage} ...${props} /><${Timeline} ...${props} />`;
+function Tasks(props) {
+  const { swarm, service } = props;
+  const routes = useLoaded(`/services/${service.id}/routes`, { stamp: service.stamp, everyMs: 3 * usagePeriodMs(swarm) });
+  return html`<${Routes} ...${routes} />
+    <${Usage} ...${props} hasRoutes=${routes.data?.Routes.length > 0} /><${Timeline} ...${props} />`;
+}
+
 const Changes = ({ service }) => html`<${History} query=${{ object: service.id, kind: "service" }} />`;
 
 const TABS = [
@@ -109,7 +128,8 @@ function Tabs({ swarm, service, may, tab }) {
     const node = swarm.byId.get(task.node);
     const name = task.slot ? taskName(service, task) : `${service.name}.${node?.name ?? task.node}`;
     const isLost = !task.ended && node?.state === "down";
-    return { ...task, node, name, ...(isLost && { state: "lost", ended: true, since: task.updated }) };
+    const isCanary = service.canaryShare !== null && task.upToDate;
+    return { ...task, node, name, isCanary, ...(isLost && { state: "lost", ended: true, since: task.updated }) };
   }).sort(byName);
   return html`<nav class="tabs" aria-label="Service">${tabs.map((one) => html`
       <a href=${href("services", service.id, one.path)} aria-current=${one === current && "page"}>${one.title}</a>`)}

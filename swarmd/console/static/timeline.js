@@ -28,28 +28,31 @@ function Progress({ update, tasks }) {
       <h2 class="grow sentence">${update.Message}</h2>
       <span class="muted">${share} · started ${time(update.StartedAt)}</span>
     </div>
+    ${update.Trial && html`<p class="sentence">${update.Trial}</p>`}
     <div class="squares large" aria-hidden="true">
       ${newest.map((task) => html`<i class=${task.phase} title="${task.name}: ${task.phase}" />`)}
     </div>
   </section>`;
 }
 
+const stateOf = (task) => (task.isUnready && !task.ended ? "not ready" : task.state);
+
 function barKind(task) {
   if (["failed", "rejected", "orphaned", "lost"].includes(task.state)) return "failed";
-  return task.ended ? "old" : task.state === "running" ? "" : "changing";
+  return task.ended ? "old" : stateOf(task) === "running" ? "" : "changing";
 }
 
 function Slot({ tasks, percent, onChoose }) {
   const last = tasks.findLast((task) => !task.ended) ?? tasks.at(-1);
   const failure = tasks.findLast((task) => task.error || task.state === "lost");
   return html`<div class="slot">
-    <b>${last.name}</b>
+    <b>${last.name} ${last.isCanary && html`<${Badge} text="canary" tone="plain" />`}</b>
     <span><${NodeLink} node=${last.node} /></span>
-    <span><${Badge} text=${last.state} tone=${last.state === "ready" ? "warn" : null} /></span>
+    <span><${Badge} text=${stateOf(last)} tone=${last.state === "ready" ? "warn" : null} /></span>
     <div class="track">${tasks.map((task) => {
       const [left, right] = [Math.max(0, percent(task.created)), task.ended ? percent(task.since) : 100];
       if (right < 0) return null;
-      const label = `${task.name} on ${task.node?.name ?? "no node"}: ${task.state} since ${time(task.since)}`;
+      const label = `${task.name} on ${task.node?.name ?? "no node"}: ${stateOf(task)} since ${time(task.since)}`;
       return html`<button key=${task.id} class=${barKind(task)} title=${label} aria-label=${label}
         style="left:${left}%;width:${Math.max(0, right - left)}%" onClick=${() => onChoose(task)} />`;
     })}</div>
@@ -65,10 +68,12 @@ export function Timeline({ service, tasks }) {
     const timer = setInterval(() => tick({}), 5000);
     return () => clearInterval(timer);
   }, []);
-  const slots = [...Map.groupBy(tasks, (task) => task.name).values()];
+  // A canary runs beside its slot's old task, so it has a row of its own.
+  const rowOf = (task) => `${task.name} ${task.isCanary}`;
+  const slots = [...Map.groupBy(tasks, rowOf).values()].sort(([a], [b]) => b.isCanary - a.isCanary);
   for (const slot of slots) slot.sort((a, b) => Date.parse(a.created) - Date.parse(b.created));
   // If some slots are hidden, they should be the healthy ones.
-  const isRunning = (slot) => slot.at(-1).state === "running";
+  const isRunning = (slot) => stateOf(slot.at(-1)) === "running";
   const ordered = slots.length > MAX_SLOTS ? slots.toSorted((a, b) => isRunning(a) - isRunning(b)) : slots;
   const [matches, filter] = useTaskFilter(slots.length);
   const [shown, more] = useFirst(ordered.filter((slot) => slot.some(matches)), MAX_SLOTS);
@@ -90,7 +95,7 @@ export function Timeline({ service, tasks }) {
         </div>
         <div class="track axis"><span>${time(start)}</span><span>${time((start + end) / 2)}</span><span>now</span></div>
       </div>
-      ${shown.map((slot) => html`<${Slot} key=${slot[0].name} tasks=${slot} percent=${percent} onChoose=${setChosen} />`)}
+      ${shown.map((slot) => html`<${Slot} key=${rowOf(slot[0])} tasks=${slot} percent=${percent} onChoose=${setChosen} />`)}
     </div>
     ${shown.length ? more : html`<${Empty}>No task matches.<//>`}
     <p class="muted">Each bar is a task. Select one to see why it started there, and why it ended.</p>

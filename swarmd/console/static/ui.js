@@ -77,12 +77,14 @@ export const ServiceLink = ({ service, text = service.name }) =>
 export const NodeLink = ({ node }) =>
   node ? html`<a href=${href("nodes", node.id)}>${node.name}</a>` : "no node";
 
-export function Replicas({ service: { mode, running, desired, completed, jobState } }) {
+export function Replicas({ service: { mode, running, desired, completed, jobState, canaryShare, update } }) {
   if (mode.endsWith("job")) {
     return html`<${Badge} tone=${jobState === "failed" ? "bad" : "plain"} text=${jobState || `${running} running, ${completed} completed`} />`;
   }
+  const notes = [canaryShare !== null && `canary ${canaryShare}%`, update?.Awaits === "resume" && "paused"];
   const tone = !desired ? "plain" : running >= desired ? "good" : running ? "warn" : "bad";
-  return html`<${Badge} tone=${tone} text="${running}/${desired} running" />`;
+  return html`<${Badge} tone=${tone} text="${running}/${desired} running" />
+    ${notes.filter(Boolean).map((text) => html`${" "}<${Badge} tone="plain" text=${text} />`)}`;
 }
 
 /** The first items of a long list, and a button that shows more. */

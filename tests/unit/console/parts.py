@@ -15,9 +15,10 @@ from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Request, Response
 from swarmd.defaults import AS_HEADER
 from swarmd.engine.version import NEWEST_API
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.ports import Volume
 from swarmd.store.view import View
-from tests.unit.api.fake_cluster import Api, FakeCluster
+from tests.unit.api.fake_cluster import Api, FakeCluster, service
 
 #: What needs an engine or real nodes.
 _CANNED = {
@@ -99,6 +100,31 @@ class Daemon:
         if name.startswith("network_"):
             return await self.api.nouns.forwarder.run(f"cluster_{name}", request)
         return await self.api.front.answer(name, request)
+
+
+async def canary(daemon: Daemon, labels: dict[str, str] | None = None) -> str:
+    """A service whose canary waits for its promotion."""
+    labels = {"swarmd.canary": "10%", **(labels or {})}
+    name = f"{labels[NAMESPACE_LABEL]}_web" if NAMESPACE_LABEL in labels else "web"
+    web = await daemon.api.create(service(name, Labels=labels))
+    await _outlast_monitor(daemon)
+    await release(daemon, web, "busybox:2")
+    return web
+
+
+async def release(daemon: Daemon, web: str, image: str) -> None:
+    found = await daemon.api.get("service_inspect", web)
+    found["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = image
+    query = {"version": found["Version"]["Index"]}
+    answer = await daemon.api.ask("service_update", id=web, query=query, body=found["Spec"])
+    assert answer.status == 200, answer
+    await _outlast_monitor(daemon)
+
+
+async def _outlast_monitor(daemon: Daemon) -> None:
+    await daemon.cluster.settle()
+    daemon.cluster.now += 10 * 10**9
+    await daemon.cluster.settle()
 
 
 class Page:

@@ -1,6 +1,7 @@
 """A node's counters become rates and a day's series."""
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.errors import WireError
 from swarmd.model.usage import POINTS, STEP_S, Load, Series
@@ -51,6 +52,16 @@ def test_each_minute_has_the_mean_of_its_samples_and_zero_after_the_last_task():
     used = {0: 0, 20: 20, 40: 20, 60: 60}
     recorder = recorded(*(sample(at, web_1=s) for at, s in used.items()), sample(190))
     assert recorder.series("web").cores == [0.5, 2, 0, 0]
+
+
+def test_requests_that_no_proxy_counts_are_not_zero():
+    def counted(at, web):
+        return replace(sample(at, web_1=0, db_1=0), requests={"web": web, "idle": 4})
+
+    recorder = recorded(counted(0, 0), counted(10, 50), counted(60, 50))
+    found = {name: recorder.series(name).requests for name in ("web", "idle", "db", "gone")}
+    assert found == {"web": [5, 0], "idle": [0], "db": (), "gone": ()}
+    assert recorder.series("web").plus(Series(requests=[2])).requests == [5, 2]
 
 
 def test_a_series_ends_after_a_day():
