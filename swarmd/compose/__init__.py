@@ -24,6 +24,10 @@ Inside, in the order in which a file goes through them:
     stack         the plan                                  render        the model to YAML
     check         reports how each key is handled           budget        limits a whole load
     data_notes    volumes that lose data in a swarm
+    single_host   keys that only Compose's dialect honours  differences   of the two, for a file
+
+There are two dialects, and one way through.  Each `Document` knows whether it means what it means
+to `docker stack deploy` or to `docker compose`, and each step that differs asks it.
 
 The CLI imports this on every `stack deploy`, so it imports PyYAML and the standard library only.
 """

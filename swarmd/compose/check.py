@@ -15,7 +15,7 @@ _MOVED = {
     "restart": "deploy.restart_policy",
 }
 #: Notes on a key that counts all the same.
-_TAKEN_ALL_THE_SAME = (Severity.CORRECTED, Severity.DOUBTFUL)
+_TAKEN_ALL_THE_SAME = (Severity.CORRECTED, Severity.DOUBTFUL, Severity.DIFFERENT)
 
 
 @dataclass(frozen=True, slots=True)

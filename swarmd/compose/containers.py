@@ -78,6 +78,11 @@ def given(spec: Mapping[str, Json]) -> dict[str, Json]:
 _POINTERS = frozenset({"Init", "StopGracePeriod", "Delay", "MaxAttempts", "Window", "EnableIPv6"})
 
 
+def volume_name(stack: str, name: str, volume: model.Volume) -> str:
+    """What the engines call a volume of the files."""
+    return volume.get("name") or f"{stack}_{name}"
+
+
 def _labels(service: model.Service, stack: str) -> model.Labels:
     labels = container_labels(service, stack)
     for options in service.get("options", {}).values():
@@ -163,12 +168,12 @@ def _mount(
     match kind:
         case "volume" if source:
             volume = _volume(source, volumes, at)
-            spec["Source"] = volume.get("name", f"{stack}_{source}")
+            spec["Source"] = volume_name(stack, source, volume)
             options["VolumeOptions"] = _volume_options(mount, volume, stack)
         case "cluster":
             options["ClusterOptions"] = {}
             if not source.startswith("group:"):
-                spec["Source"] = _volume(source, volumes, at).get("name", f"{stack}_{source}")
+                spec["Source"] = volume_name(stack, source, _volume(source, volumes, at))
         case "bind" if "bind" in mount:
             bind = mount["bind"]
             options["BindOptions"] = given(
@@ -180,7 +185,11 @@ def _mount(
         case "tmpfs" if "tmpfs" in mount:
             tmpfs = mount["tmpfs"]
             options["TmpfsOptions"] = given(
-                {"SizeBytes": tmpfs.get("size"), "Mode": tmpfs.get("mode")}
+                {
+                    "SizeBytes": tmpfs.get("size"),
+                    "Mode": tmpfs.get("mode"),
+                    "Options": [[option] for option in tmpfs.get("options", [])],
+                }
             )
         case "image" if "image" in mount:
             options["ImageOptions"] = given({"Subpath": mount["image"].get("subpath")})

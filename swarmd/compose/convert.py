@@ -4,6 +4,7 @@ Names get the stack's name as a prefix: service `web` of stack `shop` is `shop_w
 and `networks` convert those parts; this module converts the rest.
 """
 
+import posixpath
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -20,7 +21,8 @@ from swarmd.compose.payloads import (
     references,
     stack_payloads,
 )
-from swarmd.compose.relations import in_start_order, service_labels
+from swarmd.compose.relations import in_start_order, name_in, service_labels
+from swarmd.compose.single_host import privileges
 from swarmd.defaults import UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nano_cpus, nanoseconds
@@ -54,6 +56,8 @@ class StackSpecs:
     declared: Mapping[str, Place]
     #: full names of the services whose profiles are not active
     left_out: tuple[str, ...]
+    #: that of the files, absolute
+    folder: str = ""
 
 
 def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
@@ -64,8 +68,9 @@ def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
     if not stack.strip("\"' \t\r\n"):
         raise InvalidArgumentError(f'invalid stack name: "{stack}"')
     refuse_not_yet(loaded)
+    _check_names(loaded, stack)
     services = {
-        f"{stack}_{name}": _Converter(loaded, stack, name).service_spec()
+        name_in(stack, name): _Converter(loaded, stack, name, read_data).service_spec()
         for name in in_start_order(loaded.model["services"])
     }
     networks = stack_networks(loaded, stack)
@@ -80,7 +85,7 @@ def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
         configs,
         {
             **{
-                f"service {stack}_{name}": loaded.place("services", name)
+                f"service {name_in(stack, name)}": loaded.place("services", name)
                 for name in loaded.model["services"]
             },
             **{f"network {network.full_name}": network.at for network in networks},
@@ -90,8 +95,24 @@ def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
                 for name, at in made.declared.items()
             },
         },
-        tuple(f"{stack}_{name}" for name in loaded.left_out),
+        tuple(name_in(stack, name) for name in loaded.left_out),
+        loaded.folder,
     )
+
+
+def _check_names(loaded: Loaded, stack: str) -> None:
+    """The cluster ignores the case of a name."""
+    for kind, names in (
+        ("services", loaded.model["services"]),
+        ("networks", loaded.model["networks"]),
+    ):
+        seen: dict[str, str] = {}
+        for name in names:
+            other = seen.setdefault(name_in(stack, name).lower(), name)
+            if other != name:
+                raise loaded.place(kind, name).refusal(
+                    f"it would have the same name as {other} in the swarm: rename one of them"
+                )
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +122,7 @@ class _Converter:
     loaded: Loaded
     stack: str
     name: str
+    read_data: ReadData
 
     @property
     def _service(self) -> model.Service:
@@ -111,7 +133,7 @@ class _Converter:
 
     def service_spec(self) -> dict[str, Json]:
         """The ServiceSpec.  Raises ComposeError."""
-        full_name = f"{self.stack}_{self.name}"
+        full_name = name_in(self.stack, self.name)
         if problem := dns_name_problem(full_name):
             raise self._at().refusal(f'"{full_name}": {problem}')
         deploy = self._service.get("deploy", {})
@@ -178,6 +200,8 @@ class _Converter:
             "Configs": references(self.loaded, self.stack, self.name, "config"),
         }
         container = container_spec(self._service, volumes, self.stack, self._at())
+        if self.loaded.is_compose and (options := self._service.get("security_opt")):
+            container["Privileges"] = self._privileges(options)
         return {
             "ContainerSpec": {**container, **given(files)},
             "Resources": _resources(deploy.get("resources", {})),
@@ -187,8 +211,17 @@ class _Converter:
             "ForceUpdate": 0,
         }
 
+    def _privileges(self, options: list[str]) -> Json:
+        def read(path: str) -> bytes:
+            return self.read_data(posixpath.join(self.loaded.folder, path), "config")
+
+        try:
+            return privileges(options, read)
+        except InvalidArgumentError as error:
+            raise self._at("security_opt").refusal(str(error)) from error
+
     def _mode(self, deploy: model.Deploy) -> dict[str, Json]:
-        mode, replicas = deploy.get("mode", "replicated"), deploy.get("replicas")
+        mode, replicas = deploy.get("mode") or "replicated", deploy.get("replicas")
         if mode in ("global", "global-job"):
             if replicas is not None:
                 raise self._at("deploy", "replicas").refusal(
@@ -234,7 +267,7 @@ class _Converter:
             )
         word, attempts = match[1], int(match[2] or 0)
         if word == "no":
-            return None
+            return {"Condition": "none"} if self.loaded.is_compose else None
         condition = "on-failure" if word == "on-failure" else "any"
         return {"Condition": condition, **({"MaxAttempts": attempts} if attempts else {})}
 

@@ -25,12 +25,29 @@ def placement_notes(specs: StackSpecs) -> list[Note]:
             if volume.is_local and volume.name and not _follows(spec):
                 users.setdefault(volume.name, {})[name] = spec
                 written.update([volume.name] if volume.keeps_data else ())
-    return [
+    notes = [
         _note(specs, next(iter(services)), text)
         for volume, services in users.items()
         if volume in written
         for text in _warning(specs.stack, volume, services)
     ]
+    return [*notes, *_bind_notes(specs)]
+
+
+def _bind_notes(specs: StackSpecs) -> Iterator[Note]:
+    """A note for each service that mounts a part of the project's folder, and may run anywhere."""
+    services: Mapping[str, Spec] = specs.services
+    for name, spec in services.items():
+        mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+        paths = [one["Source"] for one in mounts if one["Type"] == "bind"]
+        own = [path for path in paths if f"{path}/".startswith(f"{specs.folder}/")]
+        if own and specs.folder and not _pins(spec):
+            yield _note(
+                specs,
+                name,
+                f"{own[0]} must exist on the task's node, and nothing copies it there: use a "
+                "config or a volume, or deploy with `swarmd up`",
+            )
 
 
 def writer_notes(specs: StackSpecs) -> list[Note]:
@@ -80,5 +97,4 @@ def _follows(spec: Spec) -> bool:
 
 def _note(specs: StackSpecs, service: str, text: str) -> Note:
     at = specs.declared[f"service {service}"] / "volumes"
-    line = at.document.line(at.path)
-    return Note(Severity.DOUBTFUL, at.document.name, line, at.service, at.key, text)
+    return at.remark(Severity.DOUBTFUL, text)

@@ -75,6 +75,8 @@ class Document:
     erased: Sequence[Path] = ()
     #: line → what is probably the cause if something is wrong there
     causes: Mapping[int, str] = field(default_factory=dict)
+    #: the dialect: it is read as `docker compose` reads it, and not as `docker stack deploy` does
+    is_compose: bool = False
     #: filled while the file is read
     notes: list[Note] = field(default_factory=list)
     #: service → the one that it extends; filled likewise
@@ -158,6 +160,11 @@ class Place:
         return Place(self.document, (*self.path, part))
 
     @property
+    def is_compose(self) -> bool:
+        """Whether the value has Compose's meaning."""
+        return self.document.is_compose
+
+    @property
     def dotted(self) -> str:
         """`services.web.ports.0`, as Docker's schema errors name it."""
         return ".".join(map(str, self.path)) or "(root)"
@@ -205,9 +212,12 @@ class Place:
 
     def note(self, severity: Severity, text: str) -> None:
         """Record a note that this key has no effect, or an unexpected one."""
-        document = self.document
-        line = document.line(self.path)
-        document.notes.append(Note(severity, document.name, line, self.service, self.key, text))
+        self.document.notes.append(self.remark(severity, text))
+
+    def remark(self, severity: Severity, text: str) -> Note:
+        """A note on this key, for those who find something after the load."""
+        line = self.document.line(self.path)
+        return Note(severity, self.document.name, line, self.service, self.key, text)
 
 
 def named(path: Path) -> tuple[str, str]:
@@ -217,7 +227,9 @@ def named(path: Path) -> tuple[str, str]:
     return service, ".".join(map(str, path[2:] if is_inside else path))
 
 
-def parse(name: str, text: str, budget: Budget | None = None) -> tuple[Document, ...]:
+def parse(
+    name: str, text: str, budget: Budget | None = None, *, is_compose: bool = False
+) -> tuple[Document, ...]:
     """Parse one file into its YAML documents, usually one.
 
     Raises ComposeError, with the line, if a document is not valid YAML or not a mapping.
@@ -239,7 +251,16 @@ def parse(name: str, text: str, budget: Budget | None = None) -> tuple[Document,
         constructor = _Constructor(name, budget)
         values = constructor.mapping(root, ())
         documents.append(
-            Document(name, root, values, constructor.erased, found.causes, notes, budget=budget)
+            Document(
+                name,
+                root,
+                values,
+                constructor.erased,
+                found.causes,
+                is_compose,
+                notes,
+                budget=budget,
+            )
         )
         notes = []
     if not documents:

@@ -3,17 +3,17 @@
 The two have different rules, in Docker too.  A service's file is taken literally: what follows the
 first `=` is the value, quotes and all.  A `.env` file has quotes, comments behind values, and
 variables; a dollar that leads to no variable is a dollar.  A service's file that only Compose accepts
-is read like a `.env` file.
+is read like a `.env` file.  Compose reads both alike, and replaces every `$NAME`, set or not.
 
 Errors give the line's number and none of its text: any part of a malformed line may be a password.
 """
 
 import re
 from collections import ChainMap
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from swarmd.compose.budget import TOO_LARGE, Budget, file_steps
-from swarmd.compose.interpolate import TemplateError, substitute
+from swarmd.compose.interpolate import TemplateError, substitute, substitute_as_compose
 from swarmd.errors import InvalidArgumentError
 
 _ASSIGNMENT = re.compile(r"[ \t]*(?:export[ \t]+)?([^\s=:#]+)[ \t]*([=:][ \t]*)?")
@@ -27,6 +27,9 @@ _SKIPPED = re.compile(r"(?:[ \t]*(?:#[^\n]*)?\n)*[ \t]*(?:#[^\n]*$)?")
 _COMPOSE_ONLY = re.compile(r"[ \t]*(?:export[ \t]|[\w.-]+(?:[ \t]+[=:]|:[ \t]))")
 _NO_NAME = "no variable name: write NAME=value"
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t"}
+_COMPOSE_ESCAPES = _ESCAPES | {"a": "\a", "b": "\b", "f": "\f", "v": "\v", "$": "$$"}
+_COMPOSE_SINGLE = re.compile(r"'((?:[^'\\]|\\.)*)'", re.DOTALL)
+_COMPOSE_COMMENT = re.compile(r" #.*$")
 
 
 def parse_env_file(
@@ -51,7 +54,9 @@ def parse_env_file(
     found: dict[str, str] = {}
     both = ChainMap(known, found)
     budget.take(len(known) // 16)
-    for line, key, value in _assignments(text.removeprefix("\ufeff").replace("\r\n", "\n"), name):
+    for line, key, value in _assignments(
+        text.removeprefix("\ufeff").replace("\r\n", "\n"), name, _value
+    ):
         if value is None:
             if key in known:
                 found[key] = known[key]
@@ -65,6 +70,54 @@ def parse_env_file(
             problem = "variables are nested too deeply" if str(error) == content else str(error)
             raise _error(name, line, problem) from None
     return found
+
+
+def parse_as_compose(
+    text: str,
+    environment: Mapping[str, str],
+    *,
+    name: str,
+    warn: Callable[[str], None],
+    budget: Budget | None = None,
+) -> dict[str, str]:
+    """As `parse_env_file`, with Compose's rules.  `warn` hears of each line with an unset variable."""
+    budget = budget or Budget()
+    found: dict[str, str] = {}
+    known = dict(environment)
+    both = ChainMap(known, found)
+    budget.take(len(known) // 16)
+    lines = text.removeprefix("\ufeff").replace("\r\n", "\n")
+    for line, key, value in _assignments(lines, name, _compose_value):
+        if value is None:
+            found.update({key: known[key]} if key in known else {})
+            continue
+        literal, content = value
+        try:
+            found[key], unset = (
+                (content, []) if literal else substitute_as_compose(content, both, budget)
+            )
+        except TemplateError as error:
+            problem = "invalid ${…}: write $$" if str(error) == content else str(error)
+            raise _error(name, line, problem) from None
+        if unset:
+            warn(
+                f"{name}:{line}: {key} names a variable that is not set, which is left empty: "
+                "to keep a $, put the value in single quotes"
+            )
+    return found
+
+
+def _compose_value(text: str, at: int) -> tuple[tuple[bool, str], int]:
+    """As `_value`."""
+    if single := _COMPOSE_SINGLE.match(text, at):
+        return (True, single[1].replace("\\'", "'")), single.end()
+    if double := _DOUBLE.match(text, at):
+        escapes = _COMPOSE_ESCAPES | {"\\": "\\", '"': '"'}
+        content = re.sub(r"\\(.)", lambda one: escapes.get(one[1], one[0]), double[1])
+        return (False, content), double.end()
+    bare = _BARE.match(text, at)
+    assert bare is not None  # it matches the empty string
+    return (False, _COMPOSE_COMMENT.sub("", bare[0]).strip()), bare.end()
 
 
 def has_compose_syntax(text: str) -> bool:
@@ -88,7 +141,9 @@ def parse_service_env(text: str, name: str) -> list[tuple[str, str | None]]:
     return found
 
 
-def _assignments(text: str, name: str) -> Iterator[tuple[int, str, tuple[bool, str] | None]]:
+def _assignments(
+    text: str, name: str, read: Callable[[str, int], tuple[tuple[bool, str], int]]
+) -> Iterator[tuple[int, str, tuple[bool, str] | None]]:
     """(line, name, (is literal, value) or None for a name alone)."""
     at, line, counted = 0, 1, 0
     while True:
@@ -100,7 +155,7 @@ def _assignments(text: str, name: str) -> Iterator[tuple[int, str, tuple[bool, s
         start = _ASSIGNMENT.match(text, at)
         if start is None:
             raise _error(name, line, _NO_NAME)
-        value = _value(text, start.end()) if start[2] else (None, start.end())
+        value = read(text, start.end()) if start[2] else (None, start.end())
         end = _REST_OF_LINE.match(text, value[1])
         if end is None:
             raise _error(name, line, "unexpected text: write NAME=value, or quote the whole value")

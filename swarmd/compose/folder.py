@@ -60,4 +60,5 @@ class Folder:
             text = self._read(path, at)
         except FileNotFoundError as error:
             raise at.refusal(f"{path} not found") from error
-        return parse(posixpath.normpath(posixpath.join(self.shown, path)), text, at.document.budget)
+        name = posixpath.normpath(posixpath.join(self.shown, path))
+        return parse(name, text, at.document.budget, is_compose=at.is_compose)

@@ -12,9 +12,8 @@ from dataclasses import dataclass, replace
 from swarmd.compose import shapes
 from swarmd.compose.budget import MAX_CHAIN
 from swarmd.compose.document import Document, Json, Place
-from swarmd.compose.envfile import parse_env_file
 from swarmd.compose.merge import erased, merge
-from swarmd.compose.reader import SECTIONS, Reader, section
+from swarmd.compose.reader import SECTIONS, Reader, section, variables_of
 from swarmd.compose.variables import Variables
 
 
@@ -53,7 +52,7 @@ def combined(
         for entry in shapes.listed(file.pop("include", []), at)
     ]
     Place(documents[-1]).spend((len(files) - 1) * sum(map(_copy_steps, files)))
-    merged = merge(files)
+    merged = merge(files, is_compose=documents[0].is_compose)
     for include in wanted:
         _add(merged, include.model(), include.at)
     return merged
@@ -114,6 +113,5 @@ class _Include:
                 if named:
                     raise self.at.refusal(f"{path} not found") from error
                 return {}
-            budget = self.at.document.budget
-            found.update(parse_env_file(text, self.reader.environment, name=path, budget=budget))
+            found.update(variables_of(text, self.reader.environment, path, self.at))
         return found

@@ -10,6 +10,9 @@ What stands behind an operator may hold variables again, and is looked at only i
 as in a `.env` file, a dollar that leads to no variable is a dollar: password hashes are full of
 them.  Docker's own stack command reads `$VAR-x` as a default; here, as in every shell and in
 Compose itself, an operator needs braces.
+
+Elsewhere, Compose keeps a dollar that starts no name.  Docker's stacks refuse it, or drop it if a
+variable follows in the same string.
 """
 
 import re
@@ -68,6 +71,14 @@ def substitute(
     return whole.text(template, _MAX_NESTING, is_loose=is_loose)
 
 
+def substitute_as_compose(
+    template: str, environment: Mapping[str, str], budget: Budget
+) -> tuple[str, list[str]]:
+    """The string as Compose substitutes it, and the variables that were unset.  Raises TemplateError."""
+    whole = _Template(template, environment, budget, is_compose=True)
+    return whole.text(template, _MAX_NESTING, is_loose=False), whole.unset
+
+
 def plain(value: Json) -> Json:
     """The value with each `Substituted` turned into an ordinary string, for printing."""
     if isinstance(value, str):
@@ -82,7 +93,7 @@ def plain(value: Json) -> Json:
 def _interpolated(value: str, at: Place, environment: Mapping[str, str]) -> str:
     if "$" not in value:
         return value
-    template = _Template(value, environment, at.document.budget)
+    template = _Template(value, environment, at.document.budget, at.is_compose)
     try:
         text = Substituted(template.text(value, _MAX_NESTING, is_loose=False))
     except _TooLargeError as error:
@@ -91,6 +102,8 @@ def _interpolated(value: str, at: Place, environment: Mapping[str, str]) -> str:
         raise _error(at, str(error)) from error
     for name in dict.fromkeys(template.unset):
         at.note(Severity.DOUBTFUL, f"variable {name} is not set: using an empty string")
+    if template.dropped:
+        at.note(Severity.DIFFERENT, "a $ that starts no variable name is dropped: write $$")
     return text
 
 
@@ -109,21 +122,31 @@ class _Template:
     whole: str
     environment: Mapping[str, str]
     budget: Budget
+    is_compose: bool = False
     #: unset variables that have no default
     unset: list[str] = field(default_factory=list)
+    #: where the dollars stood that Docker drops
+    dropped: list[int] = field(default_factory=list)
 
     def text(self, part: str, nesting: int, *, is_loose: bool) -> str:
         """A part of the string with its variables replaced."""
         pieces: list[str] = []
-        at = 0
+        at, is_excused = 0, True
         while (dollar := part.find("$", at)) >= 0:
-            found = self._variable(part, dollar, nesting, is_loose=is_loose)
-            if found is None and not is_loose:
+            found = self._variable(part, dollar, nesting, is_loose=is_loose and not self.is_compose)
+            if found is None and not is_loose and part.startswith("${", dollar):
                 raise TemplateError(self.whole)
+            if found is None and not (is_loose or self.is_compose):
+                self.dropped.append(dollar)
+                found, is_excused = ("", dollar + 1), False
+            elif not part.startswith("$$", dollar):
+                is_excused = True
             piece, end = found or ("$", dollar + 1)
             self._spend(text_steps(piece))
             pieces += part[at:dollar], piece
             at = end
+        if not is_excused:
+            raise TemplateError(self.whole)
         return "".join([*pieces, part[at:]])
 
     def _spend(self, steps: int) -> None:

@@ -17,7 +17,7 @@ _CONSTRAINT = re.compile(r"constraint:([\w.-]+) *(==|!=) *([\w.:* -]+)", re.ASCI
 _NODE_KEYS = {"node": "node.hostname", "ostype": "node.platform.os"}
 #: Facts that classic Swarm took from `docker info`; nodes do not report them.
 _UNKNOWN_KEYS = ("storagedriver", "executiondriver", "kernelversion", "operatingsystem")
-_LINKS = "services of a network reach each other by name"
+_LINKS = "its aliases do not resolve: add them to the networks of those services"
 _NETWORK_MODE = "name the network in `networks` (`host` as an external one)"
 
 
@@ -75,8 +75,8 @@ def _why_not(rule: str) -> str:
     return "it is not translated: write it under deploy.placement.constraints"
 
 
-def translate_single_host(services: Services, *, is_version_2: bool) -> None:
-    """Translate `links`, `tmpfs`, `shm_size` and `network_mode: host` of a version 2 file.
+def translate_single_host(services: Services, *, is_honoured: bool) -> None:
+    """Translate `links`, `tmpfs`, `shm_size` and `network_mode: host` for Compose, or version 2.
 
     In other files they are left out as by Docker, or the two commands would replace each other's tasks.
     """
@@ -91,14 +91,21 @@ def translate_single_host(services: Services, *, is_version_2: bool) -> None:
             value = one.written(key)
             if not value or str(value).startswith("service:"):  # see `relations`
                 continue
+            if key == "links" and ":" not in str(value) and not is_honoured:
+                continue  # services of a network reach each other by name anyway
             with one.leniently(key) as at:
-                if is_version_2:
+                if is_honoured:
                     one.moved[key] = translate(one, value, at)
                 else:
                     at.note(severity, advice)
 
 
-def _network_mode(one: Translation, mode: Json, _at: Place) -> str:
+def _network_mode(one: Translation, mode: Json, at: Place) -> str:
+    if at.is_compose and mode in ("bridge", "default"):
+        at.note(Severity.DIFFERENT, "the service joins the project's default network")
+        return "networks (default)"
+    if mode == "none":
+        raise InvalidArgumentError("a task needs a network: give it one with `internal: true`")
     if mode != "host":
         raise InvalidArgumentError(_NETWORK_MODE)
     one.service["is_on_host_network"] = True
@@ -127,6 +134,8 @@ def _tmpfs(one: Translation, value: Json, at: Place) -> str:
                 found["size"] = shapes.bytes_count(text, at)
             elif name == "mode":
                 found["mode"] = shapes.parsed(lambda digits: int(digits, 8), text, at)
+            elif option == "exec" and at.is_compose:
+                found["options"] = [option]
             elif option not in ("rw", "noexec", "nosuid", "nodev"):  # the engine's defaults
                 at.note(Severity.UNSUPPORTED, f"{target} is mounted without the option {option}")
         _mount_tmpfs(one, target, found)

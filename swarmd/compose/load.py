@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import cast
 
-from swarmd.compose import legacy, profiles, shapes
+from swarmd.compose import legacy, profiles, shapes, single_host
 from swarmd.compose.budget import Budget
 from swarmd.compose.document import Document, Path, Place, parse
 from swarmd.compose.folder import Folder, ReadFile
@@ -21,7 +21,7 @@ from swarmd.compose.host_access import denied_keys, translate_host_access
 from swarmd.compose.include import combined, without_erased
 from swarmd.compose.model import Model
 from swarmd.compose.notes import Note, Severity
-from swarmd.compose.reader import SECTIONS, Reader, section
+from swarmd.compose.reader import SECTIONS, Reader, section, with_files_applied
 from swarmd.compose.relations import Services, translate_relations
 from swarmd.compose.translation import Translation
 from swarmd.compose.variables import Variables
@@ -49,13 +49,20 @@ class Loaded:
     moved: Mapping[str, Mapping[str, str]]
     #: services of the files that run only if one of their profiles is asked for
     left_out: tuple[str, ...] = ()
+    #: the first file's, absolute
+    folder: str = ""
+
+    @property
+    def is_compose(self) -> bool:
+        """Whether the files have Compose's meaning."""
+        return self.documents[0].is_compose
 
     def place(self, *path: str | int) -> Place:
         """Where `path` of the model was written: in the last file that has most of it."""
         return _place(self.documents, path)
 
 
-def load(
+def load(  # noqa: PLR0913 - all that the outcome depends on
     files: Sequence[tuple[str, str]],
     environment: Mapping[str, str],
     *,
@@ -63,6 +70,7 @@ def load(
     interpolate: bool = True,
     read_file: ReadFile | None = None,
     folder: str = "",
+    is_compose: bool = False,
 ) -> Loaded:
     """Read compose files: (name, text) in the order in which they override each other.
 
@@ -71,13 +79,16 @@ def load(
     first file's folder, and may raise OSError.
     `folder` is that folder, absolute, for relative bind mounts; empty = as in the first name.
     `asked_profiles` are those whose services are wanted; empty = as COMPOSE_PROFILES says.
+    `is_compose` chooses the dialect: that of `docker compose`, and not of `docker stack deploy`.
     Several documents in one file override each other as files do.  Raises ComposeError.
     """
     if not files:
         raise InvalidArgumentError("Specify a Compose file (with --compose-file)")
     budget = Budget()
-    documents = without_erased([one for name, text in files for one in parse(name, text, budget)])
-    version = _version(documents)
+    documents = without_erased(
+        [one for name, text in files for one in parse(name, text, budget, is_compose=is_compose)]
+    )
+    version = DEFAULT_VERSION if is_compose else _version(documents)
     is_version_3 = any(document.major_version == "3" for document in documents)
     variables = environment if isinstance(environment, Variables) else Variables(environment)
     shown = posixpath.dirname(files[0][0])
@@ -90,12 +101,14 @@ def load(
     )
     merged = combined(documents, reader)
     documents = (*reader.others, *documents)
+    found = section(merged, "services")
+    merged["services"] = {name: with_files_applied(section(found, name)) for name in found}
     left_out = profiles.left_out(section(merged, "services"), asked_profiles, variables)
     merged = profiles.without(merged, left_out)
     model = {**{section: {} for section in SECTIONS}, **merged, "version": version}
     # The shapes of `schema.FILE` and `resources` are what the types of `model` describe.
     written = cast("Model", model)
-    services = _translated(written, documents, has_rules=not is_version_3)
+    services = _translated(written, documents, has_rules=not (is_version_3 or is_compose))
     return Loaded(
         model={**written, "services": {name: one.service for name, one in services.items()}},
         notes=_notes(documents, left_out),
@@ -104,6 +117,7 @@ def load(
         written=written,
         moved={name: one.moved for name, one in services.items()},
         left_out=left_out,
+        folder=reader.folder.path,
     )
 
 
@@ -120,8 +134,14 @@ def _translated(written: Model, documents: Sequence[Document], *, has_rules: boo
         legacy.translate_limits(one)
         if has_rules:
             legacy.translate_rules(one)
+    is_compose = documents[0].is_compose
+    for one in services.values() if is_compose else ():
+        single_host.translate(one)
     translate_relations(services)
-    legacy.translate_single_host(services, is_version_2=written["version"].startswith("2"))
+    is_honoured = is_compose or written["version"].startswith("2")
+    legacy.translate_single_host(services, is_honoured=is_honoured)
+    for one in services.values() if is_compose else ():
+        single_host.add_name(one, services)
     return services
 
 
@@ -130,6 +150,7 @@ def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[
 
     Docker runs these services without it.  Asking for it would replace their tasks by pending ones.
     `node_grants` returns the grants of each node, and is called only if they matter.
+    In Compose's dialect such a key raises ComposeError.
     """
     services = dict(loaded.model["services"])
     needy = [name for name, service in services.items() if denied_keys(service, [])]
@@ -143,12 +164,11 @@ def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[
         services[name] = {**services[name], "options": kept}
         for key, grants in denied.items():
             at = loaded.place("services", name, *key.split("."))
-            why = (
-                "no node allows it, so the service runs without it: start swarmd on a node with "
-                f"{allow_flags(grants)}, then deploy again"
-            )
-            line = at.document.line(at.path)
-            notes.append(Note(Severity.UNSUPPORTED, at.document.name, line, name, key, why))
+            remedy = f"start swarmd on a node with {allow_flags(grants)}, then deploy again"
+            if loaded.is_compose:
+                raise at.refusal(f"no node allows it: {remedy}")
+            why = f"no node allows it, so the service runs without it: {remedy}"
+            notes.append(replace(at.remark(Severity.UNSUPPORTED, why), service=name, key=key))
     return replace(loaded, model={**loaded.model, "services": services}, notes=tuple(notes))
 
 

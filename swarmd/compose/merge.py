@@ -8,6 +8,10 @@ health check's test, ulimits and a network's aliases replace; logging options ar
 the same driver.  Outside services, a later entry replaces the earlier one of its name.
 (Docker appends the health check's test, which cannot have been meant, and takes `53/tcp` and
 `53/udp` for the same port.)
+
+Compose's rules differ.  A zero replaces too.  Lists keep their order and have each entry once;
+ports are the same only if all of them is, and secrets, configs and devices if their target is.
+Aliases are appended.  Entries outside services are merged like services.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -19,12 +23,13 @@ Section: TypeAlias = Mapping[str, Json]
 _Key: TypeAlias = Callable[[Section], tuple[str | int, ...]]
 
 
-def merge(files: Sequence[Section]) -> dict[str, Json]:
+def merge(files: Sequence[Section], *, is_compose: bool = False) -> dict[str, Json]:
     """Merge one or more files in normal form; later ones override earlier ones."""
     merged = dict(files[0])
     for override in files[1:]:
         for key, value in override.items():
-            merge_entry = merge_service if key == "services" else _replace
+            of_stacks = merge_service if key == "services" else _replace
+            merge_entry = _composed if is_compose else of_stacks
             earlier = merged.get(key)
             if isinstance(earlier, dict) and isinstance(value, dict):
                 merged[key] = _entries(earlier, value, merge_entry)
@@ -64,9 +69,43 @@ def _replace(base: Section, override: Section) -> Section:
     return override
 
 
-def merge_service(base: Section, override: Section) -> dict[str, Json]:
+def merge_service(base: Section, override: Section, *, is_compose: bool = False) -> dict[str, Json]:
     """Merge two definitions of a service; `override` wins."""
-    return _mapping(base, override, ())
+    return _composed(base, override) if is_compose else _mapping(base, override, ())
+
+
+def _composed(base: Section, override: Section, path: tuple[str, ...] = ()) -> dict[str, Json]:
+    merged = dict(base)
+    for key, value in override.items():
+        merged[key] = _composed_value(merged.get(key), value, (*path, key))
+    return merged
+
+
+def _composed_value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
+    if override is None and path[0] != "environment":
+        return base
+    if path == ("depends_on",):
+        base, override = _as_mapping(base), _as_mapping(override)
+    if isinstance(base, dict) and isinstance(override, dict):
+        is_other = path == ("logging",) and _has_other_driver(base, override)
+        return override if is_other else _composed(base, override, path)
+    if isinstance(base, list) and isinstance(override, list) and path not in _REPLACED:
+        return once_each([*base, *override], path[-1])
+    return override
+
+
+def once_each(items: Sequence[Json], key: str) -> list[Json]:
+    """The list of this key as Compose leaves it: a later entry takes the place of its like."""
+    return list({_identity(item, key): item for item in items}.values())
+
+
+def _identity(item: Json, key: str) -> str:
+    if not isinstance(item, dict):
+        parts = str(item).split(":")
+        return {"devices": parts[:2][-1], "tmpfs": parts[0]}.get(key, str(item))
+    if key == "ports":
+        return str((item.get("host_ip"), item.get("target"), _port(item)))
+    return str(item.get("target") or item.get("source") or item.get("subnet") or item)
 
 
 def _mapping(base: Section, override: Section, path: tuple[str, ...]) -> dict[str, Json]:

@@ -2,7 +2,7 @@
 
 It is what `stack config` prints, so durations (`1m30s`) and sizes (`"67108864"`) are canonical
 text.  Keys without effect are still in it, but not in these types.  Every key may be absent: zero
-values are left out, except where zero differs from nothing.
+values are left out, except where zero differs from nothing, and in Compose's dialect.
 """
 
 from typing import TypeAlias, TypedDict
@@ -43,6 +43,8 @@ class TmpfsOptions(TypedDict, total=False):
 
     size: int
     mode: int
+    #: `exec`; only from the key `tmpfs`
+    options: list[str]
 
 
 class ImageOptions(TypedDict, total=False):
@@ -60,6 +62,8 @@ class Mount(TypedDict, total=False):
     read_only: bool
     consistency: str
     per: str
+    #: in Compose's dialect: the source was written as a path from a folder, or from `~`
+    is_relative: bool
     bind: BindOptions
     volume: VolumeOptions
     tmpfs: TmpfsOptions
@@ -232,6 +236,8 @@ class Service(TypedDict, total=False):
     read_only: bool
     restart: str
     secrets: list[Reference]
+    #: checked only in Compose's dialect
+    security_opt: list[str]
     stdin_open: bool
     stop_grace_period: str
     stop_signal: str

@@ -17,6 +17,7 @@ from swarmd.model.task_api import socket_warning
 
 _PROPAGATIONS = ("rprivate", "private", "rshared", "shared", "rslave", "slave")
 _IGNORED = Severity.IGNORED
+_NO_RELABELLING = "services of a swarm cannot relabel mounts for SELinux"
 
 
 def volumes(value: Json, at: Place) -> list[Json]:
@@ -46,6 +47,8 @@ def resolved(
         raise at.refusal('invalid mount config for type "bind": field Source must not be empty')
     if _is_windows_path(source):
         return mount
+    if at.is_compose and not posixpath.isabs(source):
+        mount = {**mount, "is_relative": True}
     try:
         source = absolute(source, folder=folder, environment=environment)
     except ValueError as error:
@@ -88,7 +91,10 @@ def _set_option(mount: dict[str, Json], option: str, at: Place) -> None:
         mount["volume"] = {"nocopy": True}
     elif option in _PROPAGATIONS:
         mount["bind"] = {"propagation": option}
-    else:
+    elif option in ("z", "Z"):
+        if not (at.is_compose and str(mount["source"])[0] != "/"):  # then it is no bind in the end
+            at.note(_IGNORED, _NO_RELABELLING)
+    elif option not in ("cached", "delegated", "consistent"):  # Linux knows no difference
         at.note(_IGNORED, f"unknown volume option {option}")
 
 
@@ -116,7 +122,7 @@ _BIND = fields(
     {
         "propagation": text,
         "create_host_path": shapes.boolean,
-        "selinux": without_effect(_IGNORED, "services of a swarm cannot relabel mounts"),
+        "selinux": without_effect(_IGNORED, _NO_RELABELLING),
         "recursive": without_effect(_IGNORED, "the engine's default is used"),
     }
 )

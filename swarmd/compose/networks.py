@@ -12,6 +12,7 @@ from swarmd.compose import model
 from swarmd.compose.containers import given
 from swarmd.compose.document import Json, Place
 from swarmd.compose.load import Loaded
+from swarmd.compose.relations import name_in
 from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS, dns_name_problem
 
 #: Drivers for which a stack gets an overlay network: files for one host say `bridge`.
@@ -87,7 +88,7 @@ def _networks_of(service: model.Service) -> Mapping[str, model.ServiceNetwork | 
 
 
 def _network_name(name: str, network: model.Network, stack: str) -> str:
-    return network.get("name") or f"{stack}_{name}"
+    return network.get("name") or name_in(stack, name)
 
 
 def _network_create(full_name: str, network: model.Network, stack: str) -> dict[str, Json]:

@@ -19,6 +19,8 @@ class Severity(StrEnum):
     CORRECTED = "corrected"
     #: used as written, but probably a mistake
     DOUBTFUL = "doubtful"
+    #: used as Docker's stacks use it, and Compose would do something else
+    DIFFERENT = "not as in Compose"
 
 
 @dataclass(frozen=True, slots=True)

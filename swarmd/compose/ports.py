@@ -56,6 +56,8 @@ def _expanded(spec: str, at: Place) -> list[dict[str, Json]]:
     wanted = range(first, last + 1)
     if len(targets) == 1:
         at.spend(len(wanted) - 1)
+        if len(wanted) > 1 and at.is_compose:
+            at.note(Severity.DIFFERENT, f"all of {published} are published, and not one of them")
         return [_port(targets[0], port, protocol) for port in wanted]
     if len(targets) != len(wanted):
         raise at.refusal(
@@ -103,6 +105,10 @@ def _protocol(value: Json, at: Place) -> Json:
     return _ONE_PROTOCOL(shapes.text(value, at).lower(), at)
 
 
+def _mode(value: Json, at: Place) -> Json:
+    return _ONE_MODE(shapes.text(value, at).lower(), at)
+
+
 def _host_ip(value: Json, at: Place) -> str | None:
     try:
         return normal_address(shapes.text(value, at)) or None
@@ -110,18 +116,17 @@ def _host_ip(value: Json, at: Place) -> str | None:
         raise at.refusal(str(error)) from error
 
 
+_ONE_MODE = shapes.one_of("ingress", "host")
 _ONE_PROTOCOL = shapes.one_of(*PROTOCOLS)
 _FIELDS = shapes.fields(
     {
-        "mode": shapes.one_of("ingress", "host"),
+        "mode": _mode,
         "target": _target,
         "published": _number,
         "protocol": _protocol,
         "name": shapes.text,
         "host_ip": _host_ip,
-        "app_protocol": shapes.without_effect(
-            Severity.IGNORED, "a swarm does not use the application protocol"
-        ),
+        "app_protocol": shapes.text,
     }
 )
 

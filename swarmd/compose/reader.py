@@ -6,15 +6,21 @@ A service that `extends` another, in any file, is merged with it by the rules fo
 import posixpath
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from swarmd.compose import mounts, shapes
 from swarmd.compose.budget import MAX_CHAIN, value_steps
 from swarmd.compose.document import Document, Json, Path, Place
-from swarmd.compose.envfile import has_compose_syntax, parse_env_file, parse_service_env
+from swarmd.compose.envfile import (
+    has_compose_syntax,
+    parse_as_compose,
+    parse_env_file,
+    parse_service_env,
+)
 from swarmd.compose.errors import ComposeError
 from swarmd.compose.folder import Folder
 from swarmd.compose.interpolate import interpolate
-from swarmd.compose.merge import erased, merge_service
+from swarmd.compose.merge import erased, merge_service, once_each
 from swarmd.compose.notes import Severity
 from swarmd.compose.resources import normalised
 from swarmd.compose.schema import FILE, FORBIDDEN, SERVICE
@@ -74,13 +80,14 @@ class Reader:
     def _service(self, service: Json, at: Place, above: Sequence[_Base] = ()) -> dict[str, Json]:
         """`above` are the services that extend this one."""
         found = dict(shapes.mapped(service, at))
-        environment = self._environment(found, at)
-        if environment:
-            at.spend(value_steps(environment) - len(environment))  # the client's values may be long
-            found["environment"] = {name: environment[name] for name in sorted(environment)}
-        found.pop("env_file", None)
-        if labels := self._file_labels(found.pop("label_file", []), at / "label_file"):
-            found["labels"] = labels | dict(shapes.mapped(found.get("labels", {}), at))
+        own = self._filled(shapes.mapped(found.get("environment", {}), at), at)
+        of_files = self._of_files(found.pop("env_file", []), own, at)
+        at.spend(value_steps(of_files | own) - len(of_files | own))  # the client's may be long
+        labels = self._file_labels(found.pop("label_file", []), at / "label_file")
+        read = {"environment": own, "env_file": of_files, "label_file": labels}
+        found |= {key: value for key, value in read.items() if value}
+        if not at.is_compose:
+            found = with_files_applied(found)
         if "volumes" in found:
             found["volumes"] = self._mounts(found["volumes"], at / "volumes")
         deploy = shapes.mapped(found.get("deploy", {}), at / "deploy")
@@ -90,7 +97,7 @@ class Reader:
         if "extends" not in found:
             return found
         extends = shapes.mapped(found.pop("extends"), at / "extends")
-        return merge_service(self._base(extends, at, above), found)
+        return merge_service(self._base(extends, at, above), found, is_compose=at.is_compose)
 
     def _base(self, extends: Json, at: Place, above: Sequence[_Base]) -> dict[str, Json]:
         """The service that the one at a place extends."""
@@ -129,12 +136,14 @@ class Reader:
         having = [document for document in documents if name in _services(document)]
         return reader, (having or documents)[-1]
 
-    def _environment(self, service: Mapping[str, Json], at: Place) -> dict[str, Json]:
-        """Later files over earlier ones, `environment` over all of them."""
+    def _of_files(self, files: Json, own: Mapping[str, Json], at: Place) -> dict[str, Json]:
+        """Later files over earlier ones.  In Compose, their values may name the service's variables."""
         found: dict[str, Json] = {}
-        for entry in shapes.listed(service.get("env_file", []), at):
-            found.update(self._from_file(shapes.mapped(entry, at), at / "env_file"))
-        found.update(self._filled(shapes.mapped(service.get("environment", {}), at)))
+        for entry in shapes.listed(files, at):
+            known = (found | dict(own)) if at.is_compose else {}
+            more = {name: str(value) for name, value in known.items() if value is not None}
+            reader = replace(self, environment=Variables(self.environment, more.copy))
+            found.update(reader._from_file(shapes.mapped(entry, at), at / "env_file"))  # noqa: SLF001 - its own class
         return found
 
     def _file_labels(self, paths: Json, at: Place) -> dict[str, Json]:
@@ -148,9 +157,8 @@ class Reader:
         path = str(entry.get("path", ""))
         try:
             text = self.folder.text(path, at)
-            if entry.get("format") != "raw" and has_compose_syntax(text):
-                budget = at.document.budget
-                return {**parse_env_file(text, self.environment, name=path, budget=budget)}
+            if entry.get("format") != "raw" and (at.is_compose or has_compose_syntax(text)):
+                return {**variables_of(text, self.environment, path, at)}
             lines = parse_service_env(text, path)
         except FileNotFoundError as error:
             if entry.get("required") is False:
@@ -161,23 +169,22 @@ class Reader:
         except InvalidArgumentError as error:
             raise at.refusal(f"invalid env file: {error}") from error
         return self._filled(
-            {key: value for key, value in lines if value is not None or key in self.environment}
+            {key: value for key, value in lines if value is not None or key in self.environment}, at
         )
 
-    def _filled(self, variables: Mapping[str, Json]) -> dict[str, Json]:
+    def _filled(self, variables: Mapping[str, Json], at: Place) -> dict[str, Json]:
         """Variables without value take the client's, if there is one.
 
-        So do empty ones, as Docker has it; but what is emptied on purpose is not filled by a file.
+        So do empty ones in Docker's stacks; but what is emptied on purpose is not filled by a file.
         """
+        fills = {} if at.is_compose else self.environment.own
         return {
-            name: self.environment.get(name)
-            if value is None
-            else value or self.environment.own.get(name, "")
+            name: self.environment.get(name) if value is None else value or fills.get(name, "")
             for name, value in variables.items()
         }
 
     def _mounts(self, value: Json, at: Place) -> list[Json]:
-        return [
+        found: list[Json] = [
             mounts.resolved(
                 shapes.mapped(mount, at / index),
                 at / index,
@@ -186,6 +193,29 @@ class Reader:
             )
             for index, mount in enumerate(shapes.listed(value, at))
         ]
+        return once_each(found, "volumes") if at.is_compose else found
+
+
+def variables_of(text: str, known: Mapping[str, str], name: str, at: Place) -> dict[str, str]:
+    """The variables of a file in the form of a `.env`, which the compose file names at `at`."""
+    budget = at.document.budget
+    if not at.is_compose:
+        return parse_env_file(text, known, name=name, budget=budget)
+    warn = partial(at.note, Severity.DOUBTFUL)
+    return parse_as_compose(text, known, name=name, warn=warn, budget=budget)
+
+
+def with_files_applied(service: Mapping[str, Json]) -> dict[str, Json]:
+    """The service with what its `env_file` and `label_file` held below its own variables and labels.
+
+    Docker's stacks do that for each file, and Compose after it has merged them.
+    """
+    found = dict(service)
+    for file_key, key in (("env_file", "environment"), ("label_file", "labels")):
+        if both := section(found, file_key) | section(found, key):
+            found[key] = {name: both[name] for name in sorted(both)}
+        found.pop(file_key, None)
+    return found
 
 
 def _with_all_in_deploy(service: dict[str, Json]) -> dict[str, Json]:

@@ -35,6 +35,7 @@ def translate_relations(services: Services) -> None:
         with one.leniently("depends_on") as at:
             for name, entry in _entries(one.written("depends_on"), at):
                 _depend(one, name, entry, services)
+        _follow_links(one, services)
         _share_network(one, services)
         _share_volumes(one, services)
     _check_cycles(services)
@@ -43,6 +44,11 @@ def translate_relations(services: Services) -> None:
             one.moved["depends_on"] = f"deploy.labels.{DEPENDS_ON}"
         if "network_of" in one.service:
             network_owner(one, services).add_alias(one.name)
+
+
+def name_in(stack: str, name: str) -> str:
+    """The full name of a service or network.  That is one label of DNS, so it has no dot."""
+    return f"{stack}_{name.replace('.', '-')}"
 
 
 def network_owner(one: Translation, services: Services) -> Translation:
@@ -65,7 +71,9 @@ def in_start_order(services: Mapping[str, model.Service]) -> list[str]:
 
 def service_labels(service: model.Service, stack: str) -> model.Labels:
     """The service labels for its dependencies, and for being one."""
-    entries = [f"{stack}_{name}:{until}" for name, until in service.get("waits_for", {}).items()]
+    entries = [
+        f"{name_in(stack, name)}:{until}" for name, until in service.get("waits_for", {}).items()
+    ]
     labels = {DEPENDS_ON: ",".join(sorted(entries))} if entries else {}
     return labels | {ONE_SHOT: "yes"} if service.get("is_one_shot") else labels
 
@@ -74,9 +82,9 @@ def container_labels(service: model.Service, stack: str) -> model.Labels:
     """The container labels for what it shares with other services."""
     labels = {}
     if "network_of" in service:
-        labels[NETWORK_OF] = f"{stack}_{service['network_of']}"
-    if "volumes_from" in service:
-        labels[VOLUMES_FROM] = ",".join(f"{stack}_{entry}" for entry in service["volumes_from"])
+        labels[NETWORK_OF] = name_in(stack, service["network_of"])
+    if service.get("volumes_from"):
+        labels[VOLUMES_FROM] = ",".join(name_in(stack, entry) for entry in service["volumes_from"])
     return labels
 
 
@@ -115,6 +123,14 @@ def _depend(one: Translation, name: str, entry: Mapping[str, Json], services: Se
         services[name].service["is_one_shot"] = _runs_once(services[name].service)
 
 
+def _follow_links(one: Translation, services: Services) -> None:
+    """In Compose, a service starts after those that it links to."""
+    with one.leniently("links") as at:
+        for link in shapes.texts(one.written("links") or [], at) if at.is_compose else ():
+            if (name := link.partition(":")[0]) in services:
+                one.service.setdefault("waits_for", {}).setdefault(name, Condition.STARTED.value)
+
+
 def _let_finish(one: Translation, why: str) -> None:
     """A swarm restarts a container that exits with 0, unless told otherwise.  Compose does not."""
     deploy = one.service.setdefault("deploy", {})
@@ -141,7 +157,7 @@ def _share_network(one: Translation, services: Services) -> None:
         return
     if name not in services:
         one.leave_out("network_mode", f"{name} is not part of this deployment")
-    elif own := [key for key in ("networks", "ports") if key in one.service]:
+    elif own := [key for key in ("networks", "ports") if one.service.get(key)]:
         one.leave_out("network_mode", f"move the service's {' and '.join(own)} to {name} first")
     else:
         one.service["network_of"] = name

@@ -26,7 +26,7 @@ def normalised(
     for name, value in section.items():
         place = at / name
         entry = shapes.mapped(value, place)
-        if "external" in entry:
+        if entry.get("external"):
             _check_external(noun, entry, place)
             full_name = _full_name(noun, name, entry, place)
             entry = {"name": full_name, **entry} | {"name": full_name, "external": True}
@@ -49,7 +49,7 @@ def _full_name(noun: str, name: str, entry: Mapping[str, Json], at: Place) -> st
     external = entry.get("external")
     old = external.get("name") if isinstance(external, dict) else None
     if not old:
-        return str(entry.get("name", name))
+        return str(entry.get("name") or name)
     if "name" in entry:
         raise at.error(
             f"{noun} {name}: {noun}.external.name and {noun}.name conflict; only use {noun}.name"

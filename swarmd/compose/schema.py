@@ -51,6 +51,29 @@ def _translated(value: Json, _at: Place) -> Json:
     return plain(value)
 
 
+def _of_compose(shape: shapes.Shape, otherwise: shapes.Shape) -> shapes.Shape:
+    """A key that only `swarmd up` honours; see `single_host`."""
+    return shapes.by_dialect(stack=otherwise, compose=shape)
+
+
+def _refused(why: str) -> shapes.Shape:
+    """Without it the service would not be what was asked for.  Docker's stacks refuse no less."""
+
+    def refuse(value: Json, at: Place) -> Json:
+        if value:
+            raise at.refusal(why)
+        return None
+
+    return _of_compose(refuse, _unsupported(why))
+
+
+def _pull_policy(value: Json, at: Place) -> Json:
+    if value not in (("missing", "if_not_present", "build") if at.is_compose else ("always",)):
+        flag = "--pull always" if at.is_compose else "--resolve-image"
+        at.note(Severity.IGNORED, f"nodes pull the images that they lack; see {flag}")
+    return plain(value)
+
+
 def _swap(value: Json, at: Place) -> str:
     """A size, or -1 for no limit."""
     return "-1" if str(value) == "-1" else shapes.size(value, at)
@@ -110,7 +133,7 @@ def _includes(value: Json, at: Place) -> list[Json]:
 
 
 def _expose(value: Json, at: Place) -> Json:
-    at.note(Severity.DEPRECATED, _EXPOSE)
+    """It has no effect, here or on one host."""
     items = shapes.listed(value, at)
     return [shapes.text_or_number(item, at / index) for index, item in enumerate(items)]
 
@@ -133,7 +156,7 @@ def _mode(value: Json, at: Place) -> int:
 
 def _network_driver(value: Json, at: Place) -> str:
     driver = text(value, at)
-    if driver == "bridge":
+    if driver == "bridge" and not at.is_compose:
         at.note(Severity.UNSUPPORTED, "an overlay network is made, which spans all hosts")
     return driver
 
@@ -151,10 +174,6 @@ def _external(value: Json, at: Place) -> Json:
 
 
 _TEXT_OR_LIST = "must be a string or list"
-_EXPOSE = (
-    "Exposing ports is unnecessary - services on the same network can access each other's "
-    "containers on any port."
-)
 _ULIMIT = fields({"soft": integer, "hard": integer}, keeps=("soft", "hard"))
 _ENV_FILE = fields(
     {"path": text, "required": boolean, "format": shapes.one_of("raw")}, keeps=("required",)
@@ -247,13 +266,15 @@ _DEPLOY = fields(
     keeps=("replicas", "update_config", "rollback_config", "restart_policy"),
 )
 _NOT_PRIVILEGED = "containers of a service have no such privileges in a swarm"
+_ONLY_UP = "Docker's stacks drop it, and `swarmd up` honours it"
+_NO_NAME = "this name does not resolve: add it to the service's network aliases, or use `swarmd up`"
 _NO_HOOKS = "tasks have no hooks: move the commands into the entrypoint"
 _NO_MODELS = "a swarm has no model runner: run the model as a service"
 #: One service.
 SERVICE = fields(
     {
         "annotations": _ignored("annotations are not passed to the containers of a service"),
-        "attach": _ignored("nothing is attached; see `service logs`"),
+        "attach": boolean,
         "blkio_config": _unsupported("services of a swarm have no block I/O limits"),
         "build": _unsupported("images are not built: build and push it, then name it as `image`"),
         "cap_add": unique,
@@ -263,9 +284,7 @@ SERVICE = fields(
         "cgroup_parent": _unsupported("the engine's default is used"),
         "command": shapes.command,
         "configs": _references,
-        "container_name": without_effect(
-            Severity.DEPRECATED, "Setting the container name is not supported."
-        ),
+        "container_name": _of_compose(text, without_effect(Severity.DEPRECATED, _NO_NAME)),
         "cpu_count": _ignored("it applies to Windows only"),
         "cpu_percent": _ignored("it applies to Windows only"),
         "cpu_period": count,
@@ -279,7 +298,7 @@ SERVICE = fields(
         "credential_spec": fields({"config": text, "file": text, "registry": text}),
         "depends_on": _translated,
         "deploy": or_null(_DEPLOY),
-        "develop": _ignored("a swarm has no development mode"),
+        "develop": _translated,
         "device_cgroup_rules": _unsupported(_NOT_PRIVILEGED),
         "devices": _translated,
         "dns": shapes.strings,
@@ -301,7 +320,7 @@ SERVICE = fields(
         "healthcheck": _HEALTHCHECK,
         "image": text,
         "init": boolean,
-        "ipc": _unsupported(_NOT_PRIVILEGED),
+        "ipc": _of_compose(text, _unsupported(_ONLY_UP)),
         "isolation": text,
         "labels": pairs,
         "label_file": shapes.strings,
@@ -312,39 +331,39 @@ SERVICE = fields(
         "mem_reservation": shapes.size,
         "mem_swappiness": _unsupported("services of a swarm cannot set it"),
         "memswap_limit": _swap,
-        "models": _unsupported(_NO_MODELS),
+        "models": _refused(_NO_MODELS),
         "network_mode": _translated,
         "networks": _networks,
         "oom_kill_disable": _unsupported("services of a swarm cannot set it"),
-        "pid": _unsupported(_NOT_PRIVILEGED),
+        "pid": _of_compose(text, _unsupported(_ONLY_UP)),
         "pids_limit": _pids,
         "platform": _ignored("nodes are chosen by what the image offers; see placement"),
         "ports": ports,
-        "post_start": _unsupported(_NO_HOOKS),
-        "pre_start": _unsupported("run these steps as a job, and name it in `depends_on`"),
-        "pre_stop": _unsupported(_NO_HOOKS),
+        "post_start": _refused(_NO_HOOKS),
+        "pre_start": _refused("run these steps as a job, and name it in `depends_on`"),
+        "pre_stop": _refused(_NO_HOOKS),
         "privileged": _translated,
         "profiles": unique,
-        "provider": _unsupported("a swarm runs only containers: name an `image`"),
-        "pull_policy": _ignored("images are pulled by the nodes that need them"),
+        "provider": _refused("a swarm runs only containers: name an `image`"),
+        "pull_policy": _pull_policy,
         "pull_refresh_after": _ignored("images are pulled by the nodes that need them"),
         "read_only": boolean,
         # Honoured in place of deploy.restart_policy; `load` notes it if both are there.
         "restart": text,
-        "runtime": _unsupported("the engine's default runtime is used"),
+        "runtime": _of_compose(text, _unsupported(_ONLY_UP)),
         "scale": count,
         "secrets": _references,
-        "security_opt": _unsupported("services of a swarm cannot set it in a compose file"),
+        "security_opt": _of_compose(unique, _unsupported(_ONLY_UP)),
         "shm_size": _translated,
         "stdin_open": boolean,
         "stop_grace_period": duration,
         "stop_signal": text,
         "storage_opt": _unsupported("services of a swarm cannot set it"),
         "sysctls": pairs,
-        "tmpfs": _translated,
+        "tmpfs": _of_compose(shapes.strings, _translated),
         "tty": boolean,
         "ulimits": named(_ulimit),
-        "use_api_socket": _unsupported("mount the socket in `volumes`"),
+        "use_api_socket": _refused("mount the socket in `volumes`"),
         "user": text,
         "oom_score_adj": integer,
         "userns_mode": _unsupported("the engine's default is used"),
@@ -410,8 +429,8 @@ _CONFIG = fields(
 #: A whole file.
 FILE = fields(
     {
-        "version": text,
-        "name": _ignored("the stack is named on the command line"),
+        "version": _of_compose(shapes.text_or_number, text),
+        "name": _of_compose(text, _ignored("the stack is named on the command line")),
         "include": _includes,
         "services": named(SERVICE),
         "networks": named(or_null(_NETWORK)),

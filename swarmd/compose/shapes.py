@@ -25,6 +25,9 @@ _TRUE = ("y", "yes", "true", "on")
 _FALSE = ("n", "no", "false", "off")
 #: Decimal digits that are the permissions people write in octal, and whose number stands for none.
 _FORGOTTEN_ZERO = re.compile(r"1?[4-7][04-7]{2}")
+_SHELL_PIECE = re.compile(
+    r"""'[^']*'|"(?:[^"\\]|\\.)*"|\\.|(?P<operator>(?<!\S)\d>|[;&|<>])|.""", re.DOTALL
+)
 
 
 def text(value: Json, at: Place) -> str:
@@ -134,9 +137,21 @@ def cpus(value: Json, at: Place) -> str:
 
 def command(value: Json, at: Place) -> list[str]:
     """A list of words, or a line that is cut into words."""
-    if isinstance(value, str):
-        return parsed(golang.split_command, value, at)
-    return texts(value, at, expected="must be a string or list")
+    if not isinstance(value, str):
+        return texts(value, at, expected="must be a string or list")
+    return parsed(golang.split_command, _as_compose_cuts(value, at) if at.is_compose else value, at)
+
+
+def _as_compose_cuts(line: str, at: Place) -> str:
+    """To Compose a `#` is a letter, and a shell's operator ends the line."""
+    pieces: list[str] = []
+    for piece in _SHELL_PIECE.finditer(line):
+        if piece["operator"]:
+            why = f"no shell reads this line, so it ends before {piece[0]}: write sh -c '…'"
+            at.note(Severity.DOUBTFUL, why)
+            break
+        pieces.append("\\#" if piece[0] == "#" else piece[0])
+    return "".join(pieces)
 
 
 def strings(value: Json, at: Place) -> list[str]:
@@ -163,7 +178,7 @@ def pairs(value: Json, at: Place) -> dict[str, Json]:
 def environment(value: Json, at: Place) -> dict[str, Json]:
     """Like `pairs`, but a missing value becomes None, which means the client's own variable."""
     found: dict[str, Json] = dict(_pairs(value, at))
-    if isinstance(value, list) and at.document.major_version != "3":
+    if isinstance(value, list) and at.document.major_version != "3" and not at.is_compose:
         # Rules stay whole: `constraint:node!=a` and `constraint:node!=b` are not one variable.
         found = {name: item for name, item in found.items() if not name.startswith(CLASSIC_RULES)}
         found |= {line: None for line in texts(value, at) if line.startswith(CLASSIC_RULES)}
@@ -179,7 +194,9 @@ def options(value: Json, at: Place) -> dict[str, Json]:
 def hosts(value: Json, at: Place) -> list[str]:
     """`name:address`, also from `name=address` and from a mapping; brackets of IPv6 removed."""
     if isinstance(value, dict):
-        lines = [f"{name}:{text(value[name], at / name)}" for name in sorted(value)]
+        lines = [
+            f"{name}:{one}" for name in sorted(value) for one in strings(value[name], at / name)
+        ]
     else:
         lines = unique(value, at, "must be a mapping or list")
     found: list[str] = []
@@ -187,8 +204,9 @@ def hosts(value: Json, at: Place) -> list[str]:
         name, separator, address = line.partition("=" if "=" in line else ":")
         if not separator:
             raise (at if isinstance(value, dict) else at / index).refusal(f"bad format: {line!r}")
-        bare = address[1:-1] if address.startswith("[") and address.endswith("]") else address
-        found.append(f"{name}:{bare}")
+        for one in address.split(",") if at.is_compose else [address]:
+            bare = one[1:-1] if one.startswith("[") and one.endswith("]") else one
+            found.append(f"{name}:{bare}")
     return found
 
 
@@ -198,7 +216,8 @@ def fields(
     """A mapping with the keys of `table`, in its order, and any `x-...`.
 
     Zero values (`""`, 0, false, empty) are left out, so that they override nothing when files are
-    merged.  Keys in `keeps` are exempt, since their zero differs from their absence.
+    merged.  Keys in `keeps` are exempt, since their zero differs from their absence.  In
+    Compose's dialect a zero overrides, so it stays.
 
     A null value counts as an absent key, as in Compose, except for keys in `needs`.  `docker
     compose config` writes nulls, and commenting out a whole list leaves one.
@@ -213,7 +232,7 @@ def fields(
         for key, shape in table.items():
             if entries.get(key) is not None or (key in needs and key in entries):
                 item = shape(entries[key], at / key)
-                if item or key in keeps:
+                if item or key in keeps or (at.is_compose and item is not None):
                     found[key] = item
         for key in sorted(entries):
             if key not in table:
@@ -275,6 +294,11 @@ def without_effect(severity: Severity, why: str) -> Shape:
         return plain(value)
 
     return read
+
+
+def by_dialect(*, stack: Shape, compose: Shape) -> Shape:
+    """One shape for Docker's stacks, and another for Compose."""
+    return lambda value, at: (compose if at.is_compose else stack)(value, at)
 
 
 def mapped(value: Json, at: Place, expected: str = "must be a mapping") -> dict[str, Json]:

@@ -1,7 +1,7 @@
 """One service while the keys that Docker's stack command ignores are translated.
 
 Docker deploys a file whatever most of these keys contain.  So a value that cannot be translated is
-left out with a note, and is not an error.
+left out with a note, and is not an error.  In Compose's dialect it is one.
 """
 
 from collections.abc import Callable, Iterator
@@ -47,8 +47,14 @@ class Translation:
         """Turn an error in the key's value into a note."""
         try:
             yield self.at(key)
+        except ComposeError as error:
+            if self.at(key).is_compose:
+                raise
+            self.leave_out(key, error.problem)
         except InvalidArgumentError as error:
-            self.leave_out(key, error.problem if isinstance(error, ComposeError) else str(error))
+            if self.at(key).is_compose:
+                raise self.at(key).refusal(str(error)) from error
+            self.leave_out(key, str(error))
 
     def set_options(self, key: str, labels: model.Labels) -> None:
         """Translate the key to container labels.  Raises InvalidArgumentError for a bad value."""
@@ -60,7 +66,7 @@ class Translation:
 
     def add_alias(self, alias: str) -> None:
         """Make the service answer to another name in all its networks."""
-        networks = self.service.setdefault("networks", {"default": None})
+        networks = self.service["networks"] = self.service.get("networks") or {"default": None}
         for name, written in networks.items():
             network = networks[name] = written or {}
             network["aliases"] = list(dict.fromkeys([*network.get("aliases", []), alias]))

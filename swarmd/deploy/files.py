@@ -2,13 +2,15 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 from swarmd import compose
 from swarmd.client.http import Json
+from swarmd.compose.differences import with_differences
 
 
-def load_files(
+def load_files(  # noqa: PLR0913 - all that the outcome depends on
     names: Sequence[str],
     profiles: Sequence[str],
     *,
@@ -16,6 +18,7 @@ def load_files(
     folder: Path,
     read_text: Callable[[str], str],
     interpolate: bool = True,
+    is_compose: bool = False,
 ) -> tuple[compose.Loaded, list[Json]]:
     """Load Compose files, each of which overrides those before it.
 
@@ -23,6 +26,8 @@ def load_files(
     variables are not among them, because they hold passwords.
     `profiles` are those whose services are wanted too.  `folder` is the first file's, absolute.
     `read_text` gets each of `names` as it is, and every other file by its absolute path.
+    With `is_compose` they have Compose's meaning, and `variables` include those of the `.env`.
+    Without it, notes say where that meaning would be another.
 
     Raises:
         InvalidArgumentError: a file is wrong.
@@ -32,17 +37,24 @@ def load_files(
 
     def read(name: str) -> str:
         shown = os.path.normpath(Path(names[0]).parent / name)
-        texts[shown] = read_text(str(folder / name))
+        if shown not in texts:
+            texts[shown] = read_text(str(folder / name))
         return texts[shown]
 
-    loaded = compose.load(
+    load = partial(
+        compose.load,
         [(name, texts[name]) for name in names],
-        compose.Variables(variables, lambda: _dotenv(folder, variables, read_text)),
+        variables
+        if is_compose
+        else compose.Variables(variables, lambda: _dotenv(folder, variables, read_text)),
         asked_profiles=profiles,
         interpolate=interpolate,
         read_file=read,
         folder=str(folder),
     )
+    loaded = load(is_compose=is_compose)
+    if interpolate and not is_compose:
+        loaded = with_differences(loaded, partial(load, is_compose=True))
     parsed = {document.name for document in loaded.documents}
     return loaded, [{"Name": name, "Text": texts[name]} for name in texts if name in parsed]
 

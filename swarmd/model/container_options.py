@@ -27,6 +27,9 @@ VOLUMES_FROM = "swarmd.volumes-from"
 CPU_SHARES = "swarmd.cpu-shares"
 CPUSET = "swarmd.cpuset"
 MEMORY_SWAP = "swarmd.memory-swap"
+PID = "swarmd.pid"
+IPC = "swarmd.ipc"
+RUNTIME = "swarmd.runtime"
 API = "swarmd.api"
 READY = "swarmd.ready"
 LIVE = "swarmd.live"
@@ -112,10 +115,19 @@ class ContainerOptions:
     cpu_shares: int = 0
     cpuset: str = ""
     memory_swap: int = 0
+    #: `host`, or empty for a namespace of its own
+    pid: str = ""
+    ipc: str = ""
+    runtime: str = ""
     #: the task has the read-only socket
     api: bool = False
     ready: Probe | None = None
     live: Probe | None = None
+
+    @property
+    def changes_isolation(self) -> bool:
+        """Whether it has a namespace of the host, or another runtime."""
+        return bool(self.pid or self.ipc or self.runtime)
 
     @property
     def shared(self) -> tuple[str, ...]:
@@ -278,6 +290,9 @@ PARSERS: Mapping[str, Callable[[str], Any]] = {
     CPU_SHARES: lambda text: int(_matching(r"\d{1,6}", text, "a weight such as 512")),
     CPUSET: lambda text: _matching(r"\d+(-\d+)?(,\d+(-\d+)?)*", text, "CPUs such as 0-2,4"),
     MEMORY_SWAP: lambda text: int(_matching(r"-1|\d{1,18}", text, "a number of bytes, or -1")),
+    PID: lambda text: _matching("host", text, "host"),
+    IPC: lambda text: _matching("host", text, "host"),
+    RUNTIME: _name,
     API: lambda text: _matching(f"discover|{OFF}", text, f"discover or {OFF}") != OFF,
     READY: lambda text: _probe(text, _READINESS),
     LIVE: lambda text: _probe(text, _LIVENESS),

@@ -109,3 +109,5 @@ PROBES_LEVEL = 8
 CANARY_LEVEL = 8
 #: Adds HTTP routes, their CA, and certificates by ACME.
 ROUTES_LEVEL = 8
+#: Adds the host's process and IPC namespaces, and other runtimes.
+ISOLATION_LEVEL = 8

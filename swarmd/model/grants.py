@@ -4,6 +4,7 @@ The node reports its grants, so that the scheduler can choose it.  Its agent che
 against the daemon's own flags, whatever a manager assigned.
 """
 
+import re
 import shlex
 from collections.abc import Collection, Iterable
 
@@ -11,25 +12,27 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model.container_options import ContainerOptions, is_cdi_name
 
 _PRIVILEGED, _GPUS, _ALL_DEVICES, _DEVICE = "privileged", "gpus", "devices", "device="
+_RUNTIME = "runtime="
 
 
 def parse_grant(text: str) -> str:
     """A value of `--allow` in normal form.  Raises InvalidArgumentError."""
-    if text in (_PRIVILEGED, _GPUS, _ALL_DEVICES):
+    if text in (_PRIVILEGED, _GPUS, _ALL_DEVICES) or re.fullmatch(rf"{_RUNTIME}[\w.-]+", text):
         return text
     device = text.removeprefix(_DEVICE)
     is_path = device.startswith("/dev/") and "*" not in device[:-1]
     if text.startswith(_DEVICE) and (is_path or is_cdi_name(device)):
         return text.rstrip("/")
     raise InvalidArgumentError(
-        "must be privileged, gpus, devices, or device=/dev/NAME, which may end with *"
+        "must be privileged, gpus, runtime=NAME, devices, or device=/dev/NAME, which may end with *"
     )
 
 
 def missing_grants(options: ContainerOptions, granted: Collection[str]) -> list[str]:
     """The grants that a container needs beyond those in `granted`."""
     needed = [
-        *([_PRIVILEGED] if options.privileged else []),
+        *([_PRIVILEGED] if options.privileged or options.pid or options.ipc else []),
+        *([_RUNTIME + options.runtime] if options.runtime else []),
         *([_GPUS] if options.gpus else []),
         *(_DEVICE + device.source for device in options.devices),
     ]

@@ -65,6 +65,9 @@ class HostConfig(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal
     cpu_shares: int = 0
     cpuset_cpus: str = ""
     memory_swap: int = 0
+    pid_mode: str = ""
+    ipc_mode: str = ""
+    runtime: str = ""
 
 
 class EndpointIPAMConfig(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -42,6 +42,9 @@ def with_options(
         cpu_shares=options.cpu_shares,
         cpuset_cpus=options.cpuset,
         memory_swap=options.memory_swap,
+        pid_mode=options.pid,
+        ipc_mode=options.ipc,
+        runtime=options.runtime,
     )
 
 

@@ -11,5 +11,6 @@ rollback                    returns a whole stack to one of its revisions
 atomic                      ends an atomic deployment, or takes it back
 cleanup                     deletes old plans, revisions and retired networks
 transaction                 combines several writes into one log entry
+rehearsal                   those of a stack, against a swarm that has nothing
 levels                      refuses what older managers cannot read
 """

@@ -60,7 +60,7 @@ def test_paths_in_another_file_are_meant_from_its_own_folder() -> None:
         "main": "services: {web: {extends: {file: common/base.yml, service: app}}}",
         "common/base.yml": """
 services:
-  app: {image: "${IMAGE:-busybox}", env_file: app.env, volumes: ["./data:/data"], links: [db]}
+  app: {image: "${IMAGE:-busybox}", env_file: app.env, volumes: ["./data:/data"], links: ["db:sql"]}
   other: {this: is not looked at}
 """,
         "common/app.env": "B=b\n",

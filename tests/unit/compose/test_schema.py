@@ -215,7 +215,7 @@ def test_forbidden_keys_have_dockers_advice(key: str, advice: str) -> None:
             (f"{key}: x", "unsupported", key, "")
             for key in (
                 *("build", "cgroupns_mode", "cgroup_parent", "devices", "domainname"),
-                *("external_links", "ipc", "links", "mac_address", "network_mode", "pid"),
+                *("external_links", "ipc", "mac_address", "network_mode", "pid"),
                 *("privileged", "security_opt", "shm_size", "userns_mode"),
             )
         ),
@@ -223,24 +223,15 @@ def test_forbidden_keys_have_dockers_advice(key: str, advice: str) -> None:
             "container_name: x",
             "deprecated",
             "container_name",
-            "Setting the container name is not supported.",
+            "this name does not resolve",
         ),
-        (
-            "expose: [80, '90']",
-            "deprecated",
-            "expose",
-            (
-                "Exposing ports is unnecessary - services on the same network can access each other's "
-                "containers on any port."
-            ),
-        ),
+        ("links: ['db:sql']", "unsupported", "links", "its aliases do not resolve"),
         ("depends_on: [db]", "ignored", "depends_on", "db is not part of this deployment"),
         ("depends_on: {db: {condition: service_healthy}}", "ignored", "depends_on", "not part of"),
         ("tmpfs: /run", "ignored", "tmpfs", "use `volumes` with `type: tmpfs`"),
         ("profiles: [debug]", "left out", "profiles", "deployed only with --profile NAME"),
         ("platform: linux/amd64", "ignored", "platform", ""),
-        ("pull_policy: always", "ignored", "pull_policy", ""),
-        ("develop: {watch: []}", "ignored", "develop", ""),
+        ("pull_policy: never", "ignored", "pull_policy", ""),
         ("gpus: many", "unsupported", "gpus", "write all, a count"),
         (
             "networks: {default: {ipv4_address: 10.0.0.9}}",
@@ -248,7 +239,7 @@ def test_forbidden_keys_have_dockers_advice(key: str, advice: str) -> None:
             "networks.default.ipv4_address",
             "addresses are chosen by the swarm",
         ),
-        ("volumes: ['aa:/b:z']", "ignored", "volumes.0", "unknown volume option z"),
+        ("volumes: ['aa:/b:z']", "ignored", "volumes.0", "cannot relabel mounts"),
         (
             "volumes: ['~/a:/b']",
             "ignored",

@@ -24,9 +24,12 @@ def check(
     session: Session, args: list[str], *, compose_file: Sequence[str], profile: Sequence[str]
 ) -> None:
     """Say of each key whether it is taken, moved or left out, and why."""
+    from swarmd.api.writes.rehearsal import rehearse  # noqa: PLC0415 - slow to import
+
     del session
     loaded = load([*compose_file, *args], profile)
     specs = compose.specs(loaded, _STACK, read_data=payload_data)  # refuses what `deploy` would
+    rehearse(specs)
     loaded = replace(loaded, notes=(*loaded.notes, *placement_notes(specs), *writer_notes(specs)))
     for part in checked(loaded):
         click.echo(in_lines(str(part)))

@@ -1,0 +1,81 @@
+"""Decides the writes of a stack against a swarm that has nothing, as `stack check` asks."""
+
+import json
+from collections.abc import Mapping
+
+import msgspec
+
+from swarmd.api.cluster import Decide
+from swarmd.api.writes import network, payload_refs, service
+from swarmd.compose import StackSpecs
+from swarmd.dispatcher.control.draft import Draft
+from swarmd.engine.version import NEWEST_API
+from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.model.cluster import Cluster, ClusterSpec, JoinSecrets
+from swarmd.model.ids import ClusterID, RequestID
+from swarmd.model.names import PREDEFINED_NETWORKS
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.spec_size import body_problem
+from swarmd.model.validate import check_service, normalised
+from swarmd.store.entry import FEATURE_LEVEL, PutCluster
+from swarmd.store.tables import Tables
+from swarmd.wire.container import check_templates
+from swarmd.wire.network import decode_create
+from swarmd.wire.service import decode_spec
+
+_CLUSTER = Cluster(
+    id=ClusterID(""),
+    spec=ClusterSpec(name="default", labels={}),
+    root_certificate="",
+    root_key="",
+    join_secrets=JoinSecrets(worker="", manager=""),
+    feature_level=FEATURE_LEVEL,
+)
+
+
+def rehearse(specs: StackSpecs) -> None:
+    """Raise ComposeError for the first network or service that a manager would refuse.
+
+    What the stack calls external is taken to exist, and so are its secrets and configs.
+    """
+    draft = Draft(Tables().view(), 0)
+    draft.add([PutCluster(record=_CLUSTER)])
+    draft.add(_network({"Name": "ingress", "Driver": "overlay", "Ingress": True})(draft.after, 0))
+    external = specs.external_networks.keys() - {"ingress", *PREDEFINED_NETWORKS}
+    for kind, decider, bodies in (
+        ("network", _network, {name: {"Name": name, "Driver": "overlay"} for name in external}),
+        ("network", _network, specs.networks),
+        ("service", _service, specs.services),
+    ):
+        for name, body in bodies.items():
+            try:
+                draft.add(decider(body)(draft.after, 0))
+            except (SwarmError, msgspec.DecodeError) as error:
+                raise specs.declared[f"{kind} {name}"].refusal(str(error)) from error
+
+
+def _network(body: Mapping[str, object]) -> Decide:
+    spec = decode_create(json.dumps(body).encode())
+    network.check(spec)
+    return network.create(RequestID(spec.name), spec)
+
+
+def _service(body: Mapping[str, object]) -> Decide:
+    encoded = json.dumps(body).encode()
+    if problem := body_problem(encoded):
+        raise InvalidArgumentError(problem)
+    spec = normalised(decode_spec(encoded, NEWEST_API))
+    check_service(spec)
+    check_templates(spec)
+    replace, template = msgspec.structs.replace, spec.task_template
+    assert template.container_spec is not None  # `check_service`
+    container = template.container_spec
+
+    def having(**payloads: object) -> ServiceSpec:
+        changed = replace(template, container_spec=replace(container, **payloads))
+        return replace(spec, task_template=changed)
+
+    secrets = tuple(replace(one, secret_id=one.secret_name) for one in container.secrets)
+    configs = tuple(replace(one, config_id=one.config_name) for one in container.configs)
+    payload_refs.check_form(having(secrets=secrets, configs=configs))
+    return service.create(RequestID(spec.name), having(secrets=(), configs=()), "")

@@ -1,0 +1,177 @@
+"""One file means one thing to Docker's stacks and another to Compose; a stack says where."""
+
+import textwrap
+from functools import partial
+from typing import Any
+
+import pytest
+
+from swarmd.api.writes.rehearsal import rehearse
+from swarmd.compose import ComposeError, Loaded, load, specs, within_grants
+from swarmd.compose.differences import with_differences
+from tests.unit.compose.files import FOLDER, container, loaded, read_data, refusal, service, stack
+
+FILES = {"quoted.env": 'A="b" # c\n', "plain.env": "A=b\n"}
+
+
+def read(*texts: str, is_compose: bool = True) -> Loaded:
+    files = [(f"{number}.yml", textwrap.dedent(text)) for number, text in enumerate(texts)]
+    return load(
+        files, {"SET": "1"}, read_file=FILES.__getitem__, folder=FOLDER, is_compose=is_compose
+    )
+
+
+def composed(*texts: str) -> dict[str, Any]:
+    found = specs(read(*texts), "shop", read_data=read_data)
+    rehearse(found)
+    return {name: spec["TaskTemplate"] for name, spec in found.services.items()}
+
+
+def told(*texts: str) -> list[str]:
+    found = with_differences(read(*texts, is_compose=False), partial(read, *texts))
+    return [note.key for note in found.notes]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "keys"),
+    [
+        ("env_file: quoted.env", "", ["environment"]),
+        ("environment: {SET: ''}", "", ["environment"]),
+        ("command: 'echo #1'", "", ["command"]),
+        ("command: a && b", "", ["command"]),
+        ("entrypoint: []", "", ["entrypoint"]),
+        ("restart: 'no'", "", ["restart"]),
+        ("command: echo $? $SET", "", ["command"]),
+        ("read_only: true", "read_only: false", ["read_only"]),
+        ("ports: ['80:80']", "ports: ['80:81']", ["ports"]),
+        ("environment: {A: c}", "env_file: plain.env", ["environment"]),
+        ("env_file: plain.env\nexpose: [80]\nlinks: [web]\ntty: false\ncommand: []", "", []),
+        ("ports: ['81:81']\ncap_add: [KILL]", "ports: ['80:80']\ncap_add: [KILL]", []),
+        ("volumes: ['./a:/a:cached']\npull_policy: always\ncommand: sh -c 'a && b'", "", []),
+    ],
+)
+def test_a_stack_warns_of_each_difference_and_of_nothing_else(
+    first: str, second: str, keys: list[str]
+) -> None:
+    assert told(service(first), service(second)) == keys
+
+
+def test_a_lone_dollar_is_dropped_or_refused_as_docker_does_and_kept_as_compose_does() -> None:
+    found: Any = stack(service("command: a $? $B"), environment={"B": "b"}).services
+    assert found["shop_web"]["TaskTemplate"]["ContainerSpec"]["Args"] == ["a", "?", "b"]
+    assert "invalid interpolation" in refusal(service("command: a $B $?")).problem
+    assert composed(service("command: a $?"))["shop_web"]["ContainerSpec"]["Args"] == ["a", "$?"]
+
+
+def test_keywords_of_ports_may_have_any_case() -> None:
+    found = loaded(service("ports: [{target: 80, protocol: TCP, mode: Host}]"))
+    assert found.model["services"]["web"]["ports"] == [
+        {"target": 80, "protocol": "tcp", "mode": "host"}
+    ]
+
+
+def test_a_service_with_a_dot_answers_to_its_name() -> None:
+    found = composed("services: {a.b: {image: x}, c: {image: x, links: [a.b]}}")
+    assert list(found) == ["shop_a-b", "shop_c"]
+    assert found["shop_a-b"]["Networks"][0]["Aliases"] == ["a.b"]
+    assert "same name as a-b" in refusal("services: {a.b: {image: x}, a-b: {image: x}}").problem
+
+
+@pytest.mark.parametrize(
+    ("body", "member", "value"),
+    [
+        ("entrypoint: []", "Command", [""]),
+        ("environment: {A: 'room/{{ .Room }}'}", "Env", ['A=room/{{"{{"}} .Room }}']),
+        ("environment: {A: '{{.Task.Slot}}'}", "Env", ["A={{.Task.Slot}}"]),
+        (
+            "tmpfs: ['/run:exec,size=1k']",
+            "Mounts",
+            [
+                {
+                    "Type": "tmpfs",
+                    "Target": "/run",
+                    "TmpfsOptions": {"SizeBytes": 1024, "Options": [["exec"]]},
+                }
+            ],
+        ),
+        (
+            "security_opt: ['no-new-privileges:true', seccomp=unconfined, 'label:disable']",
+            "Privileges",
+            {
+                "NoNewPrivileges": True,
+                "Seccomp": {"Mode": "unconfined"},
+                "SELinuxContext": {"Disable": True},
+            },
+        ),
+    ],
+)
+def test_compose_honours_what_a_stack_does_not(body: str, member: str, value: object) -> None:
+    assert composed(service(body))["shop_web"]["ContainerSpec"][member] == value
+    assert (container(body).get(member) == value) is (".Task" in body)  # type: ignore[union-attr]
+
+
+@pytest.mark.parametrize(
+    ("body", "condition"),
+    [("restart: 'no'", "none"), ("", "on-failure"), ("restart: unless-stopped", "any")],
+)
+def test_in_compose_a_container_that_has_done_its_work_stays_stopped(
+    body: str, condition: str
+) -> None:
+    assert composed(service(body))["shop_web"]["RestartPolicy"] == {"Condition": condition}
+
+
+def test_names_and_modes_of_networks() -> None:
+    found = composed("""
+        services:
+          db: {image: x, container_name: shop-db}
+          app: {image: x, links: ["db:sql"]}
+          alone: {image: x, network_mode: host}
+        """)
+    assert found["shop_db"]["Networks"][0]["Aliases"] == ["sql", "shop-db", "db"]
+    assert found["shop_alone"]["Networks"] == [{"Target": "host"}]
+
+
+def test_the_hosts_namespaces_and_other_runtimes_need_their_grants() -> None:
+    found = read(service("pid: host\nipc: host\nruntime: nvidia"))
+    with pytest.raises(ComposeError, match=r"runtime: no node allows it.*--allow runtime=nvidia"):
+        within_grants(found, lambda: [["privileged"]])
+    with pytest.raises(ComposeError, match=r"pid: no node allows it.*--allow privileged"):
+        within_grants(found, lambda: [["runtime=nvidia"]])
+    assert not within_grants(found, lambda: [["privileged", "runtime=nvidia"]]).notes
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "post_start: [{command: a}]",
+        "network_mode: container:a",
+        "network_mode: none",
+        "pid: service:a",
+        "security_opt: [apparmor=mine]",
+        "devices: [a]",
+    ],
+)
+def test_compose_refuses_what_a_task_cannot_have(body: str) -> None:
+    with pytest.raises(ComposeError, match=f"0.yml:4: service web: {body.partition(':')[0]}: "):
+        composed(service(body))
+
+
+@pytest.mark.parametrize(
+    ("body", "problem"),
+    [
+        ("deploy: {restart_policy: {condition: always}}", "invalid RestartCondition"),
+        ("volumes: ['/a:/d', '/b:/d']", "duplicate mount point"),
+        ("environment: {A: '{{ .Room }}'}", "expanding env"),
+        ("ports: ['80:81']", "port '80' is already in use by service 'shop_a'"),
+    ],
+)
+def test_a_check_refuses_what_a_manager_would(body: str, problem: str) -> None:
+    found = stack(service(body, more="") + "  a: {image: x, ports: ['80:80']}")
+    with pytest.raises(ComposeError, match=f"one.yml:2: service web: .*{problem}"):
+        rehearse(found)
+
+
+def test_a_check_takes_secrets_and_external_networks_to_exist() -> None:
+    more = "secrets: {pw: {file: secret.txt}}\nnetworks: {edge: {external: true}}"
+    found = composed(service("secrets: [pw]\nnetworks: [edge]", more=more))
+    assert found["shop_web"]["Networks"][0]["Target"] == "edge"
