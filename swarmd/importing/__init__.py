@@ -10,6 +10,7 @@
     affinity    their placement                     exposure    Kubernetes Services
     variables   their environment                   policies    priorities, disruption budgets
     ingress     Ingress objects, as routes          ingress_options   their annotations and secrets
+    claims      the PersistentVolumes of claims     losses      steps for what a pod loses
     marathon_tasks   the ports, volumes and health checks of Marathon
 
 A translator marks each field that it uses.  The report lists all others as left out, so a field

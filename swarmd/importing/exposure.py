@@ -1,5 +1,6 @@
 """Translates Kubernetes Services to network aliases and published ports."""
 
+import re
 from collections.abc import Sequence
 
 from swarmd.importing.fields import Field
@@ -9,6 +10,7 @@ from swarmd.model.settings import EARLY_NAMES, PORT_MAP
 
 #: Labels that Kubernetes adds to each pod of a StatefulSet.
 _POD_NAME, _POD_INDEX = "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"
+_SOURCE_RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
 
 
 def expose(stack: Stack, service: Field, pods: Pods) -> None:
@@ -29,15 +31,62 @@ def expose(stack: Stack, service: Field, pods: Pods) -> None:
         _ask_rename(stack, name, reachable[0])
     service["metadata.name"].to("network aliases")
     spec["selector"].to(", ".join(f"the service {pod.main.name}" for pod in reachable))
+    _ports(stack, service, reachable)
+    if is_headless(service):
+        for pod in reachable:
+            _headless(service, pod)
+
+
+def _ports(stack: Stack, service: Field, reachable: Sequence[Pod]) -> None:
+    spec, name = service["spec"], service["metadata.name"].text()
     kind = spec["type"].text()
     is_published = kind in ("NodePort", "LoadBalancer")
     spec["type"].to(f"ports of {reachable[0].main.name}" if is_published else "network aliases")
     for port in spec["ports"].each():
-        if (first := _map_all(reachable, service, port)) and is_published:
-            _publish(*first, port, kind)
-    if is_headless(service):
-        for pod in reachable:
-            _headless(service, pod)
+        serving = _map_all(reachable, service, port)
+        if serving and is_published and not _is_guarded(service, port, *serving[0]):
+            _publish(*serving[0], port, kind)
+            _ask_one_backend(f"port {port['port'].count()} of {name}", [pod for pod, _ in serving])
+    if addresses := spec["externalIPs"].texts():
+        stack.steps.append(
+            f"Publish the ports of {reachable[0].main.name} for the clients of "
+            f"{inert(', '.join(addresses))}: the swarm has no external IPs."
+        )
+
+
+def _ask_one_backend(entrance: str, pods: Sequence[Pod]) -> None:
+    """Add a step if requests from outside were for several workloads.  They reach the first."""
+    first, *others = (pod.main.name for pod in pods)
+    if others:
+        pods[0].stack.steps.append(
+            f"Only {first} gets the requests from outside for {inert(entrance)}, not "
+            f"{', '.join(others)}. Make them one service with a canary, or put a proxy before them."
+        )
+
+
+def _is_guarded(service: Field, port: Field, pod: Pod, target: int) -> bool:
+    """Whether a load balancer admitted only some clients.  A published port would admit all."""
+    if service["spec.type"].text() != "LoadBalancer":
+        return False
+    source = service["spec.loadBalancerSourceRanges"]
+    ranges, notes = source.texts(), service["metadata.annotations"].pairs()
+    ranges = ranges or notes.get(_SOURCE_RANGES, "").replace(",", " ").split()
+    is_internal = any(
+        "internal" in (key.rpartition("/")[2] if value == "true" else value).lower()
+        for key, value in notes.items()
+        if re.search("load-?balancer", key) and re.search("internal|scheme|type", key)
+    )
+    if not is_internal and (not ranges or "0.0.0.0/0" in ranges):
+        return False
+    for one in (source, service["spec.type"]):
+        one.left_out("a published port admits all clients, so none is published")
+    clients = inert(", ".join(ranges)) or "the internal network"
+    pod.stack.steps.append(
+        f"Port {port['port'].count()} of {pod.main.name} is not published, because it was only for "
+        f"{clients}. Guard it with a firewall before the nodes, and then add "
+        f"{port['port'].count()}:{target}/{inert(port['protocol'].text('tcp').lower())} to its ports."
+    )
+    return True
 
 
 def separate_namespaces(stack: Stack, pods: Sequence[Pod]) -> None:
@@ -126,15 +175,15 @@ def _headless(service: Field, pod: Pod) -> None:
         main.setting(early, EARLY_NAMES, "yes")
 
 
-def _map_all(pods: Sequence[Pod], service: Field, port: Field) -> tuple[Pod, int] | None:
-    """Map the port for each pod that has its target; returns the first, with that target."""
+def _map_all(pods: Sequence[Pod], service: Field, port: Field) -> list[tuple[Pod, int]]:
+    """Map the port for each pod that has its target; returns them, with their targets."""
     reference = port["targetPort"] or port["port"]
     serving = [(pod, target) for pod in pods if (target := pod.port(reference))]
     for pod, target in serving:
         _map(pod, service, port, target)
     if not serving:
         port.left_out("no container declares its target port")
-    return next(iter(serving), None)
+    return serving
 
 
 def _map(pod: Pod, service: Field, port: Field, target: int) -> None:

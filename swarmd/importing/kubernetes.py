@@ -9,6 +9,7 @@ from swarmd.importing.affinity import translate_placement
 from swarmd.importing.exposure import expose, is_headless, separate_namespaces
 from swarmd.importing.fields import Field, reasons_by_key
 from swarmd.importing.ingress import Ingresses
+from swarmd.importing.losses import Accounts, add_steps
 from swarmd.importing.manifests import (
     Neighbours,
     Pod,
@@ -47,6 +48,7 @@ _REASONS = reasons_by_key(
 )
 _UNUSED = {
     **dict.fromkeys(("ConfigMap", "Secret", "PersistentVolumeClaim"), _REASONS["data"]),
+    "PersistentVolume": "no imported claim is bound to it",
     "Ingress": "it has no rule with a path",
     "PriorityClass": "no imported workload uses it",
     "Namespace": "the stack takes its place",
@@ -59,9 +61,13 @@ def translate(stack: Stack, manifests: Sequence[Field]) -> None:
     stack.objects += [(one, _REASONS) for one in objects]
     classes = [one for one in objects if one["kind"].text() == "PriorityClass"]
     pods: list[Pod] = []
-    ingresses = Ingresses(stack)
-    for neighbours in _by_namespace(objects):
-        pods += _translate_namespace(stack, neighbours, classes, ingresses)
+    ingresses, accounts = Ingresses(stack), Accounts(objects)
+    volumes = [one for one in objects if one["kind"].text() == "PersistentVolume"]
+    for members in _by_namespace(objects):
+        neighbours = Neighbours(members, volumes)
+        pods += _translate_namespace(stack, members, neighbours, classes, ingresses)
+    for pod in pods:
+        add_steps(pod, accounts)
     ingresses.finish()
     separate_namespaces(stack, pods)
     for one in objects:
@@ -85,9 +91,12 @@ def _by_namespace(objects: Sequence[Field]) -> list[Sequence[Field]]:
 
 
 def _translate_namespace(
-    stack: Stack, objects: Sequence[Field], classes: Sequence[Field], ingresses: Ingresses
+    stack: Stack,
+    objects: Sequence[Field],
+    neighbours: Neighbours,
+    classes: Sequence[Field],
+    ingresses: Ingresses,
 ) -> list[Pod]:
-    neighbours = Neighbours(objects)
     pods = Pods([pod for one in objects if (pod := _workload(stack, neighbours, one))])
     for pod in pods:
         translate_placement(pod, pods)
@@ -192,9 +201,15 @@ def _job(pod: Pod, spec: Field) -> None:
         spec["completionMode"].to("the variable JOB_COMPLETION_INDEX")
         pod.main.put("environment.JOB_COMPLETION_INDEX", "{{.Task.Slot}}")
     _suspend(pod, spec)
+    _time_limit(pod, spec)
     retries = spec["backoffLimit"].to("deploy.restart_policy, for each slot").count(6)
     policy = {"condition": "on-failure", "max_attempts": retries}
     pod.main.put("deploy.restart_policy", policy if retries else {"condition": "none"})
+
+
+def _time_limit(pod: Pod, spec: Field) -> None:
+    if (limit := spec["activeDeadlineSeconds"]).count():
+        pod.main.setting(limit, settings.TIME_LIMIT, limit.seconds())
 
 
 def _cron_job(pod: Pod, spec: Field) -> None:

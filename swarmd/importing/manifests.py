@@ -19,7 +19,9 @@ _UNITS = {
 class Neighbours:
     """The objects of one namespace, indexed, because each workload looks for others."""
 
-    def __init__(self, objects: Sequence[Field]) -> None:
+    def __init__(self, objects: Sequence[Field], volumes: Sequence[Field] = ()) -> None:
+        #: the PersistentVolumes, which belong to no namespace
+        self.volumes = volumes
         #: by kind and name; the first of several
         self.named = {identity(one): one for one in reversed(objects)}
         self.stateful_sets = [one for one in objects if one["kind"].text() == "StatefulSet"]

@@ -42,8 +42,15 @@ def app_ports(stack: Stack, app: Field, service: Section) -> list[int]:
     """Publish the app's ports and set `$PORT0` and the like; returns the container's ports."""
     networks(app)
     mappings = app["container.portMappings"] or app["container.docker.portMappings"]
+    declared = mappings or app["portDefinitions"] or app["ports"]
+    if not declared:
+        declared = Field([{"name": "default"}], app.origin)
+        mappings = declared if _has_own_address(app) else mappings
+        app["id"].to(
+            f"the service {service.name}, with the one port that Marathon gives by default"
+        )
     found: list[int] = []
-    for index, one in enumerate((mappings or app["portDefinitions"] or app["ports"]).each()):
+    for index, one in enumerate(declared.each()):
         is_number = not isinstance(one.value, dict)
         if mappings:
             inner, host, outer = (
@@ -67,7 +74,16 @@ def app_ports(stack: Stack, app: Field, service: Section) -> list[int]:
                 _host_port(service, found[-1], host, protocol)
             if not host or outer not in (0, host):
                 service.publish(found[-1], outer, protocol)
+    if found:
+        service.at("environment")["PORTS"] = ",".join(map(str, found))
     return found
+
+
+def _has_own_address(app: Field) -> bool:
+    """Whether the app is in a container network, where its default port is not open on the host."""
+    modes = {one["mode"].text("container") for one in app["networks"].each()}
+    is_user = app["container.docker.network"].text() == "USER"
+    return "container" in modes or is_user or bool(app["ipAddress"])
 
 
 def _virtual_ips(

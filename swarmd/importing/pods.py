@@ -90,6 +90,9 @@ def translate_pod(pod: Pod) -> None:
         else:
             pod.sidecars.append(_extra_service(pod, one))
             pod.sidecars[-1].follow(main)
+            policy = main.at("deploy").get("restart_policy")
+            if policy and not one["restartPolicy"]:  # that of a native sidecar is `Always`
+                pod.sidecars[-1].put("deploy.restart_policy", dict(policy))
 
 
 def _network(pod: Pod) -> None:
@@ -130,7 +133,8 @@ def _init_job(pod: Pod, container: Field) -> Section | None:
     if hosts := pod.main.body.get("extra_hosts"):
         job.put("extra_hosts", hosts)
     job.put("deploy.mode", "replicated-job")
-    job.put("deploy.restart_policy.condition", "on-failure")
+    is_retried = pod.spec["restartPolicy"].text() != "Never"
+    job.put("deploy.restart_policy.condition", "on-failure" if is_retried else "none")
     container["name"].to(f"the job {job.name}, which runs once for all tasks")
     return job
 

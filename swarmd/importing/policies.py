@@ -15,6 +15,7 @@ _PROXY = "Replace the {} {}: give its backends the label swarmd.route."
 _STEPS = {
     **dict.fromkeys(("Ingress", "HTTPRoute", "GRPCRoute", "IngressRoute", "Route"), _PROXY),
     "NetworkPolicy": "Replace the {} {} with separate networks: all services reach each other.",
+    "PersistentVolume": "Copy the data of the {} {} to where it is needed: no volume leads to it.",
     "HorizontalPodAutoscaler": "Set replicas or autoscaling by hand: the {} {} is left out.",
 }
 

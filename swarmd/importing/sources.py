@@ -1,8 +1,10 @@
 """Parses the files of an import, and passes each object to the translator of its system."""
 
+import contextlib
 import itertools
 import json
 import re
+import unicodedata
 from collections.abc import Hashable, Iterator, Sequence
 from typing import Any
 
@@ -10,10 +12,11 @@ import yaml
 
 from swarmd.compose.budget import Budget, text_steps
 from swarmd.compose.document import integer_or_text
+from swarmd.compose.pasted import Mended, mended
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing import kubernetes, marathon
 from swarmd.importing.fields import Field, Scalar
-from swarmd.importing.stack import Stack
+from swarmd.importing.stack import Stack, inert
 
 _SUPPORTED = "import reads Kubernetes manifests and Marathon's app, group and pod files"
 #: An import does more with a value than the load of a stack does.
@@ -74,8 +77,13 @@ def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
     """Translate (name, text) pairs into the stack.  Raises InvalidArgumentError."""
     manifests, definitions, budget = [], [], Budget()
     for name, text in files:
+        pasted = _repaired(text.removeprefix("\ufeff"))
+        stack.steps += [
+            f"Look at {inert(name)}:{line}: {inert(said.replace(';', ',').partition(', to quote')[0])}."
+            for line, (_, said) in pasted.notes.items()
+        ]
         try:
-            found = list(_objects(_parse(name, text.removeprefix("\ufeff"), budget), name))
+            found = list(_objects(_parse(name, pasted, budget), name))
         except RecursionError:
             raise InvalidArgumentError(f"{name} is nested too deeply: {_SUPPORTED}") from None
         for one in found:
@@ -95,12 +103,22 @@ def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
     marathon.translate(stack, definitions)
 
 
-def _parse(name: str, text: str, budget: Budget) -> object:
+def _repaired(text: str) -> Mended:
+    """The text as it was before it was pasted.  Valid JSON may have tabs anywhere."""
+    with contextlib.suppress(ValueError, RecursionError):
+        json.loads(text)
+        return Mended(text)
+    return mended(text)
+
+
+def _parse(name: str, pasted: Mended, budget: Budget) -> object:
+    text = pasted.text
     try:
         return json.loads(text, parse_float=lambda spelling: Scalar(float(spelling), spelling))
     except ValueError as error:
         if name.endswith(".json"):
-            raise InvalidArgumentError(f"{name} is not valid JSON: {error}") from error
+            cause = _odd_character(text, getattr(error, "pos", len(text)))
+            raise InvalidArgumentError(f"{name} is not valid JSON: {error}{cause}") from error
     try:
         _check_aliases(name, text, budget)
         return list(yaml.load_all(text, _Loader))
@@ -118,7 +136,16 @@ def _parse(name: str, text: str, budget: Budget) -> object:
                 "put text that begins with * or ! in quotes"
             ) from error
         advice = "render templates first, as with `helm template`" if "{{" in text else _SUPPORTED
+        advice = pasted.causes.get(mark.line + 1, advice) if mark else advice
         raise InvalidArgumentError(f"{place}: invalid YAML ({problem}): {advice}") from error
+
+
+def _odd_character(text: str, at: int) -> str:
+    """Name the character at which JSON breaks, if it looks like a space or a quote."""
+    found = text[at : at + 1]
+    if found.isascii() or unicodedata.category(found) not in ("Zs", "Cf", "Pi", "Pf", "Ps"):
+        return ""
+    return f". That is a {unicodedata.name(found, 'hidden character').lower()}: type it again"
 
 
 def _check_aliases(name: str, text: str, budget: Budget) -> None:

@@ -178,6 +178,8 @@ class Stack:
     folder: str
     #: whether HTTP and TCP checks become commands, which need tools in the image
     has_network_checks: bool = False
+    #: false if the stack file is printed
+    has_folder: bool = field(default=True, kw_only=True)
     services: dict[str, Section] = field(default_factory=dict)
     #: networks, volumes, secrets and configs
     top: Section = field(default_factory=Section)
@@ -192,6 +194,8 @@ class Stack:
     volume_users: dict[tuple[str, str], set[str]] = field(default_factory=dict)
     #: a volume of the old system → the paths in it that are mounted
     volume_parts: dict[tuple[str, ...], set[str]] = field(default_factory=dict)
+    #: a PersistentVolume that names no claim → the namespace whose claim got it
+    claimed: dict[str, str] = field(default_factory=dict)
     #: key of a volume → which data of the old system it stands for
     _volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     #: variable of the deploying shell → where its value was in the old system
@@ -199,7 +203,8 @@ class Stack:
 
     def service(self, source: Field, name: str, *, is_derived: bool = True) -> Section:
         """Add a service, and shorten a derived name.  Raises InvalidArgumentError if it is taken."""
-        name = slug(name)
+        if not (name := slug(name)):
+            raise source.error("has no Latin letter or digit, which a service needs: rename it")
         if is_derived and len(name) > _SERVICE_NAME_LENGTH:
             name = hashed(name, name, _SERVICE_NAME_LENGTH)
         if name in self.services:
@@ -251,7 +256,7 @@ class Stack:
 
         Different volumes can have similar names.  Then the later ones get a hash.
         """
-        key, identity = slug("-".join(words)), (namespace, *words)
+        key, identity = slug("-".join(words)) or "volume", (namespace, *words)
         if self._volumes.setdefault(key, identity) != identity:
             key = hashed(key, identity, len(key) + _HASH_LENGTH + 1)
         self.top.at("volumes").setdefault(key, {})

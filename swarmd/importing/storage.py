@@ -4,7 +4,9 @@ import posixpath
 import re
 import shlex
 
+from swarmd.importing.claims import ask_data, storage_of
 from swarmd.importing.fields import Field
+from swarmd.importing.losses import TOKEN_PATH
 from swarmd.importing.manifests import Pod, data_of, identity, namespace, quantity
 from swarmd.importing.stack import Section, Stack, hashed, inert
 from swarmd.model import settings
@@ -40,7 +42,7 @@ def translate_mounts(pod: Pod, container: Field, service: Section) -> None:
     for mount in container["volumeMounts"].each():
         volume = _volume(pod, mount)
         target = posixpath.join("/", mount["mountPath"].required())
-        if target.endswith("/secrets/kubernetes.io/serviceaccount"):
+        if target.endswith(TOKEN_PATH):
             for one in (mount, volume):
                 one.left_out("there is no Kubernetes API")
             continue
@@ -77,26 +79,26 @@ def _directory(pod: Pod, service: Section, mount: Field, volume: Field, target: 
     stack, part = pod.stack, posixpath.normpath(f"/{mount['subPath'].text()}").lstrip("/")
     name = (pod.main.name, mount["name"].text())
     kind, source, options = "volume", "", dict[str, object]()
-    if path := volume["hostPath.path"].to("a bind mount").text():
+    claim = volume["persistentVolumeClaim.claimName"]
+    storage = (claim and storage_of(pod, claim)) or volume
+    if path := (storage["hostPath.path"] or storage["local.path"]).to("a bind mount").text():
         kind, source = "bind", posixpath.normpath(posixpath.join(path, part))
-        options["bind"] = _bind_options(mount, volume)
+        options["bind"] = _bind_options(mount, storage)
+    elif storage["nfs"]:
+        words, space = ((claim.text(),), pod.namespace) if claim else (name, "")
+        source = stack.volume(*words, part, namespace=space)
+        stack.top.at("volumes")[source]["driver_opts"] = _nfs_options(storage, part)
     elif volume["metadata"]:
         source, options["per"] = stack.volume(*name, part), "slot"
         _note_part(stack, name, part)
         pod.main.at("deploy.labels")[settings.STICKY] = "yes"  # also for a sidecar's volume
         volume["spec"].left_out("a local volume has no size, class or access mode")
-    elif claim := volume["persistentVolumeClaim.claimName"]:
+    elif claim:
         source = stack.volume(claim.text(), part, namespace=pod.namespace)
         _note_part(stack, ("claim", pod.namespace, claim.text()), part)
         _keep_with_claim(pod, claim)
         _ask_slot_volume(pod, claim.text(), source)
-    elif nfs := volume["nfs"].to("a volume with NFS options"):
-        source = stack.volume(*name, part)
-        stack.top.at("volumes")[source]["driver_opts"] = {
-            "type": "nfs",
-            "o": f"addr={nfs['server'].required()}" + ",ro" * nfs["readOnly"].flag(),
-            "device": ":" + posixpath.join(nfs["path"].required(), part),
-        }
+        ask_data(pod, claim.text(), source)
     elif volume.entries().keys() - {"name", "emptyDir"}:
         for one in (mount, volume):
             one.left_out("this type of volume needs Kubernetes")
@@ -111,8 +113,21 @@ def _directory(pod: Pod, service: Section, mount: Field, volume: Field, target: 
     claimed = volume["persistentVolumeClaim.readOnly"].to("read_only").flag()
     is_read_only = (mount["readOnly"].flag() or claimed) and bool(source)
     service.mount(kind, source, target, read_only=is_read_only, **options)
-    if kind == "volume" and source and not (is_read_only or volume["nfs"]):
+    if kind == "volume" and source and not (is_read_only or storage["nfs"]):
         _ask_owner(pod, service, source + ("" if volume["persistentVolumeClaim"] else "-SLOT"))
+
+
+def _nfs_options(storage: Field, part: str) -> dict[str, str]:
+    nfs = storage["nfs"].to("a volume with NFS options")
+    options = [
+        f"addr={nfs['server'].required()}",
+        *storage["mountOptions"].to("NFS options").texts(),
+    ]
+    return {
+        "type": "nfs",
+        "o": ",".join(options) + ",ro" * nfs["readOnly"].flag(),
+        "device": ":" + posixpath.join(nfs["path"].required(), part),
+    }
 
 
 def _note_part(stack: Stack, volume: tuple[str, ...], part: str) -> None:
@@ -130,7 +145,8 @@ def _note_part(stack: Stack, volume: tuple[str, ...], part: str) -> None:
 
 def _bind_options(mount: Field, volume: Field) -> dict[str, object]:
     options: dict[str, object] = {}
-    if volume["hostPath.type"].to("a bind mount").text() in ("", "DirectoryOrCreate"):
+    kind = volume["hostPath.type"].to("a bind mount").text()
+    if volume["hostPath"] and kind in ("", "DirectoryOrCreate"):
         options["create_host_path"] = True
     if propagation := _PROPAGATIONS.get(mount["mountPropagation"].to("bind.propagation").text()):
         options["propagation"] = propagation

@@ -152,6 +152,10 @@ _PORT = _unchanged(
 )
 _FILE = _unchanged(Name="target", UID="uid", GID="gid", Mode="mode")
 _STEP = "a step at the top"
+_SCRIPT_HEAD = """\
+# Gives the nodes the labels that their hosts had in Docker's swarm. Run it on a manager.
+# It reports the hosts that have not joined yet, and labels the others.
+status=0"""
 _MODES = {"Global": "global", "ReplicatedJob": "replicated-job", "GlobalJob": "global-job"}
 
 Lists = Mapping[str, Sequence[dict[str, Any]]]
@@ -363,10 +367,31 @@ class _Swarm:
                     if network.get("Ingress")
                     else "no imported service uses it"
                 )
-        for node in self._lists["nodes"]:
-            for key, value in Field(node, "node")["Spec.Labels"].pairs().items():
-                words = shlex.join([f"{key}={value}", self._hostnames[node["ID"]]])
-                stack.steps.append(f"swarmd node update --label-add {words}")
+        self._nodes()
+
+    def _nodes(self) -> None:
+        """Write the commands that give the hosts their labels in the new swarm."""
+        nodes = [Field(one, "the engine's response", "nodes") for one in self._lists["nodes"]]
+        # A host that joined twice has left a record that is down.
+        nodes.sort(key=lambda one: one["Status.State"].text() != "down")
+        labels = {self._hostnames[one["ID"].text()]: one["Spec.Labels"].pairs() for one in nodes}
+        commands = [
+            shlex.join(
+                ["swarmd", "node", "update", *(f"--label-add={k}={v}" for k, v in pairs.items())]
+                + ["--"] * host.startswith("-")
+                + [host]
+            )
+            for host, pairs in sorted(labels.items())
+            if pairs
+        ]
+        stack = self._stack
+        if not (commands and stack.has_folder):
+            stack.steps += commands
+            return
+        lines = [_SCRIPT_HEAD, *(f"{one} || status=1" for one in commands), 'exit "$status"\n']
+        file = stack.file("node-labels.sh", "\n".join(lines).encode(errors="replace"))
+        path = posixpath.normpath(posixpath.join(stack.directory, file))
+        stack.steps.append(f"sh {shlex.quote(path)}  # again whenever a host has joined")
 
     def _payload(self, section: str, spec: Field) -> None:
         name = spec["Name"].text()

@@ -58,6 +58,7 @@ def import_(  # noqa: PLR0913 - one for each flag
     result = Stack(
         f"{Path(output).stem}.files",
         has_network_checks=network_checks,
+        has_folder=output != STDIN,
         directory=str(Path(output).parent),
     )
     if swarm:

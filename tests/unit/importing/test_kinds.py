@@ -116,7 +116,7 @@ def test_the_containers_of_a_marathon_pod_run_together() -> None:
 def test_the_report_says_what_became_of_each_field() -> None:
     _, stack = imported(marathon("web", instances=2, cpus=1, disk=5))
     assert stack_file(stack).splitlines()[-5:] == [
-        "#   translated  id  to the service web",
+        "#   translated  id  to the service web, with the one port that Marathon gives by default",
         "#   kept        container.docker.image  as image",
         "#   kept        instances  as deploy.replicas",
         "#   translated  cpus  to deploy.resources.reservations.cpus",

@@ -1,5 +1,7 @@
 """What the import of a swarm takes from its state, beyond the specs."""
 
+import subprocess
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -41,7 +43,33 @@ def test_a_service_keeps_its_host_its_volume_and_its_assigned_port() -> None:
     assert constraints == ["node.hostname != two", "node.hostname == one"]
     assert service["ports"][0]["published"] == 30007
     assert result["volumes"] == {"v": {"name": "v"}}
-    assert stack.steps == ["swarmd node update --label-add 'rack=a b' one"]
+    assert stack.steps == ["sh files/node-labels.sh  # again whenever a host has joined"]
+
+
+def test_the_hosts_that_have_joined_get_their_labels(tmp_path: Path) -> None:
+    def node(host: str, state: str, **labels: str) -> dict[str, Any]:
+        known = {"Description": {"Hostname": host}, "Status": {"State": state}}
+        return {"ID": host + state, "Spec": {"Labels": labels}, **known}
+
+    nodes = [
+        node("away", "ready", a="1"),
+        node("here", "ready", rack="a b", odd="$HOME'\n"),
+        node("here", "down", rack="old"),
+    ]
+    stack = Stack("files")
+    import_swarm(stack, {**SWARM, "nodes": nodes}, "")
+    fake = 'swarmd() { [ "$4" != away ] && printf "%s|" "$@"; }\n'
+    script = fake.encode() + stack.files["node-labels.sh"]
+    ran = subprocess.run(["/bin/sh"], input=script, cwd=tmp_path, capture_output=True, check=False)
+    assert ran.stdout == b"node|update|--label-add=rack=a b|--label-add=odd=$HOME'\n|here|"
+    assert ran.returncode == 1
+
+
+def test_a_printed_stack_has_the_labels_among_its_steps() -> None:
+    stack = Stack("files", has_folder=False)
+    import_swarm(stack, SWARM, "")
+    assert stack.steps == ["swarmd node update '--label-add=rack=a b' one"]
+    assert not stack.files
 
 
 def test_an_unknown_stack_is_refused() -> None:

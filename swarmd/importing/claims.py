@@ -1,0 +1,87 @@
+"""Finds the PersistentVolume that has the data of a claim."""
+
+from swarmd.importing.fields import Field
+from swarmd.importing.manifests import Pod, identity
+from swarmd.importing.stack import inert
+from swarmd.model import settings
+
+
+def storage_of(pod: Pod, claim: Field) -> Field | None:
+    """The spec of the claim's PersistentVolume, if a mount can lead to its data."""
+    volume = _bound(pod, claim.text())
+    if volume is None or not any(volume["spec"][key] for key in ("nfs", "hostPath", "local")):
+        return None
+    name = identity(volume)[1]
+    claim.to(f"a mount of the PersistentVolume {name}")
+    if found := pod.find("PersistentVolumeClaim", claim.text()):
+        found["spec"].to(f"a mount of the PersistentVolume {name}")
+    if not volume["spec.nfs"]:
+        _keep_on_host(pod, volume)
+    return volume["spec"]
+
+
+def ask_data(pod: Pod, claim: str, source: str) -> None:
+    """Add a step if the volume `source` starts empty, although its claim has data somewhere."""
+    volume, found = _bound(pod, claim), pod.find("PersistentVolumeClaim", claim)
+    if volume:
+        volume.left_out("this type of volume needs Kubernetes")
+    if name := identity(volume)[1] if volume else found and found["spec.volumeName"].text():
+        pod.stack.steps.append(
+            f"Copy the data of the PersistentVolume {inert(name)} into the volume {source}, "
+            "which starts empty."
+        )
+
+
+def _bound(pod: Pod, name: str) -> Field | None:
+    """The volume that the claim names, that names the claim, or that alone fits it."""
+    claim, volumes = pod.find("PersistentVolumeClaim", name), pod.neighbours.volumes
+    if claim and (wanted := claim["spec.volumeName"].text()):
+        return next((one for one in volumes if identity(one)[1] == wanted), None)
+    for one in volumes:
+        space = one["spec.claimRef.namespace"].text(pod.namespace)
+        if (space, one["spec.claimRef.name"].text()) == (pod.namespace, name):
+            return one
+    fitting = [one for one in volumes if claim and _fits(claim, one)]
+    if len(fitting) != 1:
+        return None
+    # A volume serves one claim, and the input does not say which of several got it.
+    claims = (c for (kind, _), c in pod.neighbours.named.items() if kind == "PersistentVolumeClaim")
+    is_sure = sum(_fits(one, fitting[0]) for one in claims) == 1
+    is_taken = pod.stack.claimed.setdefault(identity(fitting[0])[1], pod.namespace) != pod.namespace
+    return fitting[0] if is_sure and not is_taken else None
+
+
+def _fits(claim: Field, volume: Field) -> bool:
+    wanted, offered = claim["spec"], volume["spec"]
+    labels = volume["metadata.labels"].pairs()
+    return (
+        wanted["volumeName"].text() in ("", identity(volume)[1])
+        and not (offered["claimRef"] or wanted["selector.matchExpressions"])
+        and wanted["storageClassName"].text() == offered["storageClassName"].text()
+        and set(wanted["accessModes"].texts()) <= set(offered["accessModes"].texts())
+        and wanted["selector.matchLabels"].pairs().items() <= labels.items()
+    )
+
+
+def _keep_on_host(pod: Pod, volume: Field) -> None:
+    """A directory is on one host.  Constrain the pod to it, or ask which one it is."""
+    affinity = volume["spec.nodeAffinity"]
+    if pod.mode == "replicated":
+        pod.main.put("deploy.update_config.order", "stop-first")
+    terms = affinity["required.nodeSelectorTerms"].each()
+    hosts = [
+        host
+        for term in terms
+        for one in term["matchExpressions"].each()
+        if (one["key"].text(), one["operator"].text()) == ("kubernetes.io/hostname", "In")
+        for host in one["values"].texts()
+    ]
+    if len(hosts) == len(terms) == 1:
+        pod.main.constrain(terms[0], f"node.hostname == {hosts[0]}")
+        return
+    if pod.mode == "replicated":
+        pod.main.at("deploy.labels")[settings.STICKY] = "yes"
+    pod.stack.steps.append(
+        f"Constrain {pod.main.name} to the host that has the data of the PersistentVolume "
+        f"{inert(identity(volume)[1])}."
+    )

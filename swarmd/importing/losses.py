@@ -1,0 +1,87 @@
+"""Adds a step for each part of a pod that is left out, and without which it behaves differently."""
+
+from collections.abc import Sequence
+
+from swarmd.importing.fields import Field
+from swarmd.importing.manifests import Pod
+from swarmd.importing.stack import inert
+
+#: Where Kubernetes puts the token for its API.
+TOKEN_PATH = "/secrets/kubernetes.io/serviceaccount"  # noqa: S105 - a path
+#: A switch of the pod → what its containers lose.
+_SWITCHES = {
+    "hostPID": "the processes of its node",
+    "hostIPC": "the shared memory of its node",
+    "shareProcessNamespace": "the processes of the pod's other containers",
+}
+_HOOKS = {"postStart": "its entrypoint", "preStop": "a handler of its stop signal"}
+
+
+class Accounts:
+    """The service accounts of the input, and which of them have rights."""
+
+    def __init__(self, objects: Sequence[Field]) -> None:
+        self._bound: set[tuple[str, str]] = set()
+        for one in objects:
+            is_binding = one["kind"].text() in ("RoleBinding", "ClusterRoleBinding")
+            for subject in one["subjects"].each() if is_binding else ():
+                if subject["kind"].text() == "ServiceAccount":
+                    space = subject["namespace"].text() or one["metadata.namespace"].text()
+                    self._bound.add((space, subject["name"].text()))
+
+    def uses_api(self, pod: Pod) -> bool:
+        """Whether the pod has a token that may be good for something."""
+        spec = pod.spec
+        sources = (s for one in spec["volumes"].each() for s in one["projected.sources"].each())
+        # Kubernetes itself adds a token at its usual path to each running pod.
+        is_added = any(
+            mount["mountPath"].text().endswith(TOKEN_PATH)
+            for one in spec["containers"].each()
+            for mount in one["volumeMounts"].each()
+        )
+        if not is_added and any(source["serviceAccountToken"] for source in sources):
+            return True
+        name = (spec["serviceAccountName"] or spec["serviceAccount"]).text() or "default"
+        account = pod.find("ServiceAccount", name)
+        if account and any(map(_is_cloud_role, account["metadata.annotations"].entries())):
+            return True
+        key = "automountServiceAccountToken"
+        mounted = spec[key] or (account or spec)[key]
+        if mounted and not mounted.flag():
+            return False
+        spaces = ("", pod.namespace)
+        if any((space, name) in self._bound for space in spaces):
+            return True
+        # Charts give an account to everything.  One that comes without a binding has no rights.
+        return account is None and name != "default"
+
+
+def _is_cloud_role(annotation: str) -> bool:
+    return annotation.startswith(("eks.amazonaws.com/", "iam.gke.io/", "azure.workload.identity/"))
+
+
+def add_steps(pod: Pod, accounts: Accounts) -> None:
+    """Add the steps for one pod."""
+    spec, name, steps = pod.spec, pod.main.name, pod.stack.steps
+    if accounts.uses_api(pod):
+        steps.append(
+            f"Check that {name} works without its service account: there is no Kubernetes API."
+        )
+    for key, what in _SWITCHES.items():
+        if spec[key].flag():
+            steps.append(f"Check that {name} works without {key}: it does not see {what}.")
+    if runtime := spec["runtimeClassName"].text():
+        steps.append(
+            f"Check that {name} may run without the runtime class {inert(runtime)}: "
+            "it gets the default runtime of its node."
+        )
+    if (own := spec["hostUsers"]) and not own.flag():
+        steps.append(f"Check that {name} may run without a user namespace of its own.")
+    for container in (*spec["containers"].each(), *spec["initContainers"].each()):
+        title = f"the container {inert(container['name'].text())} of {name}"
+        for hook, place in _HOOKS.items():
+            if container["lifecycle"][hook]:
+                steps.append(f"Move the {hook} hook of {title} into {place}.")
+        for device in container["volumeDevices"].each():
+            path = inert(device["devicePath"].text())
+            steps.append(f"Give {title} a block device at {path}, with `devices`.")
