@@ -249,7 +249,8 @@ def _task(before: TaskSummary | None, after: TaskSummary, node: str) -> Iterator
 
 
 def _service(before: ServiceSummary, after: ServiceSummary) -> Iterator[str]:
-    if after.update and (before.update is not after.update or before.spec != after.spec):
+    is_told = before.update_message != after.update_message
+    if after.update and (before.update is not after.update or before.spec != after.spec or is_told):
         yield after.update_message or after.update
     if before.run != after.run:
         yield f"run {after.run} began"

@@ -21,7 +21,7 @@ from swarmd.model.autoscale import policy_of
 from swarmd.model.container_options import options_of
 from swarmd.model.names import login_advice
 from swarmd.model.schedule import is_scheduled, schedule_of, skips_runs, unknown_zone_problem
-from swarmd.model.service import Service, UpdateState
+from swarmd.model.service import Awaited, Service, UpdateState
 from swarmd.model.settings import TIME_ZONE
 from swarmd.model.spec import SECOND
 from swarmd.model.task import FAILED_STATES, Task, TaskState
@@ -90,6 +90,8 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     waiting: int
     #: of the update, if it has stopped
     update: str = ""
+    #: the figures of its canary, and what follows from them
+    canary: str = ""
     #: the service runs its previous spec again, after an update
     is_rolled_back: bool = False
     #: why the leader took the last update back
@@ -136,6 +138,7 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         running=sum(task.is_running for task in wanted),
         waiting=len(waiting),
         update=status.message if status is not None and status.shown_state.is_paused else "",
+        canary=_canary(service),
         is_rolled_back=state is UpdateState.ROLLBACK_COMPLETED,
         completed=_completed(view, service),
         is_one_shot=service.job is None and view.spec(service).runs_to_completion,
@@ -267,6 +270,15 @@ def _restarts_after_success(tasks: Sequence[Task]) -> bool:
     ended = {key_of(t): t for t in sorted(tasks, key=lambda one: one.created_at) if t.is_terminal}
     starting = {key_of(t) for t in tasks if t.is_wanted and not (t.is_running or t.is_terminal)}
     return any(t.state is TaskState.COMPLETE for key, t in ended.items() if key in starting)
+
+
+def _canary(service: Service) -> str:
+    """A rollback has the figures in its cause."""
+    status = service.update_status
+    if status is None or status.failure:
+        return ""
+    waits = status.message if status.awaits is Awaited.VERDICT else ""
+    return "; ".join(filter(None, (waits, status.trial.text if status.trial else "")))
 
 
 def _blocked(view: View, service: Service, waiting: Sequence[Task]) -> str:

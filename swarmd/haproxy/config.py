@@ -8,12 +8,13 @@ import re
 from collections.abc import Collection, Iterator
 from hashlib import blake2b
 
+from swarmd.haproxy import shares
+from swarmd.haproxy.shares import Kind
 from swarmd.lib.sites import path_key, stem
 from swarmd.ports.acme import CHALLENGE_PATH
-from swarmd.ports.proxy import ProxyRoute, ProxyTable, Servers, Weights
+from swarmd.ports.proxy import ProxyRoute, ProxyTable, Servers, Tasks
 
 CONFIG, WORKER_SOCKET = "haproxy.cfg", "worker.sock"
-SLOT_PREFIX = "t"
 #: How long a request waits for a service at zero.
 WAKE_S = 60
 _HTTPS_PORT = 443
@@ -108,7 +109,12 @@ def files(
         "certificates": list(_certificates(table, folder)),
         **{f"{n}.pem": [one.pem] for n, one in enumerate(table.certificates)},
         **{f"{backend_name(one)}.allowed": list(one.allowed) for one in routes if one.allowed},
+        shares.TIMES_MAP: shares.time_classes(),
     }
+    for route in routes:
+        if shares.kind_of(route) is Kind.SPLIT:
+            entries = _map_entries(route, servers.get(route.service_id, {}))
+            found[f"{backend_name(route)}.map"] = [" ".join(one) for one in entries.items()]
     return {name: "".join(f"{line}\n" for line in text) for name, text in found.items()}
 
 
@@ -163,7 +169,7 @@ def _client(trusted: Collection[str], folder: str) -> Iterator[str]:
     yield f"http-request add-header {_FORWARDED}Proto %[var(txn.scheme)]"
 
 
-def _backend(route: ProxyRoute, weights: Weights, folder: str) -> Iterator[str]:
+def _backend(route: ProxyRoute, tasks: Tasks, folder: str) -> Iterator[str]:
     name = backend_name(route)
     if route.users:
         yield f"userlist {name}"
@@ -171,7 +177,8 @@ def _backend(route: ProxyRoute, weights: Weights, folder: str) -> Iterator[str]:
     yield f"backend {name}  # {route.host}{route.path}"
     if not route.is_closed:
         yield from _indented(_rules(route, folder))
-        yield from _indented(_servers(route, weights))
+        yield from _indented(shares.rules(route, name, folder))
+        yield from _indented(_servers(route, tasks))
 
 
 def _rules(route: ProxyRoute, folder: str) -> Iterator[str]:
@@ -195,17 +202,31 @@ def _rules(route: ProxyRoute, folder: str) -> Iterator[str]:
         yield f"http-request add-header {_FORWARDED}Prefix {prefix}"
 
 
-def _servers(route: ProxyRoute, weights: Weights) -> Iterator[str]:
+def _slots(route: ProxyRoute, tasks: Tasks) -> dict[str, tuple[str, int] | None]:
+    """By name, the address and the weight of each; None if it is free."""
+    kind = shares.kind_of(route)
+    used = shares.weights_of(kind, tasks).items()
+    free = [None] * (max(_LEAST_SLOTS, route.canary_room, 2 * len(used)) - len(used))
+    return {f"{kind}{number}": slot for number, slot in enumerate([*used, *free])}
+
+
+def _map_entries(route: ProxyRoute, tasks: Tasks) -> dict[str, str]:
+    """With every key that may be needed later, because `set map` adds none."""
+    slots = _slots(route, tasks)
+    used = {slot[0]: name for name, slot in slots.items() if slot}
+    return dict.fromkeys(map(str, range(len(slots))), "-") | shares.map_entries(tasks, used)
+
+
+def _servers(route: ProxyRoute, tasks: Tasks) -> Iterator[str]:
     yield f"timeout server {route.timeout_s}s"
     if route.cookie:
         # Its value follows from the task's address, so it holds on every node.
         yield f"cookie {route.cookie} insert indirect nocache httponly dynamic"
         yield f"dynamic-cookie-key {route.service_id}"
     protocol = " proto h2" * route.is_h2c
-    slots = [f"{address}:{route.port} weight {weight}" for address, weight in weights.items()]
-    slots += [f"127.0.0.1:{route.port} disabled"] * max(_LEAST_SLOTS - len(slots), len(slots))
-    for number, slot in enumerate(slots):
-        yield f"server {SLOT_PREFIX}{number} {slot}{protocol}"
+    for name, slot in _slots(route, tasks).items():
+        address, state = (slot[0], f"weight {slot[1]}") if slot else ("127.0.0.1", "disabled")
+        yield f"server {name} {address}:{route.port} {state}{protocol}"
     if route.waits:
         # Nothing listens there.  HAProxy tries again each second, with a task if it has one.
         yield f"retries {WAKE_S}"

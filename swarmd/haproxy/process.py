@@ -24,7 +24,7 @@ from swarmd.linux import programs
 from swarmd.linux.background import apart
 from swarmd.linux.memory_files import MountedFiles
 from swarmd.ports import Kernel, MemoryFile, Seconds
-from swarmd.ports.proxy import Counts, ProxyRoute, ProxyTable, RouteKey, Servers, Serving
+from swarmd.ports.proxy import Counts, ProxyRoute, ProxyTable, RouteKey, Sample, Servers, Serving
 
 _OLDEST = (2, 4)
 _MASTER_SOCKET, _SERVING, _TRIAL = "master.sock", "serving.json", "trial"
@@ -88,7 +88,7 @@ class _Generation:
             state = await self.ask(["show servers state"])
             if not state.startswith("1\n"):
                 raise ProgramError(f"HAProxy did not list its servers: {one_line(state[:200])}")
-            slots = Slots(state)
+            slots = Slots(state, self.folder)
         commands = slots.follow(servers)
         for first in range(0, len(commands), _BATCH):
             for line in (await self.ask(commands[first : first + _BATCH])).splitlines():
@@ -96,6 +96,16 @@ class _Generation:
                     raise ProgramError(f"HAProxy did not change a server: {one_line(line)}")
         self.slots = slots
         return slots.has_room
+
+    async def samples(self, services: Collection[str]) -> list[Sample]:
+        """As `Proxy.samples`; none while its slots change."""
+        found: list[Sample] = []
+        if (slots := self.slots) is None:
+            return found
+        for name in slots.timed(services):
+            answer = await self.ask([f"show stat {name} 4 -1", f"show table {name}"])
+            found += slots.samples(name, answer)
+        return found
 
 
 class HAProxy:
@@ -193,6 +203,14 @@ class HAProxy:
                         self._totals[name] = self._totals.get(name, Counts()).plus(grown)
                     one.counts |= read
         return {key: self._totals.get(name, Counts()) for name, key in names.items()}
+
+    async def samples(self, services: Collection[str]) -> Sequence[Sample]:
+        """See `Proxy`."""
+        found: list[Sample] = []
+        for one in list((self._known or {}).values()):
+            with contextlib.suppress(ConnectionError):
+                found += await one.samples(services)
+        return found
 
     async def stop(self) -> None:
         """See `Proxy`."""

@@ -1,35 +1,46 @@
 """The server slots of one HAProxy process, and the commands that point them to a service's tasks."""
 
 import csv
-from collections.abc import Iterator
+import re
+from collections.abc import Collection, Iterator, Mapping
 
-from swarmd.haproxy.config import SLOT_PREFIX, service_of
-from swarmd.ports.proxy import Counts, Servers, Weights
+from swarmd.haproxy.config import service_of
+from swarmd.haproxy.shares import Kind, map_entries, map_file, weights_of
+from swarmd.ports.proxy import ANSWER_TIMES_MS, Counts, Sample, Servers, Tasks
 
 #: The columns of `show servers state`.
 _BACKEND, _SERVER, _ADDRESS, _ADMIN_STATE, _WEIGHT = 1, 3, 4, 6, 7
 #: The bit of the administrative state that `set server … state maint` sets.
 _MAINTENANCE = 1
+_KINDS = {kind.value: kind for kind in Kind}
+#: The columns of `show stat` for a server's answers, and for attempts that got none.
+_ANSWERED = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
+_UNANSWERED = ("econ", "eresp", "wretr", "wredis")
 
 
 class _Backend:
-    def __init__(self) -> None:
+    def __init__(self, kind: Kind) -> None:
+        self.kind = kind
         #: address → slot
         self.used: dict[str, str] = {}
         #: the one that has been free for longest comes first: its connections have ended
         self.free: list[str] = []
-        #: what it was last made to follow
-        self.wanted: Weights = {}
+        #: what it was last made to follow, and the weights that it got for that
+        self.tasks: Tasks | None = None
+        self.wanted: Mapping[str, int] = {}
+        #: of its map, as far as they are known
+        self.entries: dict[str, str] = {}
 
 
 class Slots:
     """Begins with the answer to `show servers state`."""
 
-    def __init__(self, state: str) -> None:
+    def __init__(self, state: str, folder: str) -> None:
+        self._folder = folder
         self._backends: dict[str, _Backend] = {}
         for row in map(str.split, state.splitlines()):
-            if len(row) > _WEIGHT and row[0] != "#" and row[_SERVER].startswith(SLOT_PREFIX):
-                backend = self._backends.setdefault(row[_BACKEND], _Backend())
+            if len(row) > _WEIGHT and row[0] != "#" and (kind := _KINDS.get(row[_SERVER][0])):
+                backend = self._backends.setdefault(row[_BACKEND], _Backend(kind))
                 if int(row[_ADMIN_STATE]) & _MAINTENANCE:
                     backend.free.append(row[_SERVER])
                 else:
@@ -43,25 +54,58 @@ class Slots:
         commands: list[str] = []
         self.has_room = True
         for name, backend in self._backends.items():
-            wanted = servers.get(service_of(name), {})
-            if wanted != backend.wanted:
-                commands += _changes(name, backend, wanted)
-            self.has_room = self.has_room and len(backend.used) == len(wanted)
+            tasks = servers.get(service_of(name), {})
+            if tasks != backend.tasks:
+                commands += _changes(name, backend, tasks, self._folder)
+            self.has_room = self.has_room and len(backend.used) == len(backend.wanted)
         return commands
 
+    def timed(self, services: Collection[str]) -> list[str]:
+        """The backends of these services that have `samples`."""
+        timed = (name for name, one in self._backends.items() if one.kind is not Kind.PLAIN)
+        return [name for name in timed if service_of(name) in services]
 
-def _changes(name: str, backend: _Backend, wanted: Weights) -> Iterator[str]:
+    def samples(self, name: str, answer: str) -> Iterator[Sample]:
+        """Those in the answer to `show stat` of a backend's servers, and to `show table`."""
+        times = dict(re.findall(r"key=(\S+) .*http_req_cnt=(\d+)", answer))
+        rows, classes = {row["svname"]: row for row in _rows(answer)}, len(ANSWER_TIMES_MS) + 1
+        for address, slot in self._backends[name].used.items():
+            if row := rows.get(slot):
+                lost = sum(int(row[column] or 0) for column in _UNANSWERED)
+                yield Sample(
+                    service_id=service_of(name),
+                    slot=f"{self._folder.rpartition('/')[2]}/{name}/{slot}",
+                    address=address,
+                    requests=sum(int(row[column] or 0) for column in _ANSWERED) + lost,
+                    errors=int(row["hrsp_5xx"] or 0) + lost,
+                    times=tuple(int(times.get(f"{slot}.{n}", 0)) for n in range(classes)),
+                )
+
+
+def _changes(name: str, backend: _Backend, tasks: Tasks, folder: str) -> Iterator[str]:
     """New tasks come before old ones go, so that no request finds the backend empty."""
+    backend.tasks, wanted = tasks, weights_of(backend.kind, tasks)
     before, backend.wanted = backend.wanted, wanted
-    for address, slot in backend.used.items():
-        if wanted.get(address, before[address]) != before[address]:
-            yield f"set server {name}/{slot} weight {wanted[address]}"
+    changed = [one for one in backend.used if wanted.get(one, before[one]) != before[one]]
+    weigh = {one: f"set server {name}/{backend.used[one]} weight {wanted[one]}" for one in changed}
+    yield from (command for one, command in weigh.items() if wanted[one])
     new = [address for address in wanted if address not in backend.used]
     yield from _filled(name, backend, new)
+    yield from _mapped(name, backend, folder)
     for address in sorted(backend.used.keys() - set(wanted)):
         backend.free.append(backend.used.pop(address))
         yield f"set server {name}/{backend.free[-1]} state maint"
     yield from _filled(name, backend, new)
+    yield from _mapped(name, backend, folder)
+    yield from (command for one, command in weigh.items() if not wanted[one])
+
+
+def _mapped(name: str, backend: _Backend, folder: str) -> Iterator[str]:
+    if backend.kind is Kind.SPLIT:
+        for key, value in map_entries(backend.tasks or {}, backend.used).items():
+            if backend.entries.get(key) != value:
+                backend.entries[key] = value
+                yield f"set map {map_file(folder, name)} {key} {value}"
 
 
 def _filled(name: str, backend: _Backend, new: list[str]) -> Iterator[str]:
@@ -73,14 +117,18 @@ def _filled(name: str, backend: _Backend, new: list[str]) -> Iterator[str]:
         yield f"set server {name}/{slot} state ready"
 
 
+def _rows(statistics: str) -> Iterator[dict[str, str]]:
+    lines = statistics.splitlines()
+    header = next((line[2:].split(",") for line in lines if line.startswith("# pxname")), [])
+    return csv.DictReader(lines, header) if header else iter(())
+
+
 def counts_in(statistics: str) -> dict[str, Counts]:
     """The counters of each backend in answers to `show stat`."""
-    lines = statistics.splitlines()
-    header = next((line[2:].split(",") for line in lines if line.startswith("# ")), [])
     return {
         row["pxname"]: Counts(
             int(row["stot"]), int(row["hrsp_5xx"] or 0), int(row["wretr"]) + int(row["wredis"])
         )
-        for row in csv.DictReader(lines, header)
+        for row in _rows(statistics)
         if row.get("svname") == "BACKEND"
     }

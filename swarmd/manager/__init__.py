@@ -18,6 +18,7 @@ Only on the leader:
     root_rotation       completes a rotation of the root certificate
     gossip_keys         rotates the gossip key twice a day, and all keys after a removal
     announce_leader     sends the leader's address to the nodes after a recovery
+    canary_verdicts     reads the proxies' figures while a canary awaits its verdict
     atomic_deployments  watches them, and takes failed ones back
     stack_cleanup       deletes expired plans and the revisions of removed stacks
 """

@@ -13,6 +13,7 @@ from swarmd.model.assignment import ManagerAddress
 from swarmd.net.serve import Handler
 from swarmd.ports import Credentials
 from swarmd.raft.links import Believes
+from swarmd.routes.samples import ReadSamples
 from swarmd.store.store import Store
 
 
@@ -46,6 +47,7 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     #: tells a node where the managers are
     announce: Announce
     usage: CollectUsage
+    samples: ReadSamples
     pull_on: PullOn
     offer_on: OfferOn
     #: replaces a key that was on the disk unsealed

@@ -8,6 +8,7 @@ from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
 from swarmd.images.pre_pull import PrePulls
 from swarmd.manager.announce_leader import LeaderAnnouncer
 from swarmd.manager.atomic_deployments import AtomicDeployments
+from swarmd.manager.canary_verdicts import CanaryVerdicts
 from swarmd.manager.gossip_keys import GossipKeys
 from swarmd.manager.hooks import RoleWatcherHooks
 from swarmd.manager.raft_membership import Membership
@@ -33,6 +34,7 @@ class LeaderLoops:
         self._control = ControlLoop(store, self.dispatcher.is_silent)
         self.dispatcher.on_heard = self._control.heard
         self._deployments = AtomicDeployments(store, self.dispatcher.is_silent)
+        self._verdicts = CanaryVerdicts(store, node.samples)
         self._usage = node.usage
         self._store = store
         self._membership = Membership(store, raft)
@@ -62,6 +64,7 @@ class LeaderLoops:
                 ("root rotation", self._rotating.run),
                 ("stack cleanup", lambda: clean_up(self._store)),
                 ("atomic deployments", self._deployments.run),
+                ("verdicts on canaries", self._verdicts.run),
                 ("summons", self.announcer.run),
                 ("autoscaling", self.autoscaling.run),
                 ("pre-pulls", self.pre_pulls.run),

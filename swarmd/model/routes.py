@@ -16,7 +16,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds, size_bytes
 from swarmd.lib.memo import Memo
 from swarmd.lib.sites import is_host, is_path
-from swarmd.model.features import ROUTES_LEVEL
+from swarmd.model.features import CANARY_LEVEL, ROUTES_LEVEL
 from swarmd.model.setting_types import DURATION, YES_NO, Setting, ValueType, one_of
 from swarmd.model.traefik.routers import leading_routers, traefik_labels
 
@@ -144,6 +144,19 @@ def _directory(label: str, text: str) -> str:
     raise InvalidArgumentError(f"label {label}: write a URL such as https://ca.internal/directory")
 
 
+def _header(label: str, text: str) -> str:
+    if not re.fullmatch("[A-Za-z][A-Za-z0-9-]{0,63}", text) or "forwarded" in text.lower():
+        raise InvalidArgumentError(f"label {label}: write the name of a header, such as X-Canary")
+    return text
+
+
+def _preview(label: str, text: str) -> str:
+    host = text.lower().removesuffix(".")
+    if not (text.isascii() and is_host(host)):
+        raise InvalidArgumentError(f"label {label}: write a host such as preview.example.com")
+    return host
+
+
 #: The rows that routes add to the table of settings, by label.
 SETTINGS: dict[str, Setting] = {}
 _NETWORKS = ValueType(networks, "list", ",")
@@ -188,6 +201,24 @@ TIMEOUT = _row(
     "route-timeout", ValueType(_timeout), "Time that a task may stay silent", default="60s"
 )
 MAX_BODY = _row("route-max-body", ValueType(_size), 'Largest body of a request ("10M")')
+CANARY_HEADER = _row(
+    "canary-header",
+    ValueType(_header),
+    'A request with this header set to "always" or "never" gets a canary, or none ("X-Canary")',
+    level=CANARY_LEVEL,
+)
+CANARY_PREVIEW = _row(
+    "canary-preview",
+    ValueType(_preview),
+    "A further host for the routes, which leads to the canaries only",
+    level=CANARY_LEVEL,
+)
+CANARY_VERDICT = _row(
+    "canary-verdict",
+    DURATION,
+    'Promote or abort a canary by its errors and answer times, within this time ("5m")',
+    level=CANARY_LEVEL,
+)
 TRUSTED_PROXIES = _row(
     "trusted-proxies",
     _NETWORKS,
@@ -276,16 +307,52 @@ def claimed_routes(spec: "ServiceSpec") -> tuple[Route, ...]:
 
 @Memo
 def routes_of(spec: "ServiceSpec") -> tuple[Route, ...]:
-    """A service's routes; none if the label is absent, or predates its meaning."""
+    """A service's routes, with its preview's; none if the label is absent, or predates its meaning."""
     if spec.reads_traefik and has_traefik_routers(spec):
         return claimed_routes(spec)
     try:
-        return option(spec.labels, ROUTE) or ()
+        own: tuple[Route, ...] = option(spec.labels, ROUTE) or ()
     except InvalidArgumentError:
         return ()
+    return own + _preview_routes(own, preview_of(spec.labels))
+
+
+def preview_of(labels: Mapping[str, str]) -> str:
+    """The host that leads to the canaries; empty without one."""
+    try:
+        return option(labels, CANARY_PREVIEW) or ""
+    except InvalidArgumentError:
+        return ""
+
+
+def _preview_routes(own: tuple[Route, ...], host: str) -> tuple[Route, ...]:
+    """Each path leads to the port of the first route that has it."""
+    paths: dict[str, Route] = {}
+    for route in own if host else ():
+        paths.setdefault(route.path, route._replace(host=host))
+    return tuple(paths.values())
 
 
 @Memo
 def is_in_mesh(spec: "ServiceSpec") -> bool:
     """Whether its tasks are in the ingress network.  Memoised, because each task asks."""
     return bool(routes_of(spec)) or any(port.is_ingress for port in spec.ports)
+
+
+def check_canary_options(spec: "ServiceSpec", share_label: str) -> None:
+    """Raises InvalidArgumentError if an option for canaries could have no effect."""
+    labels = spec.labels
+    for label in filter(labels.get, (CANARY_HEADER, CANARY_PREVIEW, CANARY_VERDICT)):
+        if not labels.get(share_label):
+            raise InvalidArgumentError(f"label {label} needs {share_label}: add it, or omit both")
+        if not (labels.get(ROUTE) if label == CANARY_PREVIEW else claimed_routes(spec)):
+            raise InvalidArgumentError(f"label {label} needs a route: add {ROUTE}, or omit it")
+    if len({route.address for route in routes_of(spec)}) < len(routes_of(spec)):
+        raise InvalidArgumentError(
+            f"label {CANARY_PREVIEW}: the service has a route for that host: choose another"
+        )
+    if labels.get(CANARY_VERDICT) and labels.get(share_label) == "100%":
+        raise InvalidArgumentError(
+            f"label {CANARY_VERDICT}: at 100% the old tasks get no requests to compare with. "
+            "Choose a lower share, or promote the canary"
+        )

@@ -42,10 +42,11 @@ class UpdateState(StrEnum):
 
 
 class Awaited(StrEnum):
-    """The word of a user for which an update waits."""
+    """The word for which an update waits: a user's, or the leader's verdict on its canary."""
 
     RESUME = "resume"
     PROMOTION = "promotion"
+    VERDICT = "verdict"
 
 
 class Failure(Record, frozen=True, kw_only=True):
@@ -55,6 +56,26 @@ class Failure(Record, frozen=True, kw_only=True):
     cause: str
     #: a task whose log may tell more
     task_id: TaskID | None = None
+
+
+class Figures(Record, frozen=True, kw_only=True):
+    """What the proxies have counted for some tasks; see `ports.proxy.Sample`."""
+
+    requests: int = 0
+    errors: int = 0
+    times: tuple[int, ...] = ()
+
+
+class Trial(Record, frozen=True, kw_only=True):
+    """The comparison of canaries with the old tasks."""
+
+    began_at: Timestamp
+    new: Figures = Figures()
+    old: Figures = Figures()
+    #: its time has passed
+    is_overdue: bool = False
+    #: the figures, and what follows from them so far
+    text: str = ""
 
 
 class UpdateStatus(Record, frozen=True, kw_only=True):
@@ -82,11 +103,13 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
     awaits: Awaited | None = None
     #: when a user last let it go on; from the same level on
     resumed_at: Timestamp = 0
+    #: of its canary, or of the canary that this rollback takes back; from the same level on
+    trial: Trial | None = None
 
     @property
     def shown_state(self) -> UpdateState:
         """The state for clients.  Docker's would wait without a word for an update that waits."""
-        if self.awaits is None:
+        if self.awaits in (None, Awaited.VERDICT):
             return self.state
         return UpdateState.ROLLBACK_PAUSED if self.state.is_rollback else UpdateState.PAUSED
 

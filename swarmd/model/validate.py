@@ -19,6 +19,7 @@ from swarmd.model.container_options import check_options
 from swarmd.model.dependencies import parse_dependencies
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
 from swarmd.model.port_addresses import check_addresses
+from swarmd.model.routes import check_canary_options
 from swarmd.model.schedule import check_schedule, check_zone, overlaps_runs
 from swarmd.model.settings import (
     CANARY,
@@ -282,6 +283,7 @@ def check_canary(spec: ServiceSpec) -> None:
     """Raises InvalidArgumentError if the spec asks for a canary that it cannot have."""
     if spec.labels.get(CANARY) and (why := canary_obstacle(spec)):
         raise InvalidArgumentError(f"label {CANARY}: {why}. Remove the label")
+    check_canary_options(spec, CANARY)
 
 
 def canary_obstacle(spec: ServiceSpec) -> str:

@@ -5,6 +5,7 @@ settings             what a node is started with
 facts                what it knows of itself, for its description
 identity_writer      keeps its identity on the disk
 certificate_renewal  renews its certificate
+gossip_setup         sets up its gossip
 gossip_verdicts      verifies repeated reports that a node is dead
 liveness_probe       checks whether another node is alive
 manager_addresses    verifies reports that a manager has another address

@@ -18,7 +18,6 @@ from swarmd.dataplane.withdrawals import TOLD_S
 from swarmd.doctor.checks import Checker
 from swarmd.errors import UnavailableError
 from swarmd.gossip.keyring import keyring
-from swarmd.gossip.loop import Gossip, GossipPorts
 from swarmd.gossip.messages import GossipMember, Status
 from swarmd.images.copies import Copies
 from swarmd.images.fetch import Images
@@ -33,11 +32,12 @@ from swarmd.model.dataplane import PlaneNode
 from swarmd.model.devices import GOSSIP_PORT
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node as NodeRecord
-from swarmd.net.addresses import join_address, split_address
+from swarmd.net.addresses import join_address
 from swarmd.net.serve import Handler, serve
 from swarmd.node.certificate_renewal import CertificateRenewal
 from swarmd.node.container_inventory import InventoryCache, InventorySource
 from swarmd.node.facts import current_facts
+from swarmd.node.gossip_setup import new_gossip, seeds
 from swarmd.node.gossip_verdicts import Liveness
 from swarmd.node.identity_writer import IdentityWriter
 from swarmd.node.liveness_probe import LivenessProbe
@@ -54,6 +54,7 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.peers.trust import Trust
 from swarmd.ports import Address, Connection, Credentials, Peer, Seconds
 from swarmd.ports.bundle import Ports
+from swarmd.routes.samples import read_samples
 from swarmd.store.view import View
 from swarmd.usage.collector import Collector, Sampler
 from swarmd.volumes.report import VolumeReports
@@ -93,7 +94,7 @@ class Node:
         self.renewal = CertificateRenewal(
             own, self.keep, ports, self.links, self._leader, self._manager
         )
-        self.gossip = self._new_gossip()
+        self.gossip = new_gossip(self.identity, ports, self._gossip_changed, settings)
         self._liveness = Liveness(self._on_liveness, self._answers)
         self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
         self.planes = self._new_planes()
@@ -163,6 +164,7 @@ class Node:
             believes=self.trust.believes_member,
             announce=self._announce,
             usage=self.collector.current,
+            samples=partial(read_samples, self._own, self.peers, self.planes.proxy.samples),
             pull_on=self.images.pull_on,
             offer_on=self.images.offer_on,
             renew_certificate=self.renewal.renew_now,
@@ -328,6 +330,7 @@ class Node:
             methods.FORWARD: self._hooks.api.forward,
             methods.WITHDRAWN: self.planes.withdrawn,
             methods.PROXY: self.planes.proxy.answer,
+            methods.SAMPLES: self.planes.proxy.answer_samples,
             methods.EXAMINE: self.checker.answer,
             methods.USAGE: self.sampler.answer,
             methods.VOLUMES: self.volumes.answer,
@@ -441,7 +444,7 @@ class Node:
         if identity != self.identity:
             self.keep(identity)
             self.gossip.use_keys(keyring(identity.gossip_keys))
-            self.gossip.join(self._seeds())
+            self.gossip.join(seeds(self.identity))
         if message.role is not identity.role:
             self.renewal.renew_now()
         elif needs_renewal(identity.certificate, identity.trusted, self._ports.crypto):
@@ -456,31 +459,9 @@ class Node:
 
     # ---- gossip
 
-    def _new_gossip(self) -> Gossip:
-        ports, host = self._ports, self.identity.host
-        me = GossipMember(
-            node_id=self.identity.node_id,
-            address=join_address(host, GOSSIP_PORT),
-            incarnation=ports.clock.wall() // 10**9,
-        )
-        return Gossip(
-            GossipPorts(
-                network=ports.network, clock=ports.clock, random=ports.random, crypto=ports.crypto
-            ),
-            me,
-            gossip_address(Address(self.identity.listen_address)),
-            keyring(self.identity.gossip_keys),
-            self._gossip_changed,
-            self._settings.gossip,
-        )
-
     async def _gossip(self) -> None:
-        self.gossip.join(self._seeds())
+        self.gossip.join(seeds(self.identity))
         await self.gossip.run()
-
-    def _seeds(self) -> list[Address]:
-        hosts = [split_address(Address(m.address))[0] for m in self.identity.managers]
-        return [join_address(host, GOSSIP_PORT) for host in hosts if host != self.identity.host]
 
     def _gossip_changed(self, member: GossipMember) -> None:
         node_id, has_left = NodeID(member.node_id), member.status is Status.LEFT

@@ -38,6 +38,7 @@ ORDER = "volumes.order"
 REPORT_OPERATION = "volumes.report"
 ROUTES = "routes.table"
 PROXY = "node.proxy"
+SAMPLES = "node.proxy_samples"
 WITHDRAWN = "node.withdrawn"
 EXAMINE = "node.examine"
 USAGE = "node.usage"
@@ -90,6 +91,7 @@ RULES: Mapping[str, Access] = {
     COPY_VOLUME: Access.NODES,
     ROUTES: Access.NODES,
     PROXY: Access.MANAGERS,
+    SAMPLES: Access.MANAGERS,
     WITHDRAWN: Access.NODES,
     EXAMINE: Access.MANAGERS,
     USAGE: Access.MANAGERS,

@@ -1,17 +1,18 @@
 """The HTTP proxy of a node: a process of its own, which goes on serving while swarmd is stopped."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
 import msgspec
 
 from swarmd.lib.redact import redacted
 
-#: The IPv4 address of each ready task → its weight, from 1 to `FULL_WEIGHT`.
-Weights = Mapping[str, int]
+#: The IPv4 address of each ready task → None, or of a canary the percentage for all canaries.
+Tasks = Mapping[str, int | None]
 #: By service id.
-Servers = Mapping[str, Weights]
-FULL_WEIGHT = 256
+Servers = Mapping[str, Tasks]
+#: Where each class of answer times ends.  One more class has all that took longer.
+ANSWER_TIMES_MS = tuple(25 << number for number in range(12))
 
 
 class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -36,6 +37,12 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     timeout_s: int = 60
     #: 0 = no limit
     max_body_bytes: int = 0
+    #: if the service may have canaries: for how many tasks to keep room, so that they need no start
+    canary_room: int = 0
+    #: the header by which a request asks for a canary, or for none
+    canary_header: str = ""
+    #: it leads to canaries only
+    is_preview: bool = False
 
     @property
     def key(self) -> "RouteKey":
@@ -98,6 +105,22 @@ class Counts(msgspec.Struct, frozen=True, gc=False):
         return Counts(*(mine + factor * theirs for mine, theirs in pairs))
 
 
+class Sample(msgspec.Struct, frozen=True, kw_only=True):
+    """The counters of a place for a task.  They grow, and may include tasks that had it before."""
+
+    service_id: str
+    #: names it among those of its node
+    slot: str
+    #: of the task that has it now
+    address: str
+    #: attempts that have ended
+    requests: int
+    #: those with a status of 500 and above, or without an answer, even if another task gave one
+    errors: int
+    #: answers by the classes of `ANSWER_TIMES_MS`
+    times: tuple[int, ...]
+
+
 class Proxy(Protocol):
     """This node's proxy.  All coroutines raise OSError or ProgramError."""
 
@@ -123,6 +146,10 @@ class Proxy(Protocol):
 
     async def counts(self, routes: Collection[ProxyRoute]) -> Mapping[RouteKey, Counts]:
         """The counters of these routes."""
+        ...
+
+    async def samples(self, services: Collection[str]) -> Sequence[Sample]:
+        """The counters for the tasks of these services, if they may have canaries."""
         ...
 
     async def stop(self) -> None:

@@ -5,9 +5,10 @@ The table holds private keys, so it has a call of its own.  The tasks come with 
 table    what the routes are, and why one is closed (pure)
 traefik  turns Traefik's routers into routes (pure)
 secrets  reads the certificates and passwords that routes name (pure)
-weights  how a service's requests are shared among its tasks and canaries (pure)
 certificates  which hosts get one by ACME, and when (pure)
 ordering the leader's loop that orders them
+samples  the leader reads what the proxies have counted for each task
+verdict  judges a canary by those figures (pure)
 feed     the leader issues certificates, and gives the table to the nodes
 loop     a node's loop: it keeps the proxy in line with the table and the data plane
 report   what the nodes say of their proxies, and the rows of `route ls`

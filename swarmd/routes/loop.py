@@ -26,14 +26,14 @@ from swarmd.ports.proxy import (
     Proxy,
     ProxyRoute,
     ProxyTable,
+    Sample,
     Servers,
     Serving,
     SiteCertificate,
-    Weights,
+    Tasks,
 )
 from swarmd.routes.feed import POLL_S, Published
 from swarmd.routes.report import ProxyReport
-from swarmd.routes.weights import weights_of
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
@@ -128,6 +128,17 @@ class ProxyLoop:
             found = await self._proxy.counts(self._routes)
             counts = {address: (one.requests, one.errors) for (_, address), one in found.items()}
         return ProxyReport(problems=self.problems, refusals=self._refusals(), counts=counts)
+
+    async def answer_samples(self, _peer: Peer, payload: bytes) -> bytes:
+        """Answer the leader with `samples`."""
+        return pack(await self.samples(unpack(payload, tuple[str, ...])))
+
+    async def samples(self, services: Collection[str]) -> Sequence[Sample]:
+        """The counters for the tasks of these services; none if the proxy does not answer."""
+        try:
+            return await self._proxy.samples(services)
+        except OSError:  # `run` reports that
+            return ()
 
     async def requests(self) -> Mapping[ServiceID, int]:
         """The requests for each service so far.  Raises OSError."""
@@ -277,9 +288,14 @@ def _without(table: ProxyTable, refused: Collection[_Item]) -> ProxyTable:
     return replace(table, routes=tuple(routes), certificates=certificates)
 
 
-def _servers_in(plane: DataPlane) -> dict[str, Weights]:
+def _servers_in(plane: DataPlane) -> dict[str, Tasks]:
     return {
-        service.id: weights_of(part.backends)
+        service.id: {
+            address: one.canary_share
+            for one in part.backends
+            for address in one.addresses
+            if ":" not in address
+        }
         for service in plane.services
         for part in service.networks
         if part.routed_ports

@@ -4,9 +4,10 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 
 import msgspec
 
+from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.dispatcher.feed.build import is_serving
 from swarmd.model.features import ROUTES_LEVEL
-from swarmd.model.ids import NodeID
+from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.node import Node, NodeState
 from swarmd.peers import methods
 from swarmd.peers.fan_out import for_ready_nodes
@@ -132,7 +133,10 @@ def row(
     counts = [one.counts.get(address, (0, 0)) for one in told]
     refusals = (one.refusals.get(key) for one in told for key in (address, route.host))
     problem = entry.problem or next(filter(None, refusals), certificate.problem)
-    tasks = view.tasks_of(route.service_id).values()
+    tasks = list(view.tasks_of(route.service_id).values())
+    if route.is_preview:
+        shares = canary_shares(view, view.services()[ServiceID(route.service_id)])
+        tasks = [task for task in tasks if task.spec_version in shares]
     ingress = {network.id for network in view.networks().values() if network.is_ingress}
     return Row(
         host=route.host,

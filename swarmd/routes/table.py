@@ -32,6 +32,8 @@ from swarmd.store.view import View
 _ANY_HOST = "*"
 #: By stack and host.
 _Shadows = Mapping[tuple[str, str], Sequence[tuple[Service, Shadow]]]
+#: Beyond this, a canary may need a new start of the proxy.
+_MOST_ROOM = 512
 
 
 class OwnCertificate(msgspec.Struct, frozen=True):
@@ -177,7 +179,7 @@ def _of_service(
     except InvalidArgumentError as error:
         common, fault = ProxyRoute(service_id=service.id, host="", port=0), str(error)
     found: Iterable[tuple[ProxyRoute, Router | None, str]] = (
-        (replace(common, host=one.host, path=one.path, port=one.port), None, "")
+        (_own_route(common, one, routes.preview_of(spec.labels)), None, "")
         for one in routes_of(spec)
     )
     if _has_traefik(view, spec):
@@ -197,6 +199,11 @@ def _of_service(
             yield replace(entry, problem=entry.problem or other), None
         else:
             yield entry, certificate
+
+
+def _own_route(common: ProxyRoute, one: routes.Route, preview: str) -> ProxyRoute:
+    route = replace(common, host=one.host, path=one.path, port=one.port)
+    return replace(route, is_preview=True, waits=False) if one.host == preview else route
 
 
 def _certificate(
@@ -225,7 +232,16 @@ def _options(view: View, crypto: Crypto, service: Service, stack: str) -> ProxyR
         allowed=option(labels, routes.ALLOW) or (),
         timeout_s=option(labels, routes.TIMEOUT),
         max_body_bytes=option(labels, routes.MAX_BODY) or 0,
+        canary_room=_canary_room(policy.maximum if policy else spec.replicas, labels),
+        canary_header=option(labels, routes.CANARY_HEADER) or "",
     )
+
+
+def _canary_room(replicas: int, labels: Mapping[str, str]) -> int:
+    """Each slot may run two versions, and replace one.  Most scaling changes nothing."""
+    if settings.value(labels, settings.CANARY) is None:
+        return 0
+    return min(1 << (3 * max(replicas, 5)).bit_length(), _MOST_ROOM)
 
 
 def trusted_proxies(view: View) -> tuple[str, ...]:

@@ -32,7 +32,7 @@ Clients:
     tenant         asks for more than the quota of its stack; its invariants
     operators      changes nodes
     rivals         clients that compete for one service
-    releases       deploys versions, some of them broken; steers canaries
+    releases       deploys versions, some of them broken; steers canaries, and sends them requests
     jobs payloads  clients and invariants of jobs, secrets and configs
     wishes         records acknowledged requests
 

@@ -39,7 +39,9 @@ from swarmd.sim.world import World
 @click.option("--fleet", is_flag=True, help="Run scheduled, autoscaled and stateful services")
 @click.option("--application", is_flag=True, help="Deploy good and broken releases of one stack")
 @click.option("--canaries", is_flag=True, help="Promote, abort, pause and resume canaries")
-@click.option("--routes", is_flag=True, help="Give the usual services HTTP routes")
+@click.option(
+    "--routes", is_flag=True, help="Give the usual services routes, and canaries verdicts"
+)
 @click.option("--tenant", is_flag=True, help="Ask for more than the quota of a stack")
 @click.option(
     "--fault",

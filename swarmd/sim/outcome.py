@@ -26,7 +26,7 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
     tenant: bool = False
     #: the workload `releases.Canaries` instead of the usual one
     canaries: bool = False
-    #: the usual workload gives most services a route
+    #: the usual workload gives most services a route; canaries get one, and verdicts
     routes: bool = False
     #: names of faults; empty = all of them
     faults: tuple[str, ...] = ()

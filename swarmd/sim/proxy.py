@@ -1,10 +1,19 @@
 """The Proxy port of a simulated host."""
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from swarmd.errors import ProgramError
-from swarmd.ports.proxy import Counts, ProxyRoute, ProxyTable, RouteKey, Servers, Serving
+from swarmd.ports.proxy import (
+    ANSWER_TIMES_MS,
+    Counts,
+    ProxyRoute,
+    ProxyTable,
+    RouteKey,
+    Sample,
+    Servers,
+    Serving,
+)
 
 START_S = 0.05
 
@@ -17,14 +26,32 @@ class ProxyState:
         self.table = ProxyTable()
         self.servers: Servers = {}
         self.counts: dict[RouteKey, Counts] = {}
+        #: by (service id, address), for this process
+        self.samples: dict[tuple[str, str], Sample] = {}
         self.starts = 0
         #: faults: no proxy is installed; it refuses the open routes of these hosts
         self.is_missing = False
         self.refused_hosts: set[str] = set()
 
+    def serve(self, service_id: str, address: str, *, count: int, errors: int, speed: int) -> None:
+        """Count requests that a task has answered, all in one class of `ANSWER_TIMES_MS`."""
+        slot = f"{self.starts}/{address}"
+        last = self.samples.get((service_id, address))
+        times = [*last.times] if last else [0] * (len(ANSWER_TIMES_MS) + 1)
+        times[speed] += count
+        self.samples[service_id, address] = Sample(
+            service_id=service_id,
+            slot=slot,
+            address=address,
+            requests=sum(times),
+            errors=errors + (last.errors if last else 0),
+            times=tuple(times),
+        )
+
     def end(self) -> None:
         """The process exits."""
         self.serving, self.table, self.servers = None, ProxyTable(), {}
+        self.samples = {}
 
 
 class SimProxy:
@@ -49,7 +76,7 @@ class SimProxy:
         if self._is_alive():
             state = self._state
             state.serving, state.table, state.servers = serving, table, servers
-            state.starts += 1
+            state.starts, state.samples = state.starts + 1, {}
 
     async def refusal(self, table: ProxyTable) -> str:
         """See `Proxy`."""
@@ -67,6 +94,17 @@ class SimProxy:
     async def counts(self, routes: Collection[ProxyRoute]) -> Mapping[RouteKey, Counts]:
         """See `Proxy`."""
         return {route.key: self._state.counts.get(route.key, Counts()) for route in routes}
+
+    async def samples(self, services: Collection[str]) -> Sequence[Sample]:
+        """See `Proxy`."""
+        state = self._state
+        split = {route.service_id for route in state.table.routes if route.canary_room}
+        return [
+            one
+            for (service_id, address), one in state.samples.items()
+            if service_id in services and service_id in split
+            if address in state.servers.get(service_id, ())
+        ]
 
     async def stop(self) -> None:
         """See `Proxy`."""

@@ -96,9 +96,15 @@ def _routes(view: View, machine: Machine, wire: Wire) -> str:
         return f"the proxy has the routes {sorted(has)}, not {sorted(owed)}"
     ingress = next(network for network in view.networks().values() if network.is_ingress)
     for service in routed:
-        leads, backends = proxy.servers.get(service.id, ()), _backends(view, service, ingress)
+        leads, shares = proxy.servers.get(service.id, {}), canary_shares(view, service)
         tasks = [t for t in view.tasks_of(service.id).values() if t.is_running and t.is_wanted]
-        if set(leads) != set(backends) or len(leads) != len(tasks):
+        backends = {
+            attachment.addresses[0]: shares.get(task.spec_version)
+            for task in tasks
+            for attachment in task.attachments
+            if attachment.network_id == ingress.id
+        }
+        if leads != backends or len(leads) != len(tasks):
             return f"the route of {service.name} leads to {leads}, not to its {len(tasks)} tasks"
         for address in leads:
             if problem := _is_not_at(

@@ -10,7 +10,8 @@ from random import Random
 import msgspec
 
 from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
-from swarmd.model import settings
+from swarmd.model import routes, settings
+from swarmd.model.ids import ServiceID
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.service import Awaited, Service, UpdateState
 from swarmd.model.spec import ServiceSpec
@@ -200,20 +201,50 @@ def _knew_of_a_crash(view: View, service: Service) -> bool:
 
 _TRIED = "web"
 _VERBS = ("promote", "promote", "abort", "pause", "resume")
+#: Of a route's requests, for each task at each node and turn.
+_REQUESTS = 10
+
+
+def _release_of(spec: ServiceSpec) -> int:
+    container = spec.task_template.container_spec
+    return int(container.args[0]) if container else 0
+
+
+def _is_bad(spec: ServiceSpec) -> bool:
+    """Whether its tasks run, but fail all requests."""
+    return _release_of(spec) % 2 == 1
 
 
 class Canaries:
     """Clients that release, scale and roll back the service, and steer its updates."""
 
-    def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+    def __init__(self, world: World, client: Client, has_route: bool) -> None:
+        self._world, self._client, self._has_route = world, client, has_route
         self._chance = Random(f"canaries {world.seed}")
         self._release = 0
+        self._view: View | None = None
+        world.on_newer.append(self._newer)
+
+    def _newer(self, _before: View | None, view: View, _touched: object) -> None:
+        self._view = view
+
+    def _ask_route(self, view: View) -> None:
+        """Send requests through each proxy to each task that it knows."""
+        for proxy in (machine.host.proxy for machine in self._world.machines):
+            for service_id, addresses in proxy.servers.items():
+                for task in view.tasks_of(ServiceID(service_id)).values():
+                    held = (one for part in task.attachments for one in part.addresses)
+                    errors = _REQUESTS * _is_bad(view.spec_of(task))
+                    for address in filter(addresses.__contains__, held) if task.is_wanted else ():
+                        proxy.serve(service_id, address, count=_REQUESTS, errors=errors, speed=0)
 
     async def once(self) -> None:
         """Send one request, or let the swarm work."""
+        if self._view is not None:
+            self._ask_route(self._view)
         try:
-            await self._change(self._chance.random())
+            # A verdict needs some time in which no user acts.
+            await self._change(self._chance.random() * (3 if self._has_route else 1))
         except UnansweredError:
             pass
         except SwarmError as error:
@@ -237,9 +268,15 @@ class Canaries:
 
     def _spec(self) -> bytes:
         chance = self._chance
+        routed = {
+            routes.ROUTE: "web.test:80",
+            routes.CANARY_PREVIEW: "next.test",
+            routes.CANARY_VERDICT: "6s",
+        }
         spec = {
             "Name": _TRIED,
-            "Labels": {settings.CANARY: chance.choice(("0%", "10%", "50%"))},
+            "Labels": {settings.CANARY: chance.choice(("0%", "10%", "50%"))}
+            | (routed if self._has_route else {}),
             "TaskTemplate": {
                 "ContainerSpec": {"Image": "busybox", "Args": [str(self._release)]},
                 "RestartPolicy": {"Delay": 500_000_000},
@@ -265,9 +302,30 @@ class CanaryChecks:
         self._admitted: set[tuple[str, ...]] = set()
         world.on_newer.append(self._newer)
 
-    def _newer(self, _before: View | None, view: View, _touched: object) -> None:
+    def _check_verdict(self, before: View, service: Service) -> None:
+        """A verdict follows from how the releases answer, and no leader loses the figures."""
+        old, status = before.service(service.id), service.update_status
+        was = old.update_status if old else None
+        if not (old and was and status and status.trial and was.trial):
+            return
+        if was.trial.began_at == status.trial.began_at and (
+            status.trial.new.requests < was.trial.new.requests
+        ):
+            self._world.violate(f"the figures of {_TRIED} went from {was.trial} to {status.trial}")
+        if was.message == status.message or not was.awaits:
+            return
+        is_bad = _is_bad(before.spec(old))
+        if status.message.startswith("canary aborted, because") and not is_bad:
+            self._world.violate(f"a good release was taken back: {status.message}")
+        is_promoted = status.message.startswith("canary promoted, because")
+        if is_promoted and is_bad and not status.trial.old.errors:
+            self._world.violate(f"a bad release replaced a good one: {status.message}")
+
+    def _newer(self, before: View | None, view: View, _touched: object) -> None:
         if (service := view.service_named(_TRIED)) is None:
             return
+        if before is not None:
+            self._check_verdict(before, service)
         versions = view.specs_of(service.id)
         releases = {
             number: container.args
@@ -297,5 +355,5 @@ class CanaryChecks:
             return f"{_TRIED} runs {len(running)} tasks for {replicas} replicas"
         if status and status.awaits is Awaited.PROMOTION and len(running) == replicas:
             return f"{_TRIED} awaits a promotion without a canary"
-        is_hung = status and status.state.is_under_way and not status.awaits
+        is_hung = status and status.state.is_under_way and status.awaits in (None, Awaited.VERDICT)
         return f"the update of {_TRIED} hangs" if is_hung else ""

@@ -92,7 +92,7 @@ class _Run:
         elif mix.fleet:
             self._workload, checks = Fleet(world, self._client), FleetChecks
         elif mix.canaries:
-            self._workload, checks = Canaries(world, self._client), CanaryChecks
+            self._workload, checks = Canaries(world, self._client, mix.routes), CanaryChecks
         elif mix.tenant:
             self._workload, checks = Tenant(world, self._client), TenantChecks
         else:

@@ -21,7 +21,7 @@ from swarmd.model.dependencies import awaited_names
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import short_image
 from swarmd.model.schedule import is_scheduled
-from swarmd.model.service import Failure, Service
+from swarmd.model.service import Awaited, Failure, Service
 from swarmd.model.settings import progress_deadline
 from swarmd.model.spec import SECOND
 from swarmd.model.task import UNPLACED_STATES, Task, TaskState, ending
@@ -119,11 +119,12 @@ class _Release:
                 State.DONE, "scheduled" if is_scheduled(self._spec.labels) else "not run yet"
             )
         if status and status.awaits:
-            return self.told(State.WAITING, f"{self._running()}; {status.message}")
+            state = State.WORKING if status.awaits is Awaited.VERDICT else State.WAITING
+            return self.told(state, self._with_trial(f"{self._running()}; {status.message}"))
         if status and (service.was_rolled_back or status.state.is_paused):
             return self._after_failure(status.failure or Failure(cause=status.message))
         if done := self._done():
-            return self.told(State.DONE, done)
+            return self.told(State.DONE, self._with_trial(done))
         if failure := self._failure():
             return self.told(State.FAILED, self._running(), failure)
         return self.told(State.WORKING, self._activity())
@@ -232,6 +233,10 @@ class _Release:
         return "its restart policy replaces no task" if is_left and not self._service.job else ""
 
     # ---- words
+
+    def _with_trial(self, text: str) -> str:
+        status = self._service.update_status
+        return f"{text}; {status.trial.text}" if status and status.trial else text
 
     def _activity(self) -> str:
         status, ready, slots = self._service.update_status, self._ready(), self._slots()

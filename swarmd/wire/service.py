@@ -162,6 +162,7 @@ class _UpdateStatus(msgspec.Struct, frozen=True, omit_defaults=True, rename="pas
     message: str = ""
     #: not Docker's
     awaits: str | None = None
+    trial: str = ""
 
 
 class _Service(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
@@ -255,6 +256,7 @@ def _update(status: UpdateStatus | None) -> _UpdateStatus | None:
         completed_at=rfc3339(status.completed_at) if status.completed_at else None,
         message=status.message,
         awaits=status.awaits and status.awaits.value,
+        trial=status.trial.text if status.trial else "",
     )
 
 

@@ -69,8 +69,8 @@ IO = {
         "task_probes volume_files"
     ),
     "manager": (
-        "announce_leader atomic_deployments autolock ca_server export gossip_keys leader_loops "
-        "manager raft_membership role_watcher secret_keys stack_cleanup"
+        "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
+        "leader_loops manager raft_membership role_watcher secret_keys stack_cleanup"
     ),
     "net": "caller contexts datagrams https serve streams tls",
     "node": (

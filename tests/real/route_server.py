@@ -7,6 +7,7 @@ of each WebSocket with the close frame "going away".
 import base64
 import hashlib
 import json
+import os
 import signal
 import socket
 import sys
@@ -31,8 +32,10 @@ class Handler(BaseHTTPRequestHandler):
         self.rfile.read(int(self.headers["Content-Length"] or 0))
         headers = {name.lower(): value for name, value in self.headers.items()}
         told = {"name": sys.argv[1], "task": socket.gethostname(), "path": self.path, **headers}
+        told["version"] = os.environ.get("VERSION", "")
         body = json.dumps(told).encode()
-        self.send_response(200)
+        time.sleep(float(os.environ.get("DELAY", "0")))
+        self.send_response(int(os.environ.get("STATUS", "200")))
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
@@ -62,7 +65,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
-    server = ThreadingHTTPServer(("", 8000), Handler)
+    server = ThreadingHTTPServer(("", int(os.environ.get("PORT", "8000"))), Handler)
     signal.signal(signal.SIGTERM, lambda *_: stop.set())
     threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
     Path("/ready").touch()

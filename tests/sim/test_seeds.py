@@ -20,6 +20,7 @@ RUNS = {
     **{f"routes {seed}": partial(run, seed, mix=Mix(routes=True)) for seed in range(2)},
     **{f"tenant {seed}": partial(run, seed, mix=Mix(tenant=True)) for seed in range(2)},
     **{f"canaries {seed}": partial(run, seed, mix=Mix(canaries=True)) for seed in range(2)},
+    **{f"verdicts {n}": partial(run, n, mix=Mix(canaries=True, routes=True)) for n in range(2)},
     **{f"alone {seed}": partial(run, seed, mix=ALONE) for seed in range(3)},
     **{f"managers {seed}": partial(run, seed, mix=Mix(only_managers=True)) for seed in range(60)},
 }

@@ -24,7 +24,9 @@ def _pause(_view: View, service: Service, _now: Timestamp) -> list[Change]:
     if status is None or not status.state.is_under_way:
         raise PreconditionError(f"service {service.name} has no update under way to pause")
     message = f"paused by a user until `swarmd service resume {service.name}`"
-    return [_with(service, replace(status, awaits=Awaited.RESUME, message=message))]
+    return [
+        with_status(service, replace(status, awaits=Awaited.RESUME, message=message, trial=None))
+    ]
 
 
 def _resume(_view: View, service: Service, now: Timestamp) -> list[Change]:
@@ -34,15 +36,15 @@ def _resume(_view: View, service: Service, now: Timestamp) -> list[Change]:
         state = UpdateState.ROLLBACK_STARTED if is_back else UpdateState.UPDATING
         failure = status.failure if is_back else None
         status = UpdateStatus(state=state, started_at=now, failure=failure)
-    elif status and status.awaits is Awaited.PROMOTION:
+    elif status and status.awaits in (Awaited.PROMOTION, Awaited.VERDICT):
         raise PreconditionError(f"service {service.name} is not paused: its {status.message}")
     elif not (status and status.awaits):
         raise PreconditionError(f"service {service.name} has no paused update to resume")
-    return [_with(service, _going_on(status, "resumed", now))]
+    return [with_status(service, _going_on(status, "resumed", now))]
 
 
 def _promote(view: View, service: Service, now: Timestamp) -> list[Change]:
-    name, status, spec = service.name, service.update_status, view.spec(service)
+    name, status = service.name, service.update_status
     if canary_share(view, service) is None:
         raise PreconditionError(
             f"service {name} has no canary. To start one: "
@@ -53,11 +55,19 @@ def _promote(view: View, service: Service, now: Timestamp) -> list[Change]:
             f"the canary of {name} has failed. Try it again with `swarmd service resume {name}`, "
             f"or take it back with `swarmd service abort {name}`"
         )
+    return promoted(view, service, status, now, "canary promoted")
+
+
+def promoted(
+    view: View, service: Service, status: UpdateStatus | None, now: Timestamp, message: str
+) -> list[Change]:
+    """The changes that promote a canary."""
+    spec = view.spec(service)
     # Scaling and a new share have made further versions of the same tasks.
     same = [one for one in view.specs_of(service.id).values() if is_equivalent(one.spec, spec)]
     changes: list[Change] = [PutSpec(record=replace(one, is_promoted=True)) for one in same]
     if status and status.state.is_under_way:
-        changes.append(_with(service, _going_on(status, "canary promoted", now)))
+        changes.append(with_status(service, _going_on(status, message, now)))
     return changes
 
 
@@ -69,22 +79,31 @@ def _abort(view: View, service: Service, now: Timestamp) -> list[Change]:
             f"service {service.name} has no canary or unfinished update to abort. To return to "
             f"its previous spec: swarmd service rollback {service.name}"
         )
+    return aborted(view, service, status, now, "update aborted")
+
+
+def aborted(
+    view: View, service: Service, status: UpdateStatus | None, now: Timestamp, message: str
+) -> list[Change]:
+    """The changes that return to the last good version.  Raises PreconditionError."""
     to = way_back(view, service)
     if why := obstacle(view, service, to):
         raise PreconditionError(f"service {service.name} cannot be rolled back: {why}")
     assert to is not None
     # As after a failure: a deployment that waits for this update fails with it.
-    back = rolled_back(view, service, to, now, message="update aborted", is_manual=False)
+    back = rolled_back(view, service, to, now, message=message, is_manual=False)
     assert back.update_status is not None, "only a job has none"
     failure = (status and status.failure) or Failure(cause="a user aborted the update")
-    return [_with(back, replace(back.update_status, failure=failure))]
+    trial = status.trial if status else None
+    return [with_status(back, replace(back.update_status, failure=failure, trial=trial))]
 
 
 def _going_on(status: UpdateStatus, message: str, now: Timestamp) -> UpdateStatus:
     return replace(status, awaits=None, resumed_at=now, message=message)
 
 
-def _with(service: Service, status: UpdateStatus) -> Change:
+def with_status(service: Service, status: UpdateStatus) -> Change:
+    """The change that gives a service this status."""
     return PutService(record=replace(service, update_status=status))
 
 

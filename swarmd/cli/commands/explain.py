@@ -169,6 +169,8 @@ def _summary(found: Json) -> Iterator[str]:
         yield f"Quota: {found['Quota']}."
     if found["Update"]:
         yield f"Its update has stopped: {found['Update']}."
+    if found.get("Canary"):
+        yield f"Its canary: {found['Canary'].removeprefix('canary ')}."
     if cause := found.get("RollbackCause"):
         yield f"Its last update was rolled back, because {cause}."
     elif found.get("IsRolledBack"):

@@ -81,8 +81,11 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
     """
     status = service.get("UpdateStatus") or {}
     state, message = status.get("State", ""), status.get("Message", "")
+    trial = (Line("canary", status["Trial"]),) if status.get("Trial") else ()
+    if status.get("Awaits") == "verdict":
+        return Progress((Line("update", message), *trial), is_done=False)
     if status.get("Awaits") == "promotion":
-        return Progress((), is_done=True, notice=f"The {message}")
+        return Progress(trial, is_done=True, notice=f"The {message}")
     if state in _PAUSED:
         return Progress((), is_done=False, error=f"{_PAUSED[state]}: {message}")
     is_rolling_back = state.startswith("rollback")
@@ -97,7 +100,7 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
     rollback = (Line("rollback", message),) if is_rolling_back and message else ()
     is_done = (found.is_done or _has_finished(service["Spec"], tasks)) and state not in _UPDATING
     is_rolled_back = is_done and is_rolling_back
-    return Progress(found.lines + rollback, is_done, found.error, is_rolled_back)
+    return Progress(found.lines + (rollback or trial), is_done, found.error, is_rolled_back)
 
 
 def run_progress(service: Json, tasks: Sequence[Json], run: int) -> Progress:

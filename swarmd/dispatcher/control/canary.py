@@ -8,13 +8,18 @@ says which versions are canaries.
 from collections.abc import Iterator
 from itertools import chain
 
+from msgspec.structs import replace
+
 from swarmd.dispatcher.control.outdated import Work
 from swarmd.dispatcher.control.restart import is_lost
 from swarmd.dispatcher.control.slots import Cleanliness, alone, new_task, roster
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step
 from swarmd.dispatcher.control.versions import canary_count, canary_shares
+from swarmd.lib.golang import duration_text
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.service import Service
+from swarmd.model.routes import CANARY_VERDICT
+from swarmd.model.service import Awaited, Service, UpdateStatus
+from swarmd.model.settings import value
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PatchTask, PutTask
@@ -38,6 +43,22 @@ def start_canaries(view: View, service: Service, share: int, work: Work, now: Ti
         if not portion.takes([PutTask(record=task)], Reason(Cause.CANARY)):
             break
     return portion.step()
+
+
+def awaiting(view: View, service: Service, status: UpdateStatus, share: int) -> UpdateStatus:
+    """The status of an update whose canaries work.  A verdict that is overdue needs a user's eye."""
+    lasts = value(view.spec(service).labels, CANARY_VERDICT)
+    awaits, steps = Awaited.PROMOTION, f"`swarmd service promote {service.name}` or `abort`"
+    message = f"canary gets {share}% of connections until {steps}"
+    if lasts and status.trial and status.trial.is_overdue:
+        message = (
+            f"canary has too little traffic for a verdict, and gets {share}% until it has enough, "
+            f"or until {steps}"
+        )
+    elif lasts:
+        awaits = Awaited.VERDICT
+        message = f"canary gets {share}% of requests for {duration_text(lasts)}, until its verdict"
+    return replace(status, awaits=awaits, message=message, is_held=False)
 
 
 def stop_canaries(view: View, service: Service, _now: Timestamp) -> Step:

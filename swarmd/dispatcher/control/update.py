@@ -19,7 +19,7 @@ from itertools import chain
 
 import msgspec
 
-from swarmd.dispatcher.control.canary import start_canaries
+from swarmd.dispatcher.control.canary import awaiting, start_canaries
 from swarmd.dispatcher.control.monitor import Monitor, has_run
 from swarmd.dispatcher.control.outdated import Work, work_of
 from swarmd.dispatcher.control.prove import evidence
@@ -193,19 +193,13 @@ class _Update:
     ) -> Step:
         """Start the canaries.  Once they have shown that they work, await their promotion."""
         assert self._share is not None
-        name, is_in_doubt = self._service.name, self._monitor.is_in_doubt
+        is_in_doubt = self._monitor.is_in_doubt
         step, done_at = NOTHING, None
         if not self._is_suspended:
             step = start_canaries(self._view, self._service, self._share, work, now)
             done_at = None if step.changes else self._monitor.done_at()
             if done_at is not None and done_at <= now and (status.awaits or not is_in_doubt):
-                message = (
-                    f"canary gets {self._share}% of connections "
-                    f"until `swarmd service promote {name}` or `abort`"
-                )
-                status = msgspec.structs.replace(
-                    status, awaits=Awaited.PROMOTION, message=message, is_held=False
-                )
+                status = awaiting(self._view, self._service, status, self._share)
             elif not status.awaits:
                 status = self._with_hold(status, work)
         return Step(

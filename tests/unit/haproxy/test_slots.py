@@ -4,20 +4,20 @@ from swarmd.haproxy.slots import Slots
 
 STATE = """1
 # be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_uweight
-4 web.1f 1 t0 10.0.0.5 2 0 1
+4 web.1f 1 t0 10.0.0.5 2 0 256
 4 web.1f 2 t1 127.0.0.1 0 5 1
-4 web.1f 3 t2 10.0.0.6 2 4 1
+4 web.1f 3 t2 10.0.0.6 2 4 256
 4 web.1f 4 asleep 127.0.0.1 2 0 1
 """
 
 
 def test_a_new_task_comes_before_the_old_one_goes():
-    slots = Slots(STATE)
-    assert slots.follow({"web": {"10.0.0.5": 1, "10.0.0.6": 1}}) == []
-    assert slots.follow({"web": {"10.0.0.6": 9, "10.0.0.7": 2}}) == [
-        "set server web.1f/t2 weight 9",
+    slots = Slots(STATE, "/f")
+    assert slots.follow({"web": {"10.0.0.5": None, "10.0.0.6": None}}) == []
+    assert slots.follow({"web": {"10.0.0.6": 20, "10.0.0.7": None}}) == [
+        "set server web.1f/t2 weight 64",
         "set server web.1f/t1 addr 10.0.0.7",
-        "set server web.1f/t1 weight 2",
+        "set server web.1f/t1 weight 256",
         "set server web.1f/t1 state ready",
         "set server web.1f/t0 state maint",
     ]
@@ -25,9 +25,50 @@ def test_a_new_task_comes_before_the_old_one_goes():
 
 
 def test_without_room_the_old_tasks_still_leave():
-    slots = Slots(STATE)
-    commands = slots.follow({"web": {f"10.0.1.{number}": 1 for number in range(4)}})
+    slots = Slots(STATE, "/f")
+    commands = slots.follow({"web": {f"10.0.1.{number}": None for number in range(4)}})
     assert [one.split()[2] for one in commands if "maint" in one] == ["web.1f/t0", "web.1f/t2"]
     assert not slots.has_room
     assert len(slots.follow({})) == 3
     assert slots.has_room
+
+
+SPLIT = STATE.replace(" t", " s").replace("10.0.0.6 2 4", "127.0.0.1 0 5")
+OLD, NEW = "10.0.0.5", "10.0.0.7"
+
+
+def test_a_canary_starts_and_takes_over_by_commands_that_leave_no_gap():
+    slots = Slots(SPLIT, "/f")
+    slots.follow({"web": {OLD: None}})
+    assert slots.follow({"web": {OLD: None, NEW: 10}}) == [
+        f"set server web.1f/s1 addr {NEW}",
+        "set server web.1f/s1 weight 0",
+        "set server web.1f/s1 state ready",
+        "set map /f/web.1f.map 0 s1",
+        "set map /f/web.1f.map count 1",
+        "set map /f/web.1f.map share 10",
+    ]
+    assert slots.follow({"web": {NEW: None}}) == [
+        "set server web.1f/s1 weight 256",
+        "set map /f/web.1f.map count 0",
+        "set map /f/web.1f.map share 0",
+        "set server web.1f/s0 state maint",
+    ]
+
+
+def test_a_new_swarmd_does_not_trust_the_map_of_a_running_proxy():
+    assert "set map /f/web.1f.map count 0" in Slots(SPLIT, "/f").follow({"web": {OLD: None}})
+
+
+def test_an_attempt_that_another_task_had_to_answer_is_an_error():
+    columns = "hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,hrsp_other,econ,eresp,wretr,wredis"
+    answer = f"""# pxname,svname,{columns},
+web.1f,s0,0,10,0,2,1,0,0,0,0,3,
+
+# table: web.1f, type: string, size:65536, used:2
+0x1: key=s0.1 use=0 exp=0 shard=0 http_req_cnt=13
+0x2: key=s1.0 use=0 exp=0 http_req_cnt=7
+"""
+    (sample,) = Slots(SPLIT, "/f/2").samples("web.1f", answer)
+    assert (sample.address, sample.requests, sample.errors) == (OLD, 16, 4)
+    assert (sample.slot, sample.times[:3]) == ("2/web.1f/s0", (0, 13, 0))

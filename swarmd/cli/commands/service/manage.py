@@ -97,7 +97,7 @@ def service_row(service: Json, *, has_state: bool = False) -> Row:
 def _update_note(service: Json) -> str:
     """The tasks that are counted may then have another image than the one in the row."""
     status = service.get("UpdateStatus") or {}
-    if status.get("Awaits") == "promotion":
+    if status.get("Awaits") in ("promotion", "verdict"):
         return " (canary)"
     state = status.get("State", "")
     return {"paused": " (update paused)", "rollback_paused": " (rollback paused)"}.get(state, "")

@@ -39,6 +39,11 @@ BINDING = {"DriverConfig": {"Options": {"type": "none", "o": "bind", "device": "
 SHARED = {"Propagation": "rshared"}
 GPU = {"GenericResources": [{"DiscreteResourceSpec": {"Kind": "gpu", "Value": 1}}]}
 #: the grants that it needs, the last of them for this field, and the spec
+_PREVIEWED = {
+    "swarmd.route": "shop.test:80",
+    "swarmd.canary": "0%",
+    "swarmd.canary-preview": "next.test",
+}
 DOORS = [
     ("bind=/etc", "Mounts[0]", _with(**BIND)),
     ("bind=/etc:ro", "Mounts[0]", _mount(Type="bind", Source="/etc/", ReadOnly=True)),
@@ -83,6 +88,7 @@ DOORS = [
     ("host=*.shop.test", "route", spec(labels={"swarmd.route": "*.shop.test:80"})),
     ("host=a.test", "traefik", spec(labels={"Traefik.http.routers.a.Rule": "Host(`a.test`)"})),
     ("host=shop.test", "route", spec(labels={"swarmd.route": "Shop.test/api:80"})),
+    ("host=shop.test host=next.test", "route", spec(labels=_PREVIEWED)),
     ("secret=bank_key", "route-auth", spec(labels={"swarmd.route-auth": "bank_key"})),
     ("secret=later", "route-certificate", spec(labels={"swarmd.route-certificate": "key,later"})),
     ("label=swarmd.priority", "Labels", spec(labels={"swarmd.priority": "9"})),

@@ -1,0 +1,114 @@
+"""How a backend shares its requests among old tasks and canaries.
+
+The backend of a service with the label `swarmd.canary` *splits*: each client draws a number, its
+*lot*, and keeps it in a cookie.  The lot decides whether the client gets a canary, and which.  All
+other requests are balanced over the old tasks, and so is one that a canary refuses.  The share and
+the canaries' slots are in a map, which changes without a reload.
+"""
+
+from collections.abc import Iterator, Mapping
+from enum import StrEnum
+
+from swarmd.ports.proxy import ANSWER_TIMES_MS, ProxyRoute, Tasks
+
+COOKIE = "swarmd-canary"
+TIMES_MAP = "times.map"
+_FULL_WEIGHT, _PERCENT = 256, 100
+_LOTS = 1_000_000
+
+
+class Kind(StrEnum):
+    """Of a backend.  The names of its slots begin with it, so a running proxy tells it."""
+
+    PLAIN = "t"
+    SPLIT = "s"
+    PREVIEW = "p"
+
+
+def kind_of(route: ProxyRoute) -> Kind:
+    """How the route's backend treats canaries."""
+    return Kind.PREVIEW if route.is_preview else Kind.SPLIT if route.canary_room else Kind.PLAIN
+
+
+def weights_of(kind: Kind, tasks: Tasks) -> dict[str, int]:
+    """The tasks that need a slot.  Without old tasks the canaries get all, unless they are at 0%."""
+    if kind is Kind.PREVIEW:
+        return {address: _FULL_WEIGHT for address, share in tasks.items() if share is not None}
+    old = [address for address, share in tasks.items() if share is None]
+    new = [address for address, share in tasks.items() if share]
+    if kind is Kind.SPLIT:
+        return dict.fromkeys(tasks, 0) | dict.fromkeys(old or new, _FULL_WEIGHT)
+    # A canary may run before the proxy has the table with its label.
+    share = _share(tasks)
+    parts = {address: share / len(new) for address in new}
+    parts |= {address: (_PERCENT - share) / len(old) for address in old if share < _PERCENT}
+    most = max(parts.values(), default=1)
+    return {address: max(1, round(_FULL_WEIGHT * part / most)) for address, part in parts.items()}
+
+
+def _share(tasks: Tasks) -> int:
+    return max((share or 0 for share in tasks.values()), default=0)
+
+
+def map_file(folder: str, backend: str) -> str:
+    """Where a backend that splits has its `map_entries`."""
+    return f"{folder}/{backend}.map"
+
+
+def map_entries(tasks: Tasks, slots: Mapping[str, str]) -> dict[str, str]:
+    """In the order in which they may be set.  All nodes number the canaries alike."""
+    canaries = [slots[one] for one in sorted(slots) if tasks.get(one) is not None]
+    numbered = {str(number): slot for number, slot in enumerate(canaries)}
+    return numbered | {"count": str(len(canaries)), "share": str(_share(tasks))}
+
+
+def rules(route: ProxyRoute, backend: str, folder: str) -> Iterator[str]:
+    """What a backend needs for canaries; nothing for a service that has none."""
+    if kind_of(route) is Kind.SPLIT:
+        yield from _splitting(route, map_file(folder, backend), folder)
+    elif route.is_preview:
+        yield from _timing(folder)
+
+
+def _splitting(route: ProxyRoute, file: str, folder: str) -> Iterator[str]:
+    """The rules of a backend that splits.  Without a canary, they cost one look into the map."""
+    number = f"map_str({file}),add(0)"  # a map that `map_str_int` reads takes no other values
+    yield f"http-request set-var(txn.canaries) str(count),{number}"
+    yield "acl tried var(txn.canaries) -m int gt 0"
+    yield f"http-request set-var(txn.lot) req.cook_val({COOKIE}) if tried"
+    yield (
+        f"http-request set-var(txn.drawn) rand({_LOTS}),add(1) "
+        f"if tried !{{ var(txn.lot) -m int 1:{_LOTS} }}"
+    )
+    yield "acl drawn var(txn.drawn) -m found"
+    yield "http-request set-var(txn.lot) var(txn.drawn) if drawn"
+    yield f"http-request set-var(txn.share) str(share),{number} if tried"
+    for word, share in (("always", _PERCENT), ("never", 0)) if route.canary_header else ():
+        says = f"{{ req.hdr({route.canary_header}) -m str -i {word} }}"
+        yield f"http-request set-var(txn.share) int({share}) if tried {says}"
+    yield from _timing(folder, " if tried")
+    yield (
+        f"use-server %[var(txn.lot),div({_PERCENT}),mod(txn.canaries),map_str({file})] "
+        f"if tried {{ var(txn.lot),mod({_PERCENT}),sub(txn.share) -m int lt 0 }}"
+    )
+    cookie = f"{COOKIE}=%[var(txn.lot)]; Path=/; HttpOnly; SameSite=Lax"
+    yield f"http-response add-header Set-Cookie '{cookie}' if drawn"
+    yield "http-response add-header Cache-Control private if drawn"
+
+
+def _timing(folder: str, when: str = "") -> Iterator[str]:
+    """The rules that count answers under `SLOT.CLASS`, by how long they took.
+
+    HAProxy's own average of a slot would include the tasks that had the slot before.
+    """
+    took = f"date(0,ms),sub(txn.began),map_int({folder}/{TIMES_MAP},0)"
+    yield "stick-table type string len 16 size 64k store http_req_cnt"
+    yield f"http-request set-var(txn.began) date(0,ms){when}"
+    yield f"http-response set-var(txn.took) {took}{when}"
+    yield f"http-response track-sc0 srv_name,concat(.,txn.took){when}"
+
+
+def time_classes() -> list[str]:
+    """The lines of `TIMES_MAP`.  The first that matches counts."""
+    classes = [f"0:{most} {number}" for number, most in enumerate(ANSWER_TIMES_MS)]
+    return [*classes, f"0: {len(classes)}"]

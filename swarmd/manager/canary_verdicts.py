@@ -1,0 +1,87 @@
+"""The leader's loop around `api.writes.verdict`: it reads the proxies while a canary is on trial."""
+
+import asyncio
+import logging
+from collections.abc import Mapping, Sequence
+
+from swarmd.api.writes.verdict import is_on_trial, weigh
+from swarmd.errors import SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import RequestID, ServiceID
+from swarmd.model.service import Figures, Service
+from swarmd.ports import Seconds, Timestamp
+from swarmd.routes.samples import Growth, ReadSamples
+from swarmd.store.apply import Touched
+from swarmd.store.entry import Change, Kind
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.view import View
+
+log = logging.getLogger(__name__)
+
+PERIOD_S: Seconds = 3.0
+
+#: A service, and the times at which its update began and was resumed: each begins a new trial.
+_Trial = tuple[ServiceID, Timestamp, Timestamp]
+
+
+class CanaryVerdicts:
+    """Runs during one leadership term.  It has no timer while no canary is on trial."""
+
+    def __init__(self, store: Store, read: ReadSamples) -> None:
+        self._store, self._read, self._bell = store, read, Bell()
+        #: services that may be on trial
+        self._services: dict[ServiceID, None] = {}
+        self._growths: dict[_Trial, Growth] = {}
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        unwatch = self._store.watch(self._on_change)
+        try:
+            self._on_change(None)
+            while True:
+                while not self._services:
+                    await self._bell.wait()
+                await self._round()
+                await asyncio.sleep(PERIOD_S)
+        finally:
+            unwatch()
+
+    def _on_change(self, touched: Sequence[Touched] | None) -> None:
+        view = self._store.glance()
+        changed = (ServiceID(one.id) for one in touched or () if one.kind is Kind.SERVICE)
+        for service_id in view.services() if touched is None else changed:
+            if (service := view.service(service_id)) and is_on_trial(view, service):
+                self._services[service_id] = None
+                self._bell.ring()
+
+    async def _round(self) -> None:
+        view = self._store.view()
+        tried = [s for s in map(view.service, self._services) if s and is_on_trial(view, s)]
+        self._services = dict.fromkeys(service.id for service in tried)
+        self._growths = {
+            trial: self._growths.get(trial) or Growth(trial[0]) for trial in map(_trial_of, tried)
+        }
+        readings = await self._read(view, tuple(self._services)) if tried else {}
+        for trial, growth in self._growths.items():
+            await self._weigh(trial, growth.since_last(readings))
+
+    async def _weigh(self, trial: _Trial, grown: Mapping[str, Figures]) -> None:
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            service = view.service(trial[0])
+            is_same = service is not None and _trial_of(service) == trial
+            return weigh(view, service, grown, now) if service and is_same else ()
+
+        if decide(self._store.view(), self._store.now()):
+            try:
+                await self._store.write(
+                    Write(request_id=RequestID(""), principal="canary verdict", decide=decide)
+                )
+            except SwarmError as error:
+                extra = {"service": trial[0], "reason": str(error)}
+                log.warning("could not store the figures of a canary", extra=extra)
+
+
+def _trial_of(service: Service) -> _Trial:
+    status = service.update_status
+    return (service.id, status.started_at, status.resumed_at) if status else (service.id, 0, 0)

@@ -1,0 +1,44 @@
+"""Sets up a node's gossip from its identity."""
+
+from collections.abc import Callable
+
+from swarmd.gossip.keyring import keyring
+from swarmd.gossip.loop import Gossip, GossipPorts
+from swarmd.gossip.messages import GossipMember
+from swarmd.model.devices import GOSSIP_PORT
+from swarmd.net.addresses import join_address, split_address
+from swarmd.node.settings import NodeSettings
+from swarmd.peers.addresses import gossip_address
+from swarmd.peers.identity import Identity
+from swarmd.ports import Address
+from swarmd.ports.bundle import Ports
+
+
+def new_gossip(
+    identity: Identity,
+    ports: Ports,
+    on_change: Callable[[GossipMember], None],
+    settings: NodeSettings,
+) -> Gossip:
+    """The node's part in the gossip, which does not run yet."""
+    me = GossipMember(
+        node_id=identity.node_id,
+        address=join_address(identity.host, GOSSIP_PORT),
+        incarnation=ports.clock.wall() // 10**9,
+    )
+    return Gossip(
+        GossipPorts(
+            network=ports.network, clock=ports.clock, random=ports.random, crypto=ports.crypto
+        ),
+        me,
+        gossip_address(Address(identity.listen_address)),
+        keyring(identity.gossip_keys),
+        on_change,
+        settings.gossip,
+    )
+
+
+def seeds(identity: Identity) -> list[Address]:
+    """Where the other managers gossip."""
+    hosts = [split_address(Address(one.address))[0] for one in identity.managers]
+    return [join_address(host, GOSSIP_PORT) for host in hosts if host != identity.host]

@@ -1,0 +1,82 @@
+"""The leader reads what the nodes' proxies have counted for each task.
+
+A proxy's counters only grow, and the nodes keep no others.  So the leader takes what has been added
+between two readings, and neither a new leader nor a restart of swarmd counts a request twice.
+"""
+
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+
+from swarmd.model.features import ROUTES_LEVEL
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node
+from swarmd.model.service import Figures
+from swarmd.peers import methods
+from swarmd.peers.fan_out import for_ready_nodes
+from swarmd.peers.identity import Identity
+from swarmd.peers.pool import ConnectionPool
+from swarmd.ports import Seconds
+from swarmd.ports.proxy import ANSWER_TIMES_MS, Sample
+from swarmd.routes.table import proxy_nodes
+from swarmd.routes.verdict import plus
+from swarmd.store.view import View
+from swarmd.wire.packed import pack, unpack
+
+Readings = Mapping[NodeID, Sequence[Sample]]
+#: Of the services with these ids.
+ReadSamples = Callable[[View, Collection[str]], Awaitable[Readings]]
+
+_ANSWER_S: Seconds = 2.0
+_ALL_S: Seconds = 10.0
+#: No slot gets as many requests between two readings.
+_IMPLAUSIBLE = 1 << 31
+
+
+async def read_samples(
+    own: Callable[[], Identity],
+    peers: ConnectionPool,
+    here: Callable[[Collection[str]], Awaitable[Sequence[Sample]]],
+    view: View,
+    services: Collection[str],
+) -> Readings:
+    """From the nodes that answer routes, as far as they reply."""
+    found, wanted = {}, proxy_nodes(view)
+
+    async def ask(node: Node) -> None:
+        if node.id == own().node_id and node.id in wanted:
+            found[node.id] = await here(services)
+        elif node.id in wanted and node.feature_level >= ROUTES_LEVEL:
+            link = await peers.to_node(node, own().advertise_address)
+            answer = await link.call(methods.SAMPLES, pack(tuple(services)), timeout_s=None)
+            found[node.id] = unpack(answer, tuple[Sample, ...])
+
+    await for_ready_nodes(view, ask, each_s=_ANSWER_S, all_s=_ALL_S)
+    return found
+
+
+class Growth:
+    """Turns the readings of one service into what each task has done since the one before."""
+
+    def __init__(self, service_id: str) -> None:
+        self._service_id = service_id
+        #: by node, then by (slot, address); a node that misses a reading keeps its last one
+        self._last: dict[NodeID, dict[tuple[str, str], Figures]] = {}
+
+    def since_last(self, readings: Readings) -> dict[str, Figures]:
+        """By the task's address.  The first reading of a counter only tells where it stands."""
+        grown: dict[str, Figures] = {}
+        for node_id, samples in readings.items():
+            own = (one for one in samples if one.service_id == self._service_id)
+            last = self._last.get(node_id, {})
+            self._last[node_id] = {(one.slot, one.address): _figures(one) for one in own}
+            for (slot, address), now in self._last[node_id].items():
+                step = plus(now, last.get((slot, address), now), -1)
+                if all(
+                    0 <= one < _IMPLAUSIBLE for one in (step.requests, step.errors, *step.times)
+                ):
+                    grown[address] = plus(grown.get(address, Figures()), step)
+        return grown
+
+
+def _figures(sample: Sample) -> Figures:
+    times = sample.times[: len(ANSWER_TIMES_MS) + 1]
+    return Figures(requests=sample.requests, errors=sample.errors, times=times)

@@ -1,0 +1,91 @@
+"""Judges a canary by its figures and those of the old tasks.
+
+A canary is *worse* if it has more errors or slow answers by a margin, even when chance is assumed to
+have been against it and for the old tasks (Wilson's interval of a proportion).
+"""
+
+import math
+from enum import Enum
+from itertools import accumulate, zip_longest
+
+from swarmd.model.service import Figures
+from swarmd.ports.proxy import ANSWER_TIMES_MS
+
+#: That the canaries need for a promotion.
+LEAST_REQUESTS = 100
+#: That each side needs for any comparison.
+FEW_REQUESTS = 20
+#: Fewer errors or slow answers are always put down to chance.
+_LEAST_BAD = 5
+#: In standard deviations.  An early look needs more, because there are many of them.
+_DOUBT, _EARLY_DOUBT = 2.0, 4.0
+#: The canaries may have this multiple of the old tasks' proportion, and these margins on top.
+_FACTOR, _ERROR_MARGIN, _SLOW_MARGIN = 1.1, 0.01, 0.1
+_MOST = 0.9
+
+
+class Verdict(Enum):
+    """What becomes of a canary."""
+
+    OPEN = "open"
+    TOO_LITTLE_TRAFFIC = "too little traffic"
+    PROMOTE = "promote"
+    ABORT = "abort"
+
+
+def judge(new: Figures, old: Figures, *, is_due: bool) -> tuple[Verdict, str]:
+    """The verdict, and its grounds as a clause."""
+    figures = f"canaries: {_text(new)}; old tasks: {_text(old)}"
+    is_ripe = is_due and new.requests >= LEAST_REQUESTS
+    if min(new.requests, old.requests) >= FEW_REQUESTS:
+        if fault := _fault(new, old, _DOUBT if is_ripe else _EARLY_DOUBT):
+            return Verdict.ABORT, f"the canaries {fault} ({figures})"
+        if is_ripe:
+            return Verdict.PROMOTE, f"the canaries did as well as the old tasks ({figures})"
+    if not is_due:
+        return Verdict.OPEN, figures
+    needs = f"the canaries need {LEAST_REQUESTS} requests, and the old tasks {FEW_REQUESTS}"
+    return Verdict.TOO_LITTLE_TRAFFIC, f"too little traffic: {needs} ({figures})"
+
+
+def _fault(new: Figures, old: Figures, doubt: float) -> str:
+    if _is_worse((new.errors, new.requests), (old.errors, old.requests), _ERROR_MARGIN, doubt):
+        return "failed more often"
+    # Each class of times ends at twice the time of the one before.
+    for number in range(1, len(ANSWER_TIMES_MS)):
+        slow = sum(new.times[number + 1 :]), sum(new.times)
+        if _is_worse(slow, (sum(old.times[number:]), sum(old.times)), _SLOW_MARGIN, doubt):
+            return "answered more slowly"
+    return ""
+
+
+def _is_worse(new: tuple[int, int], old: tuple[int, int], margin: float, doubt: float) -> bool:
+    """Each side is (bad ones, all)."""
+    if new[0] < _LEAST_BAD or not old[1]:
+        return False
+    return _bound(*new, -doubt) > _bound(*old, doubt) * _FACTOR + margin
+
+
+def _bound(bad: int, count: int, doubt: float) -> float:
+    """The highest likely proportion; with a negative `doubt`, the lowest."""
+    spread = math.sqrt(bad * max(0, count - bad) / count + doubt**2 / 4)
+    return (bad + doubt**2 / 2 + doubt * spread) / (count + doubt**2)
+
+
+def _text(figures: Figures) -> str:
+    text = f"{figures.errors} of {figures.requests} requests failed"
+    if not (answers := sum(figures.times)):
+        return text
+    within = zip(ANSWER_TIMES_MS, accumulate(figures.times), strict=False)
+    most = next((ms for ms, count in within if count >= _MOST * answers), None)
+    return f"{text}, {_MOST:.0%} took {f'up to {most} ms' if most else 'minutes'}"
+
+
+def plus(one: Figures, other: Figures, factor: int = 1) -> Figures:
+    """The sum, or with `factor` -1 the difference."""
+    times = zip_longest(one.times, other.times, fillvalue=0)
+    return Figures(
+        requests=one.requests + factor * other.requests,
+        errors=one.errors + factor * other.errors,
+        times=tuple(mine + factor * theirs for mine, theirs in times),
+    )
