@@ -32,7 +32,9 @@ EXAMPLE = ROOT / "compose-examples" / "shop"
 _COMMAND_S = 300.0
 
 #: "crash": the web app ends at its start with a KeyError.  "migration": the migration fails.
-Fault = Literal["", "crash", "migration"]
+#: "orders": the web app is ready, but takes no order.
+Fault = Literal["", "crash", "migration", "orders"]
+_ENV = {"crash": ("env", "-u", "DATABASE_URL"), "orders": ("env", "DATABASE_URL=host=db user=typo")}
 
 
 @contextlib.contextmanager
@@ -94,13 +96,12 @@ class Shop:
         table = "misspelt" if fault == "migration" else "orders"
         change = f'ALTER TABLE {table} ADD COLUMN "since_{version}" text;\n'
         files[f"/app/migrations/002_{version}.sql"] = change
-        forgetting = ["env", "-u", "DATABASE_URL"] if fault == "crash" else []
         image = bases.python().derived(
             files,
             Env=[f"VERSION={version}"],
             WorkingDir="/app",
             User="nobody",
-            Cmd=[*forgetting, "gunicorn", "web:application"],
+            Cmd=[*_ENV.get(fault, ()), "gunicorn", "web:application"],
         )
         self._push(image, f"shop:{version}")
 

@@ -116,6 +116,20 @@ def test_a_failed_migration_ends_the_deployment_and_a_killed_replica_heals(shop:
     )
 
 
+def test_a_canary_that_takes_no_order_is_taken_back_by_itself(shop: Shop) -> None:
+    web, since, file = shop.swarm.containers("shop_web"), shop.load.mark(), shop.files / "stack.yml"
+    plain, labels = file.read_text(), "swarmd.canary: 60%\n        swarmd.canary-verdict: 10m"
+    file.write_text(plain.replace("swarmd.route:", f"{labels}\n        swarmd.route:"))
+    shop.push("5", "orders")
+    deployed = shop.deploy("5", "--atomic")
+    file.write_text(plain)
+    assert deployed.returncode == 1
+    assert re.search(r"shop_web +failed: the canaries failed more", deployed.stdout), deployed.stdout
+    assert {one.version for one in shop.load.failed(since)} == {"5"}
+    shop.swarm.eventually("the canaries are gone", lambda: shop.swarm.containers("shop_web") == web)
+    serves_without_a_failure(shop, shop.load.mark(), "2")
+
+
 def test_an_edited_config_reaches_the_app_without_a_failed_request(shop: Shop) -> None:
     since = shop.load.mark()
     shop.set_banner("Sale")
