@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.api.extensions.metrics import of_sample
 from swarmd.ports.proxy import Counts, ProxyRoute
 from swarmd.sim.proxy import ProxyState
 from tests.unit.stacks.simulated import Shop, simulated
@@ -145,3 +146,8 @@ def test_requests_wake_a_service_and_scale_it(shop: Shop):
         proxy.counts[key] = proxy.counts[key].plus(Counts(requests=28))
         shop.wait(1)
     assert len(tasks(shop)) == 3
+    shop.wait(15)
+    node = shop.swarm.world.machines[1].daemon.node
+    metrics = of_sample(node.sampler.recorder.sample, node.planes.service_names)
+    (counted,) = next(one for one in metrics if one.name == "swarmd_route_requests").samples
+    assert (counted.labels, counted.value) == ({"service": "web"}, 1 + 30 * 28)
