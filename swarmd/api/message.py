@@ -4,7 +4,7 @@ The server makes a `Request` out of HTTP and writes the `Response` back; the sim
 itself.  A handler is a coroutine from one to the other and raises SwarmError for every refusal.
 """
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from typing import TypeAlias
 
 import msgspec
@@ -77,6 +77,12 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
                 f"invalid X-Swarmd-User: use at most {_USER_CHARS} printable characters"
             )
         return msgspec.structs.replace(self, principal=f"{user} via {self.principal}")
+
+
+class Upload(Request, frozen=True, kw_only=True):
+    """A request whose body may be too large for memory.  It is never forwarded."""
+
+    chunks: AsyncIterator[bytes]
 
 
 class Response(msgspec.Struct, frozen=True, kw_only=True):

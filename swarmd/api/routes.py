@@ -145,6 +145,9 @@ _OURS = """
     POST   /swarmd/stacks/{id}/apply               stack_apply          deploy      stack
     GET    /swarmd/stacks/{id}/quota               stack_quota          read        stack
     POST   /swarmd/stacks/{id}/quota               stack_quota_update   administer  swarm
+    GET    /swarmd/stacks/{id}/layers              stack_layers         deploy      stack
+    GET    /swarmd/stacks/{id}/images              stack_image_nodes    deploy      stack
+    POST   /swarmd/stacks/{id}/images              stack_image          deploy      stack
     GET    /swarmd/quotas                          quota_list           read        own
     POST   /swarmd/transfer-leadership             transfer_leadership  administer  swarm
     GET    /swarmd/index                           state_index          operate     swarm

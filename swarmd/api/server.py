@@ -15,7 +15,7 @@ from http import HTTPStatus
 from typing import Any, NamedTuple, Self
 
 from aiohttp import HttpVersion11, web
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from swarmd.api import listen, respond, routes
 from swarmd.api.access.containers import STREAMS, CallerContainers
@@ -24,7 +24,7 @@ from swarmd.api.access.roles import check_role
 from swarmd.api.audit import Trace, container_access, planned_refusal
 from swarmd.api.connections import Client, Protocols, client_of, foreign
 from swarmd.api.dispatch import RequestRouter
-from swarmd.api.message import Request, Response
+from swarmd.api.message import Request, Response, Upload
 from swarmd.api.proxy.hijack import Spent, cut, splice
 from swarmd.api.proxy.passthrough import relay
 from swarmd.api.proxy.remote_containers import RemoteContainers, Target
@@ -43,6 +43,8 @@ log = logging.getLogger(__name__)
 MAX_BODY_BYTES = 16 * 1024 * 1024
 #: A swarm's whole state is as large as a snapshot may be.
 _MOST_BYTES = {"restore": 1 << 30}
+#: Routes whose handlers get an `Upload`.
+_UPLOADS = ("stack_image",)
 #: X-Registry-Config and filters are long; Go takes heads of up to 1 MiB.
 _MAX_LINE_BYTES = 1024 * 1024
 _CHUNK_BYTES = 256 * 1024
@@ -251,7 +253,9 @@ class Server:
     ) -> web.StreamResponse:
         """A request that a handler of ours answers."""
         with _counted(self._short):
-            if request.body_exists:
+            if route in _UPLOADS:
+                call = Upload(**asdict(call), chunks=_chunks(request))
+            elif request.body_exists:
                 body = await _whole_body(request, _MOST_BYTES.get(route, MAX_BODY_BYTES))
                 call = replace(call, body=body)
             response = await self._front.answer(route, call)
@@ -408,13 +412,18 @@ def _headers(request: web.BaseRequest, caller: Caller | None) -> dict[str, str]:
 
 async def _whole_body(request: web.BaseRequest, most: int) -> bytes:
     """The body of a request that is answered as a whole."""
-    await _invite_body(request)
     body = bytearray()
-    while request.can_read_body:
-        body += request.content.read_nowait() or await _more_of(request)
+    async for chunk in _chunks(request):
+        body += chunk
         if len(body) > most:
             raise BadRequestError(f"the request's body is larger than {most} bytes")
     return bytes(body)
+
+
+async def _chunks(request: web.BaseRequest) -> AsyncGenerator[bytes, None]:
+    await _invite_body(request)
+    while request.can_read_body:
+        yield request.content.read_nowait() or await _more_of(request)
 
 
 async def _more_of(request: web.BaseRequest) -> bytes:

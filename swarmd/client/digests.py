@@ -10,14 +10,19 @@ import json
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.errors import UnavailableError
 from swarmd.lib.printable import one_line
-from swarmd.model.names import familiar_image, login_advice
+from swarmd.model.names import BUILT, built_parts, familiar_image, login_advice
 
 _ARM = "arm"
 
 
 def tagged(spec: Json) -> Json:
-    """The spec with its image's short name, and ":latest" added if it has no tag or digest."""
+    """The spec with its image's short name, and ":latest" added if it has no tag or digest.
+
+    The name of a built image also gives the spec its platform.
+    """
     image = familiar_image(spec["TaskTemplate"]["ContainerSpec"].get("Image", "")).removesuffix("@")
+    if built := built_parts(image):
+        return _placed(spec, {"Platforms": [{"architecture": built.architecture, "os": "linux"}]})
     is_bare = image and "@" not in image and ":" not in image.rpartition("/")[2]
     return _with_image(spec, f"{image}:latest" if is_bare else image)
 
@@ -34,19 +39,17 @@ class Digests:
     def pinned(self, spec: Json, headers: dict[str, str]) -> tuple[Json, str]:
         """The tagged spec with its image's digest and platforms, and a warning or ""."""
         spec, warning = tagged(spec), ""
-        template = spec["TaskTemplate"]
-        name = template["ContainerSpec"]["Image"]
-        # No registry knows an image id.
-        if name not in self._found and not name.startswith("sha256:"):
+        name = spec["TaskTemplate"]["ContainerSpec"]["Image"]
+        # No registry knows an image id, or a built image.
+        if name not in self._found and not name.startswith(("sha256:", BUILT)):
             warning = self._ask(name, headers)
         found = self._found.get(name)
         if found is None:
             return spec, warning
-        placement = {**(template.get("Placement") or {}), "Platforms": _platforms(found)}
         changed = _with_image(
             spec, name if "@" in name else f"{name}@{found['Descriptor']['digest']}"
         )
-        return {**changed, "TaskTemplate": {**changed["TaskTemplate"], "Placement": placement}}, ""
+        return _placed(changed, found), ""
 
     def _ask(self, image: str, headers: dict[str, str]) -> str:
         """Note what the registry says of an image; the warning if it says nothing."""
@@ -68,6 +71,12 @@ def _with_image(spec: Json, image: str) -> Json:
     template = spec["TaskTemplate"]
     container = {**template["ContainerSpec"], "Image": image}
     return {**spec, "TaskTemplate": {**template, "ContainerSpec": container}}
+
+
+def _placed(spec: Json, found: Json) -> Json:
+    template = spec["TaskTemplate"]
+    placement = {**(template.get("Placement") or {}), "Platforms": _platforms(found)}
+    return {**spec, "TaskTemplate": {**template, "Placement": placement}}
 
 
 def _platforms(found: Json) -> list[Json]:

@@ -5,7 +5,9 @@ headers.  What the daemon sends is known well: a status line, headers, and a bod
 counted, or ends with the connection.
 """
 
+import contextlib
 import json
+import os
 import socket
 from collections.abc import Iterator, Mapping
 from io import BufferedReader
@@ -182,6 +184,8 @@ class Client:
     ) -> Response:
         """Send one request; the response is not read yet, except an error's.
 
+        The body is JSON, bytes, or an open gzip file of any size.
+
         Raises:
             ApiError: any status from 400.
             UnavailableError: no daemon answers.
@@ -198,7 +202,13 @@ class Client:
         else:
             connection = _connected(self.host, self._patience_s)
         try:
-            connection.sendall(_head(method, path, query, headers, data) + data)
+            if isinstance(body, BufferedReader):
+                size = os.fstat(body.fileno()).st_size
+                connection.sendall(_head(method, path, query, headers, size, "application/gzip"))
+                with contextlib.suppress(OSError):  # the response says why the daemon read no more
+                    connection.sendfile(body)
+            else:
+                connection.sendall(_head(method, path, query, headers, len(data)) + data)
             reader = connection.makefile("rb")
             response = Response(reader, connection)
         except OSError as error:
@@ -255,7 +265,7 @@ def _encoded(body: object) -> bytes:
     """Bytes are sent as they are."""
     if isinstance(body, bytes):
         return body
-    return b"" if body is None else json.dumps(body).encode()
+    return b"" if body is None or isinstance(body, BufferedReader) else json.dumps(body).encode()
 
 
 def local_host(host: str) -> str:
@@ -312,14 +322,15 @@ def _head(
     target: str,
     query: Mapping[str, str] | None,
     headers: Mapping[str, str] | None,
-    data: bytes,
+    size: int,
+    kind: str = "application/json",
 ) -> bytes:
     if query:
         target += "?" + "&".join(f"{name}={quoted(value)}" for name, value in query.items())
     lines = [f"{method} {target} HTTP/1.1", "Host: swarmd", "Connection: close"]
     lines += [f"{name}: {value}" for name, value in (headers or {}).items()]
-    if data or method == "POST":
-        lines += ["Content-Type: application/json", f"Content-Length: {len(data)}"]
+    if size or method == "POST":
+        lines += [f"Content-Type: {kind}", f"Content-Length: {size}"]
     return "\r\n".join([*lines, "", ""]).encode("latin-1")
 
 

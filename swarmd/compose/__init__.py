@@ -23,7 +23,7 @@ Inside, in the order in which a file goes through them:
     notyet        valid keys that are not supported yet
     stack         the plan                                  render        the model to YAML
     check         reports how each key is handled           budget        limits a whole load
-    data_notes    volumes that lose data in a swarm
+    data_notes    volumes that lose data in a swarm         build         `build` in one form
     single_host   keys that only Compose's dialect honours  differences   of the two, for a file
 
 There are two dialects, and one way through.  Each `Document` knows whether it means what it means

@@ -181,7 +181,8 @@ class _Converter:
         image = self._service.get("image", "")
         trouble = f"invalid image reference for service {self.name}: "
         if not image:
-            raise self._at("image").error(f"{trouble}no image specified")
+            advice = ": deploy with --build" if "build" in self._service else ""
+            raise self._at("image").error(f"{trouble}no image specified{advice}")
         if not is_image(image):
             is_upper = is_image(image.lower())
             reason = "repository name must be lowercase" if is_upper else "invalid reference format"

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from swarmd.compose import mounts, shapes
+from swarmd.compose import build, mounts, shapes
 from swarmd.compose.budget import MAX_CHAIN, value_steps
 from swarmd.compose.document import Document, Json, Path, Place
 from swarmd.compose.envfile import (
@@ -90,6 +90,8 @@ class Reader:
             found = with_files_applied(found)
         if "volumes" in found:
             found["volumes"] = self._mounts(found["volumes"], at / "volumes")
+        if "build" in found:
+            found["build"] = build.normal(found["build"], self.folder)
         deploy = shapes.mapped(found.get("deploy", {}), at / "deploy")
         if "restart" in found and "restart_policy" in deploy:
             (at / "restart").note(Severity.IGNORED, "deploy.restart_policy is given")

@@ -22,6 +22,7 @@ import msgspec
 from swarmd.console.client import ID, Client, HttpError, Json
 from swarmd.lib.printable import in_lines
 from swarmd.linux.background import own_command
+from swarmd.model.names import BUILT, built_prefix
 from swarmd.model.user import User
 
 log = logging.getLogger(__name__)
@@ -104,8 +105,23 @@ async def plan_rollback(client: Client, user: User, asked: StackRollback) -> Jso
     }
 
 
+async def _check_built(client: Client, stack: str, image: str) -> None:
+    """The swarm tells only of the stack's own images."""
+    if not image.startswith(built_prefix(stack)):
+        return
+    if not (await client.get(f"/swarmd/stacks/{stack}/images", {"name": image}))["Nodes"]:
+        raise HttpError(
+            409,
+            f"No node that answers has the image {image}.\nNothing was changed. Start a node that "
+            "has it, or deploy the sources of that revision with --build.",
+        )
+
+
 async def _check_image(client: Client, user: User, asked: StackRollback, image: str) -> str:
     """A warning if only this manager has the image; empty if its registry has it."""
+    if image.startswith(BUILT):
+        await _check_built(client, asked.stack, image)
+        return ""
     name = quote(image, safe="/:@")
     warning = f"The image {image} was not found on a registry. Only nodes that have it can run it."
     try:

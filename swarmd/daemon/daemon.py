@@ -11,6 +11,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from swarmd.api.access.discovery import Discovery
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.extensions.http_routes import RouteHandlers
+from swarmd.api.extensions.images import ImageHandlers
 from swarmd.api.extensions.usage import UsageHandlers
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.handlers import ClusterHandlers
@@ -48,9 +49,7 @@ from swarmd.raft.interface import Witness
 from swarmd.routes.report import ProxyReport, collect
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
-from swarmd.usage.collector import Collector
 from swarmd.volumes.catalog import Catalog
-from swarmd.volumes.report import VolumeReports
 from swarmd.wire.backup import State
 from swarmd.wire.errors import (
     HAS_EXPIRED,
@@ -80,8 +79,9 @@ class Daemon:
         self.crashes = ports.crashes
         self._default_advertise = default_advertise_address
         self.nouns = ClusterHandlers(self, self, ports.crypto)
-        self.usage = UsageHandlers(self.view, self._collector)
-        self.volumes = VolumeHandlers(self.view, self._volume_reports, Catalog(ports))
+        self.usage = UsageHandlers(self.view, lambda: self._managing().collector)
+        self.volumes = VolumeHandlers(self.view, lambda: self._managing().volumes, Catalog(ports))
+        self.images = ImageHandlers(self.view, lambda: self._managing().images)
         self.routes = RouteHandlers(self.view, self.now, self._proxy_reports, ports.crypto)
         api = ApiHooks(
             on_store=self.nouns.events.follow,
@@ -204,15 +204,10 @@ class Daemon:
             raise NotManagerError(IS_WORKER if is_worker else IS_STARTING)
         return self.node.manager
 
-    def _collector(self) -> Collector:
+    def _managing(self) -> Node:
         self.require_manager()
         assert self.node is not None
-        return self.node.collector
-
-    def _volume_reports(self) -> VolumeReports:
-        self.require_manager()
-        assert self.node is not None
-        return self.node.volumes
+        return self.node
 
     async def _proxy_reports(self, view: View) -> Mapping[NodeID, ProxyReport]:
         node = self.node

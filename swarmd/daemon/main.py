@@ -225,6 +225,7 @@ async def _serve(
         Backups(daemon).handlers(),
         daemon.usage.handlers(),
         daemon.volumes.handlers(),
+        daemon.images.handlers(),
         daemon.routes.handlers(),
         daemon.nouns.handlers(),
     )

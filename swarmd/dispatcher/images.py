@@ -5,12 +5,17 @@ from collections.abc import Container, Iterator, Sequence
 import msgspec
 
 from swarmd.dispatcher.control.logins import login_for
+from swarmd.model.features import BUILT_IMAGES_LEVEL
 from swarmd.model.ids import NodeID
-from swarmd.model.names import is_mutable, registry_of, short_image
+from swarmd.model.names import built_parts, is_mutable, registry_of, short_image
+from swarmd.model.node import Node, NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, StoredSpec
 from swarmd.store.entry import Change, PutService
 from swarmd.store.view import View
+
+#: Nodes that keep each built image.
+COPIES = 3
 
 
 def is_pre_pulling(service: Service) -> bool:
@@ -55,9 +60,24 @@ def short_name(reference: str) -> str:
     return short_image(reference).partition(":")[0]
 
 
+def keepers(view: View) -> list[Node]:
+    """The nodes that can keep built images.  The first `COPIES` do: managers, since they get uploads."""
+    up = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
+    able = (node for node in up if node.feature_level >= BUILT_IMAGES_LEVEL)
+    return sorted(able, key=lambda node: (node.member is None, node.id))
+
+
+def needed_builds(view: View) -> list[str]:
+    """The built images that a stored spec or a revision of a stack names."""
+    objects = (one for stack in view.stacks() for one in view.stack_objects(stack).values())
+    specs = (*view.all_specs(), *(one.service for one in objects if one.service))
+    return sorted(filter(built_parts, {stored.spec.image for stored in specs}))
+
+
 def needed(view: View, short_names: Container[str]) -> list[str]:
     """The references of all stored specs that have one of these names, and the ids of images."""
     used = {reference for stored in view.all_specs() for reference in references(stored)}
     named = (one for one in view.all_specs() if short_name(one.spec.image) in short_names)
     used.update(image_id for one in named for image_id in one.local_images.values())
+    used.update(needed_builds(view))
     return sorted(r for r in used if short_name(r) in short_names or r.startswith("sha256:"))

@@ -3,5 +3,6 @@
 `client` has the port's methods, `calls` talks over the engine's unix socket, `observe` and `volumes`
 read its JSON into the port's structs, `streams` takes its log and progress streams apart, `version`
 compares API versions.  The last four do no I/O.  `archive` verifies an image from another node, with the
-manifests that `content` reads from the engine's files.
+manifests that `content` reads from the engine's files.  `built` does so for the missing layers of
+an image that a client has built.
 """

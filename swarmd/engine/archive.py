@@ -8,7 +8,7 @@ names only content that the digest leads to: index → manifest → config → l
 import hashlib
 import re
 import tarfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 
 import msgspec
 
@@ -43,6 +43,7 @@ class _Platform(msgspec.Struct, frozen=True):
 
 class _Descriptor(msgspec.Struct, frozen=True):
     digest: str = ""
+    size: int = 0
     platform: _Platform | None = None
 
 
@@ -73,6 +74,21 @@ def is_foreign(architecture: str, machine: str) -> bool:
     if not architecture or machine not in _PLATFORMS:
         return False
     return architecture not in (_PLATFORMS[machine][0].partition("/")[0], _NARROWER.get(machine))
+
+
+def platform_of(machine: str) -> str:
+    """The platform of the images that suit a kernel's architecture best: x86_64 → linux/amd64."""
+    return f"linux/{_PLATFORMS.get(machine, (machine,))[0]}"
+
+
+def layers_of(config: bytes) -> tuple[str, ...]:
+    """The digests of an image's uncompressed layers, the lowest first."""
+    return (_parsed(config).rootfs or _RootFS()).diff_ids or ()
+
+
+def layer_sizes(manifest: bytes) -> dict[str, int]:
+    """The size of each layer of a manifest, by its digest."""
+    return {layer.digest: layer.size for layer in _parsed(manifest).layers or ()}
 
 
 def digest_of(data: bytes) -> str:
@@ -110,33 +126,36 @@ def _header(name: str, size: int) -> bytes:
 class _File:
     """The file that is being received."""
 
-    def __init__(self, size: int, *, is_pax: bool) -> None:
+    def __init__(self, name: str, size: int, *, is_pax: bool) -> None:
+        #: in the rewritten archive; empty if it is left out
+        self.name = name
         self.size, self.left, self.is_pax = size, size, is_pax
         self.hash = hashlib.sha256()
         #: stays empty if the file is too large for a document
         self.content = bytearray()
 
 
-class ArchiveVerifier:
-    """Rewrites one archive.  `manifests` are the registry's, which an archive may lack."""
+class Rewriter:
+    """Passes on the content of each file of an archive under a number, and hashes it.
 
-    def __init__(
-        self, digest: str, manifests: Iterable[bytes], architecture: str, most_bytes: int
-    ) -> None:
-        self._digest, self._room = digest, most_bytes
-        self._platforms = [f"linux/{one}" for one in _PLATFORMS.get(architecture, (architecture,))]
-        self._documents = {digest_of(data): data for data in manifests}
-        #: digest → name in the rewritten archive
+    It leaves out the files whose names end in one of `skipped`.  `prefix` begins each new name.
+    """
+
+    def __init__(self, most_bytes: int, skipped: Container[str] = (), prefix: str = "") -> None:
+        self._room, self._skipped, self._prefix = most_bytes, skipped, prefix
+        self._documents: dict[str, bytes] = {}
+        #: digest → name in the rewritten archive, and size
         self._names: dict[str, str] = {}
+        self._sizes: dict[str, int] = {}
         self._buffer = bytearray()
         self._file: _File | None = None
-        self._count = self._padding = self._next_size = 0
+        self.bytes_fed = self._count = self._padding = self._next_size = 0
         self._has_ended = False
 
     def feed(self, chunk: bytes) -> bytes:
         """The next part of the rewritten archive.  Raises WireError."""
-        self._room -= len(chunk)
-        if self._room < 0:
+        self.bytes_fed += len(chunk)
+        if self.bytes_fed > self._room:
             raise WireError("the archive is too large for the free space on this node's disk")
         self._buffer += chunk
         parts = []
@@ -151,19 +170,18 @@ class ArchiveVerifier:
         return b"".join(parts)
 
     def finish(self) -> bytes:
-        """The last part, which makes the archive loadable.  Raises WireError."""
+        """The last part of the rewritten archive.  Raises WireError."""
         if not self._has_ended:
             raise WireError("the archive is truncated")
-        for _, (config, *layers) in sorted(self._images(), key=lambda image: image[0]):
-            if config and all(layers):
-                data = msgspec.json.encode([{"Config": config, "Layers": layers}])
-                end = bytes(-len(data) % _BLOCK + 2 * _BLOCK)
-                return _header("manifest.json", len(data)) + data + end
-        raise WireError(f"the archive does not match the image's digest for {self._platforms[0]}")
+        files = self._last_files().items()
+        parts = (
+            _header(name, len(data)) + data + bytes(-len(data) % _BLOCK) for name, data in files
+        )
+        return b"".join(parts) + bytes(2 * _BLOCK)
 
-    def manifests(self) -> list[bytes]:
-        """What another node needs to verify a copy of this copy."""
-        return manifests_under(self._digest, self._documents.get)
+    def _last_files(self) -> dict[str, bytes]:
+        """What makes the archive loadable, by name."""
+        return {}
 
     def _take(self, count: int) -> bytes:
         data = bytes(self._buffer[:count])
@@ -185,19 +203,24 @@ class ArchiveVerifier:
         self._padding = -size % _BLOCK
         if not size:
             return b""
-        self._file = _File(size, is_pax=info.type == tarfile.XHDTYPE)
-        return _header(str(self._count), size)
+        is_skipped = info.name.rpartition("/")[2] in self._skipped
+        name = "" if is_skipped else f"{self._prefix}{self._count}"
+        self._file = _File(name, size, is_pax=info.type == tarfile.XHDTYPE)
+        return _header(name, size) if name else b""
 
     def _content(self, file: _File) -> bytes:
         data = self._take(file.left)
         file.left -= len(data)
+        if not file.name:
+            self._file = file if file.left else None
+            return b""
         file.hash.update(data)
         if file.size <= DOCUMENT_BYTES:
             file.content += data
         if file.left:
             return data
         self._file, digest = None, f"sha256:{file.hash.hexdigest()}"
-        self._names[digest] = str(self._count)
+        self._names[digest], self._sizes[digest] = file.name, file.size
         if file.is_pax and (size := _PAX_SIZE.search(file.content)):  # of a layer above 8 GiB
             self._next_size = int(size[1])
         elif file.content.lstrip().startswith(b"{"):
@@ -205,6 +228,30 @@ class ArchiveVerifier:
             if sum(map(len, self._documents.values())) > _ALL_DOCUMENTS_BYTES:
                 raise WireError("the archive has too much metadata")
         return data + bytes(self._padding)
+
+
+class ArchiveVerifier(Rewriter):
+    """Rewrites one archive.  `manifests` are the registry's, which an archive may lack."""
+
+    def __init__(
+        self, digest: str, manifests: Iterable[bytes], architecture: str, most_bytes: int
+    ) -> None:
+        super().__init__(most_bytes)
+        self._digest = digest
+        self._platforms = [f"linux/{one}" for one in _PLATFORMS.get(architecture, (architecture,))]
+        self._documents |= {digest_of(data): data for data in manifests}
+
+    def _last_files(self) -> dict[str, bytes]:
+        for _, (config, *layers) in sorted(self._images(), key=lambda image: image[0]):
+            if config and all(layers):
+                return {
+                    "manifest.json": msgspec.json.encode([{"Config": config, "Layers": layers}])
+                }
+        raise WireError(f"the archive does not match the image's digest for {self._platforms[0]}")
+
+    def manifests(self) -> list[bytes]:
+        """What another node needs to verify a copy of this copy."""
+        return manifests_under(self._digest, self._documents.get)
 
     def _images(self) -> Iterator[tuple[int, list[str | None]]]:
         """For each image that runs here: its rank, and the files of its config and layers."""

@@ -8,6 +8,7 @@ generator is collected.
 """
 
 import contextlib
+import re
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
 from typing import Self
 from urllib.parse import quote
@@ -29,6 +30,7 @@ from swarmd.ports.engine import EngineImage
 _FRAMING_TOLD = ApiVersion(1, 42)
 #: A pull reports its progress many times a second, but is silent while it verifies a large layer.
 _PULL_SILENCE_S = 600.0
+_LOADED = re.compile(rf"{DIGEST.pattern}|(?<=Loaded image: )[\w./:-]+")
 #: How the line of a pull's progress begins that tells what was pulled.
 _DIGEST = "Digest: "
 
@@ -194,6 +196,11 @@ class DockerEngine:
         """The ids of all images."""
         return observe.identifiers(await self._calls.call("GET", "/images/json", {"all": "1"}))
 
+    async def image_names(self, prefix: str) -> Sequence[str]:
+        """The tags of all images that begin with `prefix`."""
+        names = observe.image_names(await self._calls.call("GET", "/images/json"))
+        return sorted(name for name in names if name.startswith(prefix))
+
     async def inspect_image(self, reference: str) -> EngineImage | None:
         """Inspect an image by name or id; None if it does not exist."""
         try:
@@ -238,14 +245,14 @@ class DockerEngine:
         return await read_manifests((await self.info()).root_dir, digest)
 
     async def load_image(self, archive: AsyncIterator[bytes]) -> str:
-        """Add the image in an archive from `save_image`, and return its id."""
+        """Add the image in an archive from `save_image`, and return its id or its tag."""
         answer = await self._calls.upload("/images/load", {"quiet": "1"}, archive)
         for line in answer.splitlines():
             if error := observe.pull_progress(line)[1]:
                 raise EngineError(500, error)
             if b"Error unpacking image" in line:  # the containerd store reports it as progress
                 raise EngineError(500, line.decode(errors="replace"))
-        if (loaded := DIGEST.search(answer.decode(errors="replace"))) is None:
+        if (loaded := _LOADED.search(answer.decode(errors="replace"))) is None:
             raise EngineError(500, "the engine found no image in the archive")
         return loaded[0]
 

@@ -395,10 +395,20 @@ def problem(data: bytes) -> str:
         return data.decode(errors="replace").strip()
 
 
+class _RootFS(msgspec.Struct, frozen=True, rename="pascal"):
+    layers: tuple[str, ...] | None = None
+
+
 class _Image(msgspec.Struct, frozen=True, rename="pascal"):
     id: str
     repo_tags: tuple[str, ...] | None = None
     architecture: str = ""
+    root_fs: _RootFS = msgspec.field(default=_RootFS(), name="RootFS")
+
+
+def image_names(data: bytes) -> list[str]:
+    """The tags in the answer to `GET /images/json`."""
+    return [name for one in decoded(data, list[_Image]) for name in one.repo_tags or ()]
 
 
 def image(data: bytes) -> EngineImage:
@@ -406,7 +416,8 @@ def image(data: bytes) -> EngineImage:
     found = decoded(data, _Image)
     # The containerd store also lists here each digest by which the image was pulled.
     tags = tuple(name for name in found.repo_tags or () if "@" not in name)
-    return EngineImage(id=found.id, tags=tags, architecture=found.architecture)
+    layers = found.root_fs.layers or ()
+    return EngineImage(id=found.id, tags=tags, architecture=found.architecture, layers=layers)
 
 
 def pull_progress(line: bytes) -> tuple[str, str]:

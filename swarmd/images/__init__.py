@@ -4,5 +4,7 @@ fetch     pulls an image, or copies it from another node
 copies    verified copies between any two nodes
 sources   a manager's answers about where images are
 pre_pull  the leader has nodes pull an image before an update
+built     the images that clients have built: loads missing layers, and removes unneeded ones
+keeping   a manager keeps each of them on several nodes
 prune     removes unneeded images when the disk fills
 """

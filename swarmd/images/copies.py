@@ -11,9 +11,18 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
 import msgspec
 
-from swarmd.engine.archive import ArchiveVerifier, is_foreign, pinned_digest
-from swarmd.errors import EngineError, NotPermittedError, SwarmError, UnavailableError, WireError
-from swarmd.ports import Peer, Seconds
+from swarmd.engine.archive import ArchiveVerifier, Rewriter, is_foreign, pinned_digest
+from swarmd.engine.built import without_known
+from swarmd.errors import (
+    EngineError,
+    NotFoundError,
+    NotPermittedError,
+    SwarmError,
+    UnavailableError,
+    WireError,
+)
+from swarmd.model.names import built_parts
+from swarmd.ports import Engine, Peer, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.wire.packed import pack, unpack
 
@@ -35,6 +44,14 @@ class Offer(msgspec.Struct, frozen=True, kw_only=True):
 
     image: str
     node_id: str
+
+
+class Wanted(msgspec.Struct, frozen=True, kw_only=True):
+    """A node's request for the layers of a built image that it lacks."""
+
+    image: str
+    #: see `engine.built.chains`
+    chains: frozenset[str]
 
 
 class _Held(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,12 +81,8 @@ class Copies:
 
     async def offer(self, offer: Offer) -> bool:
         """Let the node copy the image.  False if it is not here, or could not be verified."""
-        digest = pinned_digest(offer.image)
-        held = await self._copy_of(digest)
-        if image := await self._engine.inspect_image(offer.image):
-            manifests = await self._engine.image_manifests(digest)
-            held = _Held(image_id=image.id, manifests=tuple(manifests))
-        if held is None or not (held.manifests or held.image_id == digest):
+        held = await self._verifiable(offer.image)
+        if held is None:
             return False
         self._expire()
         self._offers.append(_Unused(offer, held, self._ports.clock.monotonic() + OFFER_S))
@@ -77,6 +90,17 @@ class Copies:
         if len(same) > _MOST_UNUSED:
             self._offers.remove(same[0])
         return True
+
+    async def _verifiable(self, reference: str) -> _Held | None:
+        image = await self._engine.inspect_image(reference)
+        if built_parts(reference):
+            return _Held(image_id=reference, manifests=()) if image else None
+        digest = pinned_digest(reference)
+        held = await self._copy_of(digest)
+        if image:
+            manifests = await self._engine.image_manifests(digest)
+            held = _Held(image_id=image.id, manifests=tuple(manifests))
+        return held if held and (held.manifests or held.image_id == digest) else None
 
     def _expire(self) -> None:
         now = self._ports.clock.monotonic()
@@ -101,36 +125,30 @@ class Copies:
             async for chunk in chunks:
                 yield chunk
 
+    async def send_layers(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+        """`Wanted` → the archive in chunks, without the layers that the receiver has."""
+        wanted = unpack(payload, Wanted)
+        held = self._use(Offer(image=wanted.image, node_id=peer.node_id))
+        if (image := await self._engine.inspect_image(held.image_id)) is None:
+            raise NotFoundError("image", wanted.image)
+        rewriter = without_known(image.layers, wanted.chains)
+        async with contextlib.aclosing(self._engine.save_image(image.id)) as chunks:
+            async for chunk in chunks:
+                if part := rewriter.feed(chunk):
+                    yield part
+        yield rewriter.finish()
+
     async def receive(self, image: str, items: AsyncIterator[bytes]) -> str:
         """Verify and load what `send` yields; returns the image id.  Raises SwarmError."""
         info = await self._engine.info()
         space = await self._ports.meters.disk(info.image_dir)
         # The engine stores the archive before it unpacks the layers.
         room = (space.total_bytes - space.used_bytes) // 2
-        async with contextlib.aclosing(_in_time(items)) as timed:
+        async with contextlib.aclosing(in_time(items)) as timed:
             manifests = unpack(await anext(timed, b""), list[bytes])
             verifier = ArchiveVerifier(pinned_digest(image), manifests, info.architecture, room)
-            image_id = await self._load(verifier, timed)
+            image_id = await load_verified(self._engine, verifier, timed)
         await self.record(image, image_id, verifier.manifests())
-        return image_id
-
-    async def _load(self, verifier: ArchiveVerifier, chunks: AsyncIterator[bytes]) -> str:
-        failures: list[SwarmError] = []
-
-        async def rewritten() -> AsyncIterator[bytes]:
-            try:
-                async for chunk in chunks:
-                    yield verifier.feed(chunk)
-                yield verifier.finish()
-            except SwarmError as error:  # the HTTP client would report it as the engine's
-                failures.append(error)
-
-        try:
-            image_id = await self._engine.load_image(rewritten())
-        except EngineError as error:
-            failures.append(error)
-        if failures:
-            raise failures[0]
         return image_id
 
     async def find(self, image: str) -> str:
@@ -182,7 +200,28 @@ class Copies:
             return {}
 
 
-async def _in_time(items: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+async def load_verified(engine: Engine, verifier: Rewriter, chunks: AsyncIterator[bytes]) -> str:
+    """Load what the verifier makes of an archive, as `Engine.load_image`.  Raises SwarmError."""
+    failures: list[SwarmError] = []
+
+    async def rewritten() -> AsyncIterator[bytes]:
+        try:
+            async for chunk in chunks:
+                yield verifier.feed(chunk)
+            yield verifier.finish()
+        except SwarmError as error:  # the HTTP client would report it as the engine's
+            failures.append(error)
+
+    try:
+        image_id = await engine.load_image(rewritten())
+    except EngineError as error:
+        failures.append(error)
+    if failures:
+        raise failures[0]
+    return image_id
+
+
+async def in_time(items: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
     """The items.  Raises UnavailableError if the sender is too slow."""
     deadline = asyncio.get_running_loop().time() + EXPORT_S
     while True:

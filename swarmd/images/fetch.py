@@ -3,7 +3,8 @@
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import partial
 
 from swarmd.agent.actions import Pull, Pulled
 from swarmd.engine.archive import pinned_digest
@@ -14,16 +15,20 @@ from swarmd.errors import (
     PreconditionError,
     SwarmError,
 )
+from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Copies, Offer
+from swarmd.images.keeping import Keeping
 from swarmd.images.prune import Pruner
 from swarmd.images.sources import Search, Source
-from swarmd.model.names import is_mutable
+from swarmd.model.names import BUILT, is_mutable
 from swarmd.model.node import Node
 from swarmd.net.caller import RpcConnection
+from swarmd.net.serve import Handler
 from swarmd.peers import methods
 from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool, address_of
-from swarmd.ports import Engine, Peer, Seconds
+from swarmd.ports import Peer, Seconds
+from swarmd.ports.bundle import Ports
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
@@ -39,6 +44,7 @@ _UNPINNED = (
     "name the image by digest or id, or load it on a manager"
 )
 _NO_SOURCE = "no node sent a verifiable copy: pull the image on one, or load it on a manager"
+_NOT_KEPT = "no node sent this built image: start a node that has it, or deploy with --build"
 
 
 class Images:
@@ -46,18 +52,41 @@ class Images:
 
     def __init__(
         self,
-        engine: Engine,
+        ports: Ports,
         identity: Callable[[], Identity],
         managers: ConnectionPool,
         peers: ConnectionPool,
-        pruner: Pruner,
-        copies: Copies,
+        ask_leader: Callable[[str, bytes], Awaitable[bytes]],
     ) -> None:
-        self._engine, self._identity, self._pruner = engine, identity, pruner
-        self._managers, self._peers, self.copies = managers, peers, copies
+        self._engine, self._identity = ports.engine, identity
+        self._managers, self._peers, self.copies = managers, peers, Copies(ports)
+        needed = partial(ask_leader, methods.NEEDED_IMAGES)
+        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed)
+        self.built = BuiltImages(ports, peers, needed)
+        self.keeping = Keeping(self.built, identity, peers, self.offer_on)
+        #: the calls of other nodes
+        self.handlers: dict[str, Handler] = {
+            methods.PRE_PULL: self.answer,
+            methods.OFFER_IMAGE: self.copies.answer_offer,
+            methods.SEND_IMAGE: self.copies.send,
+            methods.SEND_LAYERS: self.copies.send_layers,
+            methods.LIST_BUILT: self.keeping.answer_list,
+            methods.KEEP_BUILT: self.keeping.answer_keep,
+        }
+
+    async def prune(self) -> None:
+        """Remove unneeded images, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._pruner.run())
+            group.create_task(self.built.run())
 
     async def fetch(self, pull: Pull, answered: Callable[[], None]) -> Pulled:
         """Pull or copy an image.  Raises EngineError with the registry's message."""
+        if pull.image.startswith(BUILT):
+            problems: list[str] = []
+            if not await self._from_any_node(pull, problems):
+                raise EngineError(404, "; ".join([_NOT_KEPT, *problems]))
+            return Pulled()
         # A digest that a worker reported could name the copy of another service's image.
         if pull.is_shared and pull.is_pinned and (image_id := await self.copies.find(pull.image)):
             return Pulled(image_id=image_id)
@@ -153,6 +182,9 @@ class Images:
         return None
 
     async def _receive(self, source: Source, image: str) -> str:
+        if image.startswith(BUILT):
+            await self.built.copy(image, source)
+            return image
         connection = await self._peers.dial(source.address, methods.RPC, node_id=source.node_id)
         async with (
             RpcConnection(connection) as link,

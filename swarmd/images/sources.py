@@ -16,6 +16,7 @@ from swarmd.dispatcher.images import is_pre_pulling, needed, nodes_of, reference
 from swarmd.engine.archive import is_foreign, pinned_digest
 from swarmd.errors import NotFoundError, NotPermittedError, PreconditionError
 from swarmd.images.copies import Offer
+from swarmd.model.names import built_parts
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import StoredSpec
 from swarmd.model.settings import shares_image
@@ -83,7 +84,7 @@ async def find_source(
 ) -> Source | None:
     """A random node that offers the image.  Nodes with tasks of the service are asked first."""
     stored = await permitted_spec(view, planned, node_id, search.version)
-    if not pinned_digest(stored.spec.image):
+    if not (pinned_digest(stored.spec.image) or built_parts(stored.spec.image)):
         return None
     offer, skipped = Offer(image=stored.spec.image, node_id=node_id), {node_id, *search.tried}
     likely = {task.node_id for task in view.tasks_of(stored.service_id).values()}
@@ -102,7 +103,8 @@ async def find_source(
 async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKey) -> StoredSpec:
     """The spec whose image a node asks for.  Raises NotPermittedError unless it is to run it."""
     service, stored = view.service(key[0]), view.stored_spec(*key)
-    if service and stored and shares_image(view.spec(service).labels):
+    is_built = stored is not None and built_parts(stored.spec.image)
+    if service and stored and (is_built or shares_image(view.spec(service).labels)):
         if node_id in nodes_of(view, stored):
             return stored
         is_next = is_pre_pulling(service) and stored.version == service.spec_version

@@ -50,6 +50,8 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     samples: ReadSamples
     pull_on: PullOn
     offer_on: OfferOn
+    #: the leader's loop that keeps built images on several nodes
+    keep_built: Callable[[Store], Awaitable[None]]
     #: replaces a key that was on the disk unsealed
     renew_certificate: Callable[[], None]
     on_change: Callable[[], None]

@@ -35,7 +35,7 @@ class LeaderLoops:
         self.dispatcher.on_heard = self._control.heard
         self._deployments = AtomicDeployments(store, self.dispatcher.is_silent)
         self._verdicts = CanaryVerdicts(store, node.samples)
-        self._usage = node.usage
+        self._usage, self._keep_built = node.usage, node.keep_built
         self._store = store
         self._membership = Membership(store, raft)
         self._gossip_keys = GossipKeys(store, ports.random)
@@ -68,6 +68,7 @@ class LeaderLoops:
                 ("summons", self.announcer.run),
                 ("autoscaling", self.autoscaling.run),
                 ("pre-pulls", self.pre_pulls.run),
+                ("built images", lambda: self._keep_built(self._store)),
                 ("operations on volumes", self.operations.run),
             ):
                 group.create_task(self._supervise(name, run))

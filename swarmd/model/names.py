@@ -1,6 +1,7 @@
 """Names: of services, secrets, configs, images and stacks, and names for services without one."""
 
 import re
+from typing import NamedTuple
 
 #: Names the stack of whatever `stack deploy` makes.
 NAMESPACE_LABEL = "com.docker.stack.namespace"
@@ -24,6 +25,9 @@ _IMAGE = re.compile(
     r"(?:@(?:sha256:[0-9a-f]{64}|sha384:[0-9a-f]{96}|sha512:[0-9a-f]{128}))?"
 )
 _IMAGE_ID = re.compile(r"[a-f0-9]{64}")
+#: Begins the names of images that clients build.  No registry can have this host (RFC 2606).
+BUILT = "swarmd.invalid/"
+_BUILT_NAME = re.compile(rf"({re.escape(BUILT)}[^/]+/)[^/:]+:([a-z0-9]+)-([0-9a-f]{{64}})")
 #: Longest image reference that is looked at: a host, a path, a tag and a digest.
 MAX_IMAGE = 1024
 #: Of the path alone, with `library/` where it goes without saying.
@@ -97,7 +101,34 @@ def familiar_image(text: str) -> str:
 
 def is_mutable(image: str) -> bool:
     """Whether the reference is a tag, which can later point to another image."""
-    return "@" not in image and not image.startswith("sha256:")
+    return "@" not in image and not image.startswith(("sha256:", BUILT))
+
+
+def built_prefix(stack: str) -> str:
+    """How the names of a stack's built images begin.  No other stack's begin so."""
+    is_plain = "." not in stack and re.fullmatch(_COMPONENT, stack)
+    return f"{BUILT}{stack if is_plain else f'hex.{stack.encode().hex()}'}/"
+
+
+def built_name(stack: str, service: str, architecture: str, digest: str) -> str:
+    """The name of a built image whose config has this digest."""
+    plain = "-".join(re.findall("[a-z0-9]+", service.lower())) or "image"
+    return f"{built_prefix(stack)}{plain}:{architecture}-{digest.removeprefix('sha256:')}"
+
+
+class Built(NamedTuple):
+    """What the name of a built image says."""
+
+    prefix: str
+    architecture: str
+    #: of the image's config, which lists the digests of the layers
+    digest: str
+
+
+def built_parts(image: str) -> Built | None:
+    """None for any other image."""
+    found = _BUILT_NAME.fullmatch(image)
+    return Built(found[1], found[2], f"sha256:{found[3]}") if found and is_image(image) else None
 
 
 def registry_of(image: str) -> str:

@@ -4,6 +4,7 @@ import re
 
 from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.features import (
+    BUILT_IMAGES_LEVEL,
     CONTAINER_OPTIONS_LEVEL,
     ENCRYPTION_LEVEL,
     FIRST_LEVEL,
@@ -17,6 +18,7 @@ from swarmd.model.features import (
     STATEFUL_LEVEL,
     TASK_API_LEVEL,
 )
+from swarmd.model.names import BUILT
 from swarmd.model.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
 
@@ -42,6 +44,7 @@ def feature_level_needed(spec: ServiceSpec) -> int:
         STATEFUL_LEVEL if _uses_ordinal(spec) else FIRST_LEVEL,
         PORT_ADDRESSES_LEVEL if host_bindings(spec) else FIRST_LEVEL,
         SECRET_VARIABLES_LEVEL if has_secret_variables(spec) else FIRST_LEVEL,
+        BUILT_IMAGES_LEVEL if spec.image.startswith(BUILT) else FIRST_LEVEL,
         ENCRYPTION_LEVEL if spec.is_encrypted else FIRST_LEVEL,
     )
 

@@ -19,9 +19,7 @@ from swarmd.doctor.checks import Checker
 from swarmd.errors import UnavailableError
 from swarmd.gossip.keyring import keyring
 from swarmd.gossip.messages import GossipMember, Status
-from swarmd.images.copies import Copies
 from swarmd.images.fetch import Images
-from swarmd.images.prune import Pruner
 from swarmd.manager.export import export
 from swarmd.manager.hooks import NodeHooks, RoleWatcherHooks
 from swarmd.manager.manager import Manager
@@ -104,9 +102,7 @@ class Node:
         self._runner = Runner(ports, identity.node_id, self.peers, self._ask_leader, self._export)
         self._listing = InventorySource(ports.engine)
         self.inventory = InventoryCache(own, self._records, self.peers)
-        needed_images = partial(self._ask_leader, methods.NEEDED_IMAGES)
-        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed_images)
-        self.images = Images(ports.engine, own, self.links, self.peers, self._pruner, Copies(ports))
+        self.images = Images(ports, own, self.links, self.peers, self._ask_leader)
         self.checker = Checker(
             ports, own, self.peers, self.gossip.alive, self.planes, settings.state_dir
         )
@@ -167,6 +163,7 @@ class Node:
             samples=partial(read_samples, self._own, self.peers, self.planes.proxy.samples),
             pull_on=self.images.pull_on,
             offer_on=self.images.offer_on,
+            keep_built=self.images.keeping.run,
             renew_certificate=self.renewal.renew_now,
             on_change=self._hooks.on_change,
         )
@@ -210,7 +207,7 @@ class Node:
                     ("data plane", self.planes.run),
                     ("usage", self.sampler.run),
                     ("inventory", self.inventory.run),
-                    ("image pruning", self._pruner.run),
+                    ("image pruning", self.images.prune),
                     ("volumes", self._runner.run),
                 ):
                     group.create_task(self._ports.supervise(name, run))
@@ -335,9 +332,7 @@ class Node:
             methods.USAGE: self.sampler.answer,
             methods.VOLUMES: self.volumes.answer,
             methods.INVENTORY: self._listing.answer,
-            methods.PRE_PULL: self.images.answer,
-            methods.OFFER_IMAGE: self.images.copies.answer_offer,
-            methods.SEND_IMAGE: self.images.copies.send,
+            **self.images.handlers,
             methods.SUMMON: self._on_announcement,
         }
         if self.manager is not None:

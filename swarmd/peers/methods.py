@@ -34,6 +34,9 @@ FIND_IMAGE = "images.find"
 OFFER_IMAGE = "images.offer"
 SEND_IMAGE = "images.send"
 NEEDED_IMAGES = "images.needed"
+LIST_BUILT = "images.built"
+KEEP_BUILT = "images.keep"
+SEND_LAYERS = "images.layers"
 ORDER = "volumes.order"
 REPORT_OPERATION = "volumes.report"
 ROUTES = "routes.table"
@@ -86,6 +89,9 @@ RULES: Mapping[str, Access] = {
     OFFER_IMAGE: Access.MANAGERS,
     SEND_IMAGE: Access.NODES,
     NEEDED_IMAGES: Access.NODES,
+    LIST_BUILT: Access.MANAGERS,
+    KEEP_BUILT: Access.MANAGERS,
+    SEND_LAYERS: Access.NODES,
     ORDER: Access.NODES,
     REPORT_OPERATION: Access.NODES,
     COPY_VOLUME: Access.NODES,

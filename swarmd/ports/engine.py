@@ -138,6 +138,8 @@ class EngineImage(msgspec.Struct, frozen=True, kw_only=True):
     tags: tuple[str, ...] = ()
     #: as Go names it, such as arm64; empty if the engine does not say
     architecture: str = ""
+    #: the digests of its uncompressed layers, the lowest first
+    layers: tuple[str, ...] = ()
 
 
 class Volume(msgspec.Struct, frozen=True, kw_only=True):
@@ -212,6 +214,10 @@ class Engine(Protocol):
         """The ids of all images."""
         ...
 
+    async def image_names(self, prefix: str) -> Sequence[str]:
+        """The tags of all images that begin with `prefix`."""
+        ...
+
     async def inspect_image(self, reference: str) -> EngineImage | None:
         """Inspect an image by name or id; None if it does not exist."""
         ...
@@ -233,7 +239,7 @@ class Engine(Protocol):
         ...
 
     async def load_image(self, archive: AsyncIterator[bytes]) -> str:
-        """Add the image in an archive from `save_image`, and return its id."""
+        """Add the image in an archive from `save_image`, and return its id or its tag."""
         ...
 
     async def inspect_volume(self, name: str) -> Volume | None:

@@ -5,22 +5,27 @@ A retry of an answered request must get the first answer again.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+import gzip
+from collections.abc import AsyncIterator, Awaitable, Callable
 from random import Random
 from typing import TypeVar
 
 import msgspec
 
 from swarmd.api.leader import REQUEST_ID_HEADER
-from swarmd.api.message import Handler, Request, Response
+from swarmd.api.message import Handler, Request, Response, Upload
 from swarmd.daemon.daemon import Daemon
 from swarmd.defaults import DEPLOYMENT_HEADER
+from swarmd.engine.archive import digest_of, layers_of
+from swarmd.engine.built import count_known
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import NotAuthenticatedError, SwarmError, UnavailableError
 from swarmd.model.ids import RequestID, id_from
+from swarmd.model.names import built_name
 from swarmd.model.user import Caller
 from swarmd.ports import Seconds
 from swarmd.sim.agreement import Acknowledged
+from swarmd.sim.engine_state import archive_of
 from swarmd.sim.history import UnansweredError
 from swarmd.sim.world import Machine, World
 
@@ -124,6 +129,27 @@ class Client:
         self._count += 1
         request = _request(method, reference, body, query, f"{self._count}")
         return await self._send(handler, msgspec.structs.replace(request, caller=caller), None)
+
+    async def ship(
+        self, stack: str, service: str, *layers: bytes, manager: Machine | None = None
+    ) -> str:
+        """Ship an image of these layers, and return its name.  Raises SwarmError, UnansweredError."""
+        config = msgspec.json.encode({"rootfs": {"diff_ids": list(map(digest_of, layers))}})
+        name = built_name(stack, service, "amd64", digest_of(config))
+        manager, request = (
+            manager or self._anyone(),
+            _request("POST", stack, b"", {"name": name}, ""),
+        )
+        answer = await self._ask("stack_layers", request, manager)
+        assert isinstance(answer.body, bytes)
+        known = count_known(layers_of(config), msgspec.json.decode(answer.body)["Chains"])
+
+        async def chunks() -> AsyncIterator[bytes]:
+            yield gzip.compress(archive_of(config, *layers[known:]), mtime=0)
+
+        upload = Upload(**msgspec.structs.asdict(request), chunks=chunks())
+        await self._ask("stack_image", upload, manager)
+        return name
 
     async def _send(self, handler: str, request: Request, first: Machine | None) -> Seconds:
         answer = await self._insist(handler, request, first)
@@ -247,6 +273,8 @@ def _handler(daemon: Daemon, name: str) -> Handler:
             return networks.create
         case "cluster_network_remove":
             return lambda request: networks.remove(request.params["id"], request)
+        case "stack_layers" | "stack_image":
+            return daemon.images.handlers()[name]
         case _:
             return daemon.nouns.handlers()[name]
 

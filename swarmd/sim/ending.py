@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from swarmd.model.ids import ServiceID
 from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.names import BUILT
 from swarmd.model.node import Availability, Node, NodeState, Role
 from swarmd.model.service import Service
 from swarmd.model.settings import PUBLISH_ON
@@ -39,7 +40,17 @@ def unwell(view: View, wishes: Wishes, machines: Sequence[Machine]) -> str:
         or unfinished(view, wishes)
         or unreleased(view, wishes)
         or unreached(view, machines)
+        or _unkept(view, machines)
     )
+
+
+def _unkept(view: View, machines: Sequence[Machine]) -> str:
+    """Each built image that a spec names is on three nodes."""
+    for image in sorted({one.spec.image for one in view.all_specs()}):
+        copies = sum(image in machine.engine.images for machine in machines)
+        if image.startswith(BUILT) and copies < min(3, len(machines)):
+            return f"only {copies} nodes have {image}"
+    return ""
 
 
 # ---- nodes

@@ -1,10 +1,13 @@
 """The simulated Engine port: a daemon's calls to the `EngineState` of its host."""
 
 import asyncio
+import io
+import tarfile
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 
 import msgspec
 
+from swarmd.engine.archive import digest_of, layers_of
 from swarmd.errors import EngineError
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.ports import (
@@ -16,7 +19,7 @@ from swarmd.ports import (
     Volume,
 )
 from swarmd.ports.engine import EngineImage
-from swarmd.sim.engine_state import BROKEN, EngineState, fate_of, volume_path
+from swarmd.sim.engine_state import BROKEN, EngineState, archive_of, fate_of, volume_path
 from swarmd.wire.bridge import BRIDGE_OPTION
 
 
@@ -217,9 +220,18 @@ class SimEngine:
         """As `Engine.list_images`."""
         return sorted((await self._call()).images)
 
+    async def image_names(self, prefix: str) -> Sequence[str]:
+        """As `Engine.image_names`."""
+        return sorted(name for name in (await self._call()).images if name.startswith(prefix))
+
     async def inspect_image(self, reference: str) -> EngineImage | None:
         """As `Engine.inspect_image`."""
-        return EngineImage(id=reference) if reference in (await self._call()).images else None
+        state = await self._call()
+        if reference not in state.images:
+            return None
+        if blobs := state.built.get(reference):
+            return EngineImage(id=digest_of(blobs[0]), layers=layers_of(blobs[0]))
+        return EngineImage(id=reference)
 
     async def keep_image(self, reference: str) -> str:
         """As `Engine.keep_image`.  No simulated tag moves."""
@@ -233,8 +245,9 @@ class SimEngine:
 
     async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
         """As `Engine.save_image`."""
-        await self._call()
-        yield image_id.encode()
+        built = (await self._call()).built.values()
+        blobs = next((one for one in built if digest_of(one[0]) == image_id), None)
+        yield archive_of(*blobs) if blobs else image_id.encode()
 
     async def image_manifests(self, digest: str) -> Sequence[bytes]:
         """As `Engine.image_manifests`.  Simulated images have none."""
@@ -243,7 +256,8 @@ class SimEngine:
 
     async def load_image(self, archive: AsyncIterator[bytes]) -> str:
         """As `Engine.load_image`."""
-        state, image_id = await self._call(), b"".join([chunk async for chunk in archive]).decode()
+        state, data = await self._call(), b"".join([chunk async for chunk in archive])
+        image_id = _load_built(state, data) if not data or b"\0" in data else data.decode()
         state.images.add(image_id)
         return image_id
 
@@ -376,3 +390,22 @@ class SimEngine:
         """As `Engine.disconnect_network`; simulated containers keep the networks they start with."""
         del network_id, container_id
         await self._call()
+
+
+def _load_built(state: EngineState, data: bytes) -> str:
+    """As the classic image store, which opens only the layers that it lacks.  Returns the tag."""
+    try:
+        with tarfile.open(fileobj=io.BytesIO(data)) as archive:
+            files = {one.name: file.read() for one in archive if (file := archive.extractfile(one))}
+        [image] = msgspec.json.decode(files["manifest.json"])
+        config, layers = files[image["Config"]], list[bytes]()
+        present = [blobs[1:] for name, blobs in state.built.items() if name in state.images]
+        for number, digest in enumerate(layers_of(config)):
+            below = (one[number] for one in present if one[number:] and [*one[:number]] == layers)
+            layer = next((one for one in below if digest_of(one) == digest), None)
+            layers.append(layer or files[image["Layers"][number]])
+    except (tarfile.TarError, KeyError) as error:
+        raise EngineError(500, f"the archive is incomplete: {error}") from error
+    state.built[image["RepoTags"][0]] = (config, *layers)
+    state.loaded.append(len(data))
+    return str(image["RepoTags"][0])

@@ -6,11 +6,14 @@ calls and lose containers.
 
 import asyncio
 import hashlib
+import io
+import tarfile
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
 
 import msgspec
 
+from swarmd.engine.archive import digest_of
 from swarmd.errors import EngineError
 from swarmd.ports import (
     Container,
@@ -33,6 +36,17 @@ BROKEN = "broken"
 SCRIPT = "script"
 #: The image of containers that never pass their health check, and fail after a while.
 SICK = "sick"
+
+
+def archive_of(*blobs: bytes) -> bytes:
+    """As `docker save` writes it, without the files that swarmd does not trust."""
+    data = io.BytesIO()
+    with tarfile.open(fileobj=data, mode="w") as archive:
+        for blob in blobs:
+            member = tarfile.TarInfo(f"blobs/{digest_of(blob).replace(':', '/')}")
+            member.size = len(blob)
+            archive.addfile(member, io.BytesIO(blob))
+    return data.getvalue()
 
 
 def fate_of(container: Container) -> str:
@@ -91,6 +105,10 @@ class EngineState:
         self.copy_s, self.is_full = 1.0, False
         #: pulled so far, by name and by digest
         self.images: set[str] = set()
+        #: of those in `images` that were built: the config, and then the layers
+        self.built: dict[str, tuple[bytes, ...]] = {}
+        #: the size of each archive of a built image that it has loaded
+        self.loaded: list[int] = []
         self.registry = Registry()
         #: the registry's current behaviour: "answers" | "refuses" | "is silent"
         self.pulling = "answers"

@@ -19,7 +19,8 @@ class IdleMeters:
 
     async def disk(self, path: str) -> DiskSpace:
         """See `Meters`."""
-        return DiskSpace(total_bytes=100 << 30 if path.startswith("/volumes/") else 0)
+        del path
+        return DiskSpace(total_bytes=100 << 30)
 
 
 class SimPrometheus:

@@ -192,7 +192,10 @@ class Workload:
             files = await self._payloads.references(wish.files)
             has_route = self._has_routes and wish.mark % 4
             route = _route(name, wish.mark) if has_route else {}
-            body = _spec(name, wish, files, self._probes, route)
+            image = "busybox"
+            if self._world.seed % 4 == 2 and name in NAMES[:2]:
+                image = await self._client.ship("made", name, b"base", b"%d" % wish.mark)
+            body = _spec(name, wish, {"Image": image, **files}, self._probes, route)
         kept = self._wishes.previous.pop(name, None)
         self._wishes.services[name] = None
         try:
@@ -238,7 +241,7 @@ def _route(name: str, mark: int) -> dict[str, str]:
 def _spec(
     name: str,
     wish: ServiceWish,
-    files: Mapping[str, object],
+    content: Mapping[str, object],
     probes: Mapping[str, str],
     route: dict[str, str],
 ) -> bytes:
@@ -251,7 +254,7 @@ def _spec(
         ports.append({"TargetPort": 90, "PublishedPort": wish.host_port, "PublishMode": "host"})
     own = {**probes, API: "discover"} if wish.mark % 3 == 1 else probes if wish.mark % 3 else {}
     labels = {"Labels": own} if own else {}
-    container = {"Image": "busybox", "Env": [f"MARK={wish.mark}"], **files, **labels}
+    container = {**content, "Env": [f"MARK={wish.mark}"], **labels}
     early = {EARLY_NAMES: "yes"} if probes and wish.mark % 2 else {}
     return json.dumps(
         {

@@ -14,7 +14,7 @@ from swarmd.doctor.facts import Asked, Examined
 from swarmd.errors import WireError
 from swarmd.gossip import wire as gossip
 from swarmd.gossip.keyring import keyring
-from swarmd.images.copies import Offer
+from swarmd.images.copies import Offer, Wanted
 from swarmd.images.sources import Search, Source
 from swarmd.manager.ca_server import Issued, JoinCall, RenewCall
 from swarmd.manager.raft_join import EnlistCall
@@ -76,7 +76,7 @@ PAYLOADS: tuple[Any, ...] = (
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
     *(PutCertificate, PutOperation, Order, Report, Ask, Answer),
     *(Notice, list[Notice], frozenset[Notice]),
-    *(Offer, Source, Search, list[bytes], _Listing),
+    *(Offer, Wanted, Source, Search, list[bytes], _Listing),
     *(
         standalone.AttachRequest,
         standalone.Attached,

@@ -31,7 +31,7 @@ IO = {
     "agent": "executor homes logs loop node_local observe prober pulls session waiting",
     "api": "audit connections leader listen listing remote server socket_activation",
     "api.access": "discovery gate pacing task_socket",
-    "api.extensions": "history leadership plan rebalance saved_plans volumes whatif",
+    "api.extensions": "history images leadership plan rebalance saved_plans volumes whatif",
     "api.proxy": "events hijack remote_containers upstream",
     "autoscale": "loop",
     "ca": "acme acme_calls",
@@ -58,7 +58,7 @@ IO = {
     "engine": "calls content",
     "gossip": "loop",
     "haproxy": "process",
-    "images": "copies fetch pre_pull sources",
+    "images": "built copies fetch keeping pre_pull sources",
     "ingress": "loop",
     "ingress.ipv6_relay": "connections main",
     "ingress.virtual_ips": "loop",
@@ -82,6 +82,7 @@ IO = {
     "ports": "bundle",
     "raft": "links member snapshotter waiting",
     "routes": "feed loop ordering",
+    "ship": "archives docker steps",
     "sim": (
         "application chance client council data disk engine engine_state faults fleet host jobs "
         "kernel loop many members memory_files net operators payloads probes proxy releases rivals "

@@ -1,10 +1,14 @@
 """Images whose names stay and whose contents change, on real engines with a real registry."""
 
+import contextlib
 import io
 import json
+import os
+import re
 import subprocess
 import sys
 import tarfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import docker
@@ -81,11 +85,8 @@ def test_a_rollback_of_a_tag_that_was_built_again_runs_the_former_image(
     swarm.eventually("the job ran twice", lambda: swarm.docker(1, *argv).count("Complete") == 2)
 
 
-def test_with_the_containerd_image_store_a_rollback_needs_no_registry(
-    swarm: RealSwarm, tmp_path: Path
-) -> None:
-    """When a tag moves, that store forgets the digest of a pulled image, and drops a built one."""
-    host, flags = swarm.host(3), ("--no-resolve-image", "--with-registry-auth", "--quiet")
+@contextlib.contextmanager
+def _containerd_store(swarm: RealSwarm, host: str) -> Iterator[None]:
     settings = swarm.lab.host_folder(host) / "containerd-store.json"
     settings.write_text('{"features": {"containerd-snapshotter": true}}')
 
@@ -96,6 +97,18 @@ def test_with_the_containerd_image_store_a_rollback_needs_no_registry(
 
     restart_engine("install", "-D", str(settings), "/etc/docker/daemon.json")
     try:
+        yield
+    finally:
+        swarm.empty()
+        restart_engine("rm", "/etc/docker/daemon.json")
+
+
+def test_with_the_containerd_image_store_a_rollback_needs_no_registry(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    """When a tag moves, that store forgets the digest of a pulled image, and drops a built one."""
+    host, flags = swarm.host(3), ("--no-resolve-image", "--with-registry-auth", "--quiet")
+    with _containerd_store(swarm, host):
         with registry(swarm, tmp_path) as address:
             image = f"{address}/private/app:latest"
             swarm.docker(1, "login", "-u", USER, "-p", PASSWORD, address)
@@ -118,9 +131,6 @@ def test_with_the_containerd_image_store_a_rollback_needs_no_registry(
         assert _versions(swarm, "app") == ["VERSION=2"]
         swarm.docker(1, "service", "rollback", "--quiet", "app")
         assert _versions(swarm, "app") == ["VERSION=1"]
-    finally:
-        swarm.empty()
-        restart_engine("rm", "/etc/docker/daemon.json")
 
 
 def test_a_tag_that_moved_brings_new_code_to_all_nodes(swarm: RealSwarm, tmp_path: Path) -> None:
@@ -216,3 +226,111 @@ def test_images_are_pre_pulled_copied_and_pruned(swarm: RealSwarm, tmp_path: Pat
     swarm.eventually("host 2 prunes", lambda: not old & _images(swarm, 2), 2 * PERIOD_S)
     swarm.eventually("host 3 prunes", lambda: old & _images(swarm, 3) == {ids["c"]}, 2 * PERIOD_S)
     assert old <= _images(swarm, 1)  # swarmd did not pull them there
+
+
+_LARGE = 2_000_000
+_PROJECT = """
+services:
+  web:
+    build: {context: web, target: app, args: [GREETING=hello]}
+    command: [sh, -c, 'trap exit TERM; sleep 3600 & wait']
+    deploy:
+      placement: {constraints: [node.hostname!=FIRST]}
+      update_config: {monitor: 1s}
+      restart_policy: {delay: 100ms}
+"""
+_DOCKERFILE = """
+FROM busybox AS app
+ARG GREETING
+ENV GREETING=$GREETING
+COPY large /large
+COPY page /page
+FROM app AS broken
+COPY absent /
+"""
+
+
+def test_a_built_image_travels_by_layers_and_outlives_its_node(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    """The client builds on the engine of host 1.  Host 3 has the other image store."""
+    (web := tmp_path / "web").mkdir()
+    (web / "Dockerfile").write_text(_DOCKERFILE)
+    (web / "large").write_bytes(os.urandom(_LARGE))
+    project = _PROJECT.replace("FIRST", swarm.host(1))
+    (file := tmp_path / "compose.yml").write_text(project)
+    variables = {
+        "PATH": f"{Path(swarm.docker_command(1)[0]).parent}:{os.environ['PATH']}",
+        "DOCKER_HOST": f"unix://{swarm.lab.socket_path(swarm.host(1))}",
+    }
+
+    def stack(*argv: str) -> str:
+        command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[1].url, "stack", *argv]
+        env = os.environ | variables
+        ended = subprocess.run(command, env=env, check=False, capture_output=True, text=True)
+        return f"{ended.stdout}{ended.stderr}exit {ended.returncode}"
+
+    def deploy(page: str) -> str:
+        (web / "page").write_text(page)
+        return stack("deploy", "--build", "--detach=false", "-c", str(file), "shop")
+
+    def shown() -> tuple[int, str]:
+        [task] = swarm.settled("shop_web", 1)
+        number = task.place
+        script = "echo $GREETING $(cat /page) $(wc -c </large)"
+        return number, swarm.engine_docker(number, "exec", task.container_id, "sh", "-c", script)
+
+    def last_load(number: int) -> int:
+        return int(
+            re.findall(
+                r"loaded a built image.*bytes\W+(\d+)", swarm.daemons[number].log_path.read_text()
+            )[-1]
+        )
+
+    with _containerd_store(swarm, swarm.host(3)):
+        hosts = ", ".join(map(swarm.host, swarm.numbers))
+        assert re.search(
+            f"Shipped web: 3 of 3 layers, .* MB, kept on {hosts}\n", said := deploy("one")
+        ), said
+        assert shown()[1] == f"hello one {_LARGE}\n"
+
+        assert re.search(
+            f"Shipped web: 1 of 3 layers, 0.. kB, kept on {hosts}\n", said := deploy("two")
+        ), said
+        assert shown()[1] == f"hello two {_LARGE}\n"
+        assert all(last_load(number) < _LARGE / 20 for number in swarm.numbers)
+
+        before = swarm.containers("shop_web")
+        assert "Shipped web: no new layer" in deploy("two")
+        file.write_text(project.replace("target: app", "target: broken"))
+        assert "service web: build: it failed, so nothing was deployed" in deploy("three")
+        assert swarm.containers("shop_web") == before
+
+        # Only host 3, which got the newer image without its lower layers, can send that one.
+        form = ("images", "--format", "{{.Repository}}:{{.Tag}}", "swarmd.invalid/shop/web")
+        swarm.docker(1, "node", "update", "--availability=drain", swarm.host(2))
+        swarm.eventually("host 2 is empty", lambda: not swarm.containers("shop_web", [2]))
+        assert shown() == (3, f"hello two {_LARGE}\n")
+        swarm.engine_docker(2, "container", "prune", "-f")
+        names = swarm.engine_docker(2, *form).split()
+        current = swarm.docker(
+            1, "service", "inspect", "-f", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "shop_web"
+        ).strip()
+        swarm.engine_docker(1, "rmi", current)
+        swarm.engine_docker(2, "rmi", *names)
+        swarm.docker(1, "node", "update", "--availability=active", swarm.host(2))
+        swarm.docker(1, "service", "scale", "-d", "shop_web=2")
+        swarm.settled("shop_web", 2)
+        swarm.docker(1, "service", "scale", "-d", "shop_web=1")
+
+        swarm.lab.poweroff(swarm.host(3))
+        try:
+            swarm.eventually(
+                "host 3 is down", lambda: swarm.node_states(1)[swarm.host(3)] == "Down"
+            )
+            assert shown() == (2, f"hello two {_LARGE}\n")
+            said = stack("rollback", "shop", "1")
+            assert shown() == (2, f"hello one {_LARGE}\n"), said
+        finally:
+            swarm.lab.poweron(swarm.host(3))
+            swarm.start(3)

@@ -5,6 +5,7 @@ story.
 """
 
 import http.client
+import json
 import os
 import ssl
 import subprocess
@@ -140,6 +141,22 @@ def test_a_token_deploys_once_it_has_the_grant_that_the_refusal_names(
     named = [line for line in history.split("\n") if f"ci(token)@{people.swarm.ip(4)}" in line]
     assert any("command run in shop_web.1" in line for line in named), history
     assert b"never" not in people.root("token", "ls")
+
+
+def test_a_token_ships_a_build_for_its_own_stack_only(people: People, ci: str) -> None:
+    """The client builds on the engine of host 1."""
+    swarm, file = people.swarm, people.folder / "built.yml"
+    (people.folder / "sources").mkdir()
+    (people.folder / "sources" / "large").write_bytes(os.urandom(17 << 20))  # above any other body
+    (people.folder / "sources" / "Dockerfile").write_text("FROM busybox\nCOPY large /\n")
+    file.write_text(json.dumps({"services": {"built": {"build": "sources", "command": SLEEP[1:]}}}))
+    how = {"token": ci, "DOCKER_HOST": f"unix://{swarm.lab.socket_path(swarm.host(1))}"}
+    status, said = people.run("stack", "deploy", "--build", "-c", str(file), "bank", **how)
+    assert (status, "limited to shop" in said, "Building" in said) == (1, True, False), said
+    status, said = people.run("stack", "deploy", "--build", "-c", str(file), "shop", **how)
+    assert status == 0, said
+    assert swarm.settled("shop_built", 1)[0].place == 3
+    people.root("service", "rm", "shop_built")
 
 
 def test_the_docker_command_has_a_users_rights_by_her_context(people: People) -> None:

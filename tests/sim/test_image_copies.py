@@ -126,7 +126,9 @@ def test_pruning_knows_a_copy_by_its_digest(swarm: Swarm, used: str, is_kept: bo
     task, machine = first_task(swarm, "a", used), swarm.second
     machine.engine.images.add("copy")
     pull = Pull(image=PINNED, version=(task.service_id, task.spec_version), prune_at=1)
-    swarm.loop.run_until_complete(machine.daemon.node._pruner.record(EngineImage(id="copy"), pull))
+    swarm.loop.run_until_complete(
+        machine.daemon.node.images._pruner.record(EngineImage(id="copy"), pull)
+    )
     swarm.loop.run_until_complete(asyncio.sleep(1))
     assert ("copy" in machine.engine.images) is is_kept
 
@@ -139,7 +141,9 @@ def test_an_unneeded_image_stays_until_the_disk_fills(
     machine = swarm.second
     machine.engine.images.add("old")
     pull = Pull(image="old", version=("removed", 1), prune_at=percent)
-    swarm.loop.run_until_complete(machine.daemon.node._pruner.record(EngineImage(id="old"), pull))
+    swarm.loop.run_until_complete(
+        machine.daemon.node.images._pruner.record(EngineImage(id="old"), pull)
+    )
     swarm.loop.run_until_complete(asyncio.sleep(1))
     assert ("old" in machine.engine.images) is is_kept
 

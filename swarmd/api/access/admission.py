@@ -16,7 +16,7 @@ from swarmd.model import container_options as options
 from swarmd.model import routes, settings
 from swarmd.model.capabilities import capabilities
 from swarmd.model.dependencies import dependencies
-from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
+from swarmd.model.names import BUILT, NAMESPACE_LABEL, PREDEFINED_NETWORKS, built_prefix
 from swarmd.model.network import ENCRYPTED, MTU_OPTION, NetworkSpec
 from swarmd.model.payload import payload_references
 from swarmd.model.spec import (
@@ -135,6 +135,8 @@ def _of_host(spec: ServiceSpec) -> Iterator[Need]:
     yield from (Need(field, "") for field in unknown_fields(spec))
     if template.runtime not in ("", "container"):
         yield Need("TaskTemplate.Runtime", "")
+    if spec.image.startswith(BUILT) and not spec.image.startswith(built_prefix(stack_of(spec))):
+        yield Need(f"{_CONTAINER}.Image (it was built for another stack)", "")
     yield from _labels("Labels", spec.labels, stack_of(spec), OWN_SETTINGS | _ROUTING)
     known = _JUDGED_OPTIONS | _FREE_OPTIONS
     yield from _labels(f"{_CONTAINER}.Labels", container.labels, stack_of(spec), known)

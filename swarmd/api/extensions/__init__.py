@@ -12,6 +12,7 @@ job_runs       runs a job with other arguments
 rebalance      spreads running tasks evenly, on request
 volumes        the volumes of all nodes, and their backups
 operations     moves, backups and restores of volumes
+images         takes the images that a client has built
 http_routes    the HTTP routes, and their faults
 usage metrics  what nodes and services use, as JSON and for Prometheus
 state_index    tells pollers whether anything has changed

@@ -378,6 +378,9 @@ class Api:
             "doctor",
             "usage",
             "service_usage",
+            "stack_layers",
+            "stack_image",
+            "stack_image_nodes",
         )
         others = {*routes.names(routes.Kind.MERGED), *local}
         backups = Backups(cluster).handlers()

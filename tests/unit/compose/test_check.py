@@ -36,7 +36,7 @@ service web
   taken     image, networks
   moved     mem_limit → deploy.resources.limits.memory
   moved     env_file → environment
-  left out  build: images are not built: build and push it, then name it as `image` (c.yml:5)
+  left out  build: images are built only with `stack deploy --build` (c.yml:5)
   left out  networks.front.priority: networks are joined in the order of their names (c.yml:8)
 service db
   taken     image, deploy

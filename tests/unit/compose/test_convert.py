@@ -338,7 +338,7 @@ def test_images_may_be_any_reference(image: str) -> None:
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("build: .", "no image specified"),
+        ("build: .", "no image specified: deploy with --build"),
         ("image: ''", "no image specified"),
         ("image: Foo", "repository name must be lowercase"),
         ("image: 'a b'", "invalid reference format"),

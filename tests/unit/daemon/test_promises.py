@@ -85,7 +85,11 @@ def test_a_worker_answers_another_worker_only_about_stopped_tasks_and_offered_im
     async def story() -> None:
         await swarm.join(swarm.second, Role.WORKER)
         await swarm.join(swarm.third, Role.WORKER)
-        assert list(filter(is_answered, methods.RULES)) == [methods.SEND_IMAGE, methods.WITHDRAWN]
+        assert list(filter(is_answered, methods.RULES)) == [
+            methods.SEND_IMAGE,
+            methods.SEND_LAYERS,
+            methods.WITHDRAWN,
+        ]
 
     swarm.loop.run_until_complete(story())
 

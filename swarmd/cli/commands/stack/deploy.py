@@ -17,14 +17,14 @@ from swarmd.cli.command import (
     repeated,
     switch,
 )
-from swarmd.cli.commands.stack.files import load_with_files
+from swarmd.cli.commands.stack.files import folder_of, load_with_files
 from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.registry import auth_header
 from swarmd.client.files import payload_data
-from swarmd.client.http import Client
+from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.revision import Deployment, DeploymentClient, apply_plan, has_progress, terms_of
@@ -43,6 +43,7 @@ def _add_flags(function: Function) -> Function:
             help="Query the registry to resolve image digest and supported platforms "
             '("always", "changed", "never") (default "always")',
         ),
+        switch("--build", text="Build the images here, and ship them without a registry"),
         switch("--prune", text="Prune services that are no longer referenced"),
         switch("--with-registry-auth", text="Send registry authentication details to Swarm agents"),
         repeated("--profile", text='Include the services of a profile, or "*" for all'),
@@ -84,7 +85,7 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         )
     client = DeploymentClient(session.client.host, terms, PRINTED.warn)
     if flags["plan"] is None:
-        loaded, files = load_with_files(flags["compose_file"], flags["profile"])
+        loaded, files = _load(session.client, stack, flags, PRINTED)
         with client.reporting(stack, files):
             service_ids = _deploy(client, stack, loaded, flags)
         sent = Deployment(stack=stack, service_ids=service_ids, revision=client.revision)
@@ -110,7 +111,7 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
     from swarmd.cli.plan.run import record, show  # noqa: PLC0415 - deploying needs none of it
 
     stack, asked = valid_name(args[0]), {**flags, "detach": True}
-    loaded, files = load_with_files(flags["compose_file"], flags["profile"])
+    loaded, files = _load(session.client, stack, flags, Messages(PRINTED.warn, PRINTED.warn))
     client = record(
         session, lambda dry: _deploy(dry.client, stack, loaded, asked), is_json=flags["json"]
     )
@@ -122,6 +123,19 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
     if flags["id_file"]:
         _write_id(flags["id_file"], found.get("ID") or "")
     return status
+
+
+def _load(
+    client: Client, stack: str, flags: Mapping[str, Any], messages: Messages
+) -> tuple[compose.Loaded, list[Json]]:
+    """The files, and with --build the stack with its shipped images."""
+    loaded, files = load_with_files(flags["compose_file"], flags["profile"])
+    if flags["build"]:
+        from swarmd.ship import build_and_ship  # noqa: PLC0415 - slow to import
+
+        folder, is_quiet = folder_of(flags["compose_file"]), flags.get("quiet", False)
+        loaded = build_and_ship(client, stack, loaded, folder, messages, is_quiet=is_quiet)
+    return loaded, files
 
 
 def _write_id(file: str, plan_id: str) -> None:

@@ -18,6 +18,12 @@ def load(
     return load_with_files(given, profiles, interpolate=interpolate)[0]
 
 
+def folder_of(given: Sequence[str]) -> Path:
+    """The first file's folder, from which the paths in all the files are meant."""
+    first = given[0].partition(",")[0]
+    return Path.cwd() if first == STDIN else Path(first).absolute().parent
+
+
 def load_with_files(
     given: Sequence[str], profiles: Sequence[str], *, interpolate: bool = True
 ) -> tuple[compose.Loaded, list[Json]]:
@@ -30,13 +36,11 @@ def load_with_files(
     names = [name for listed in given for name in listed.split(",")]
     if not names:
         raise InvalidArgumentError("Specify a Compose file (with --compose-file)")
-    # Paths in all the files are meant from the first one's folder.
-    folder = Path.cwd() if names[0] == STDIN else Path(names[0]).absolute().parent
     return load_files(
         names,
         profiles,
         variables=os.environ,
-        folder=folder,
+        folder=folder_of(given),
         read_text=text,
         interpolate=interpolate,
     )

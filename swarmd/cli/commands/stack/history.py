@@ -19,7 +19,7 @@ from swarmd.client.http import ApiError, Client, path
 from swarmd.deploy.revision import announce
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import in_lines, one_line
-from swarmd.model.names import short_image
+from swarmd.model.names import BUILT, built_prefix, short_image
 
 _HEADINGS = ("REVISION", "CREATED", "BY", "ACTION", "CHANGED", "OUTCOME", "IMAGES", "MESSAGE")
 #: Objects named in one row.
@@ -113,7 +113,7 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     query = {"to": "".join(args[1:]), "keep-secrets": str(int(flags["keep_secrets"]))}
     planned = client.get(target, query)
     if not flags["no_resolve_image"]:
-        _check_images(client, planned["Images"])
+        _check_images(client, stack, planned["Images"])
     for warning in planned["Warnings"]:
         click.echo(one_line(warning), err=True)
     if flags["dry_run"]:
@@ -124,10 +124,23 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     return 0
 
 
-def _check_images(client: Client, images: Sequence[str]) -> None:
+def _check_built(client: Client, stack: str, image: str) -> None:
+    """The swarm tells only of the stack's own images."""
+    target = path("swarmd", "stacks", stack, "images")
+    if image.startswith(built_prefix(stack)) and not client.get(target, {"name": image})["Nodes"]:
+        raise PreconditionError(
+            f"no node that answers has the image {image}\nNothing was changed. Start a node that "
+            "has it, or deploy the sources of that revision with --build."
+        )
+
+
+def _check_images(client: Client, stack: str, images: Sequence[str]) -> None:
     """Raise PreconditionError for images that neither their registry nor this node has."""
     missing = []
     for image in images:
+        if image.startswith(BUILT):
+            _check_built(client, stack, image)
+            continue
         try:
             client.call(
                 "GET", path("distribution", image, "json"), headers=auth_header(image)

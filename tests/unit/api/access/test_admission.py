@@ -124,6 +124,7 @@ async def test_a_file_of_another_stack_needs_its_grant(root: Client, kind: str) 
     ("said", "body"),
     [
         ("ContainerSpec.Privileged, which swarmd does not know", _with(Privileged=True)),
+        ("built for another stack", _with(Image=f"swarmd.invalid/bank/web:amd64-{'0' * 64}")),
         ("names another stack", _with(Labels={NAMESPACE_LABEL: "bank"})),
         ("Mounts[0] needs the role", _mount(Type="bind", Source="/{{.Node.ID}}")),
         ("Mounts[0].Type needs the role", _mount(Type="image", Source="web:1")),

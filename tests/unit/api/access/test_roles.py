@@ -26,7 +26,8 @@ OPEN = {
         distribution exec_create exec_inspect exec_resize exec_start network_create network_remove
         operation_cancel operation_create secret_create secret_inspect secret_list secret_remove
         secret_update service_create service_remove stack_apply stack_diff stack_plan stack_report
-        stack_revision stack_rollback stack_rollback_plan task_terminal""",
+        stack_revision stack_rollback stack_rollback_plan task_terminal
+        stack_image stack_image_nodes stack_layers""",
 }
 
 
@@ -69,7 +70,13 @@ def _reads(root: Client, stack: str) -> list[tuple[str, dict[str, str]]]:
         Scope.SECRET: f"{stack}_key",
         Scope.CONFIG: f"{stack}_conf",
     }
-    needs_a_daemon = ("service_usage", "backup_list", "swarm_volumes")
+    needs_a_daemon = (
+        "service_usage",
+        "backup_list",
+        "swarm_volumes",
+        "stack_layers",
+        "stack_image_nodes",
+    )
     return [
         (f"GET {route.pattern}".format(id=ids.get(route.scope, "n2"), number=1), {})
         for route in ROUTES

@@ -311,7 +311,7 @@ def test_a_file_is_checked_without_a_swarm(cli: Cli, compose_file: str) -> None:
     ran = cli("stack", "check", compose_file)
     assert ran.code == 0
     assert "taken     image, deploy\n" in ran.out
-    assert "left out  build: images are not built" in ran.out
+    assert "left out  build: images are built only" in ran.out
     assert not cli.canned.asked
     Path(compose_file).write_text("services: {web: {image: nginx, ports: [x]}}")
     ran = cli("stack", "check", compose_file)

@@ -1,0 +1,91 @@
+"""Takes the images that a client has built.  The manager that is asked loads them, and passes them on."""
+
+import asyncio
+import contextlib
+import logging
+import zlib
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+
+from swarmd.api import respond
+from swarmd.api.access.ownership import scoped
+from swarmd.api.message import Handler, Request, Response, Upload
+from swarmd.api.writes.levels import check_level
+from swarmd.errors import BadRequestError, WireError
+from swarmd.images.fetch import Images
+from swarmd.model.features import BUILT_IMAGES_LEVEL
+from swarmd.model.names import built_parts, built_prefix
+from swarmd.store.view import View
+
+log = logging.getLogger(__name__)
+
+_CHUNK_BYTES = 256 << 10
+_GZIP = 16 + zlib.MAX_WBITS
+
+
+class ImageHandlers:
+    """The handlers.  `view` raises NotManagerError on other nodes."""
+
+    def __init__(self, view: Callable[[], View], images: Callable[[], Images]) -> None:
+        self._view, self._images = view, images
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """The handlers by route name."""
+        return {
+            "stack_layers": self.layers,
+            "stack_image": self.upload,
+            "stack_image_nodes": self.nodes,
+        }
+
+    def _prefix(self, route: str, request: Request) -> str:
+        """Raises NotFoundError if the stack is not the caller's."""
+        view = self._view()
+        stack = scoped(view, route, request).params["id"]
+        check_level(view, BUILT_IMAGES_LEVEL, "built images")
+        return built_prefix(stack)
+
+    def _name(self, route: str, request: Request) -> str:
+        prefix, name = self._prefix(route, request), request.query.get("name", "")
+        parts = built_parts(name)
+        if parts is None or parts.prefix != prefix:
+            raise BadRequestError(f"name the image {prefix}SERVICE:ARCHITECTURE-DIGEST")
+        return name
+
+    async def nodes(self, request: Request) -> Response:
+        """Respond with nodes that have the image `name`."""
+        name = self._name("stack_image_nodes", request)
+        return respond.json({"Nodes": await self._images().keeping.holders(self._view(), name)})
+
+    async def layers(self, request: Request) -> Response:
+        """Respond with the layers of the stack's images that this manager has."""
+        prefix = self._prefix("stack_layers", request)
+        return respond.json({"Chains": sorted(await self._images().built.known(prefix))})
+
+    async def upload(self, request: Request) -> Response:
+        """Load the image `name` from a gzipped archive, and respond with the nodes that keep it."""
+        name = self._name("stack_image", request)
+        if not isinstance(request, Upload):
+            raise BadRequestError("send the image to a manager's own API")
+        images = self._images()
+        try:
+            async with contextlib.aclosing(_unzipped(request.chunks)) as chunks:
+                await images.built.take(name, chunks)
+        except WireError as error:
+            raise BadRequestError(str(error)) from error
+        log.info("a client shipped an image", extra={"image": name, "by": request.principal})
+        return respond.json((await images.keeping.spread(self._view(), [name]))[name])
+
+
+async def _unzipped(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+    """In small pieces, however well they were compressed.  Raises WireError."""
+    stream = zlib.decompressobj(_GZIP)
+    async for chunk in chunks:
+        rest = chunk
+        while not stream.eof:
+            try:
+                piece, rest = stream.decompress(rest, _CHUNK_BYTES), stream.unconsumed_tail
+            except zlib.error as error:
+                raise WireError(f"the archive is not in gzip's format: {error}") from error
+            if not piece:
+                break
+            yield piece
+            await asyncio.sleep(0)  # heartbeats must not wait for a large layer

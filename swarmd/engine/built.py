@@ -1,0 +1,91 @@
+"""The archives of built images, which lack the layers that their receiver has.  Pure.
+
+A built image is named by the digest of its config, and the config lists the digests of the layers.
+So the name verifies all of it.  Layers travel and are loaded uncompressed, because only then do
+they have the same digests in both of Docker's image stores.
+"""
+
+import itertools
+import sys
+from collections.abc import Container, Mapping, Sequence
+
+import msgspec
+
+from swarmd.engine.archive import Rewriter, digest_of, layers_of
+from swarmd.errors import WireError
+
+_OCI = "application/vnd.oci.image"
+
+
+def chains(layers: Sequence[str]) -> list[str]:
+    """For each layer, the digest of it and all below it.  An engine reuses a layer only by that."""
+    return list(
+        itertools.accumulate(layers, lambda below, one: digest_of(f"{below} {one}".encode()))
+    )
+
+
+def count_known(layers: Sequence[str], known: Container[str]) -> int:
+    """How many of the lowest layers a receiver has, if it has these `chains`."""
+    return len(list(itertools.takewhile(known.__contains__, chains(layers))))
+
+
+def without_known(layers: Sequence[str], known: Container[str]) -> Rewriter:
+    """Takes the layers that a receiver has out of the archive of `docker save`.
+
+    Before Engine 25 the files are not named by their digests, so all of them stay.
+    """
+    count = count_known(layers, known)
+    skipped = {one.partition(":")[2] for one in layers[:count] if one not in layers[count:]}
+    return Rewriter(sys.maxsize, skipped)
+
+
+class BuiltVerifier(Rewriter):
+    """Makes an untrusted archive load as the image `name`, if it matches `digest`.
+
+    `known` has the `chains` in the engine, each with its layer's size.  That is 0 in the classic
+    image store, which needs none.
+    """
+
+    def __init__(self, name: str, digest: str, known: Mapping[str, int], most_bytes: int) -> None:
+        # The containerd store takes two uploads of one file name for the same file.
+        super().__init__(most_bytes, prefix=f"{digest[-16:]}-")
+        self._name, self._digest, self._known = name, digest, known
+
+    def _last_files(self) -> dict[str, bytes]:
+        if self._digest not in self._documents:
+            raise WireError("the archive does not match the image's name")
+        layers = layers_of(self._documents[self._digest])
+        count = count_known(layers, self._known)
+        if missing := [one for one in layers[count:] if one not in self._names]:
+            raise WireError(f"the archive lacks the layer {missing[0]:.19}")
+        # The classic store opens only the files of layers that it lacks.
+        files = [self._names.get(one, "absent") for one in layers]
+        listed = {"Config": self._names[self._digest], "RepoTags": [self._name], "Layers": files}
+        sizes = [self._known[one] for one in chains(layers[:count])]
+        sizes += [self._sizes[one] for one in layers[count:]]
+        layout = self._layout(layers, sizes) if all(sizes) else {}
+        return layout | {"manifest.json": msgspec.json.encode([listed])}
+
+    def _layout(self, layers: Sequence[str], sizes: Sequence[int]) -> dict[str, bytes]:
+        """The containerd store reads this instead.  It may name content that the store has."""
+        manifest = msgspec.json.encode(
+            {
+                "schemaVersion": 2,
+                "mediaType": f"{_OCI}.manifest.v1+json",
+                "config": _described("config.v1+json", self._digest, self._sizes[self._digest]),
+                "layers": [
+                    _described("layer.v1.tar", *one) for one in zip(layers, sizes, strict=True)
+                ],
+            }
+        )
+        entry = _described("manifest.v1+json", digest_of(manifest), len(manifest))
+        entry["annotations"] = {"io.containerd.image.name": self._name}
+        return {
+            f"{self._prefix}manifest": manifest,
+            "index.json": msgspec.json.encode({"schemaVersion": 2, "manifests": [entry]}),
+            "oci-layout": b'{"imageLayoutVersion":"1.0.0"}',
+        }
+
+
+def _described(kind: str, digest: str, size: int) -> dict[str, object]:
+    return {"mediaType": f"{_OCI}.{kind}", "digest": digest, "size": size}

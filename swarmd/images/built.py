@@ -1,0 +1,153 @@
+"""The built images of one node: it loads their missing layers, and removes unneeded ones.
+
+The names in the engine are the only list of them.  An image shares layers only with the images of
+its own stack, so no client can claim a layer that it never had.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from weakref import WeakValueDictionary
+
+from swarmd.dispatcher.images import short_name
+from swarmd.engine.archive import layer_sizes
+from swarmd.engine.built import BuiltVerifier, chains
+from swarmd.errors import EngineError, InvalidArgumentError, SwarmError
+from swarmd.images.copies import Wanted, in_time, load_verified
+from swarmd.images.sources import Source
+from swarmd.lib.bell import Bell
+from swarmd.model.names import BUILT, Built, built_parts
+from swarmd.net.caller import RpcConnection
+from swarmd.peers import methods
+from swarmd.peers.pool import ConnectionPool
+from swarmd.ports import Seconds
+from swarmd.ports.bundle import Ports
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+PERIOD_S: Seconds = 300.0
+#: How long an unneeded image stays.  It arrives before its spec, and a saved plan waits an hour.
+GRACE_S: Seconds = 7200.0
+#: No image may take this much of a disk's last free space, or a tenth of a small disk.
+_RESERVE_BYTES = 2 << 30
+
+
+class BuiltImages:
+    """One node's built images.  `ask_leader` calls `sources.answer_needed`."""
+
+    def __init__(
+        self, ports: Ports, peers: ConnectionPool, ask_leader: Callable[[bytes], Awaitable[bytes]]
+    ) -> None:
+        self._ports, self._engine, self._peers, self._ask = ports, ports.engine, peers, ask_leader
+        #: by name, which never stands for other content
+        self._layers: dict[str, dict[str, int]] = {}
+        self._unneeded_since: dict[str, Seconds] = {}
+        #: the prefix of each image that is being loaded
+        self._loading: list[str] = []
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._bell = Bell()
+
+    async def names(self, prefix: str = BUILT) -> Sequence[str]:
+        """The built images in the engine."""
+        return list(filter(built_parts, await self._engine.image_names(prefix)))
+
+    async def known(self, prefix: str) -> dict[str, int]:
+        """The layers of one stack's images, as `BuiltVerifier` takes them."""
+        found: dict[str, int] = {}
+        for name in await self.names(prefix):
+            if not self._layers.get(name):
+                self._layers[name] = await self._layers_of(name)
+            found |= self._layers[name]
+        return found
+
+    async def _layers_of(self, name: str) -> dict[str, int]:
+        image = await self._engine.inspect_image(name)
+        if image is None:
+            return {}
+        if image.id == _parts(name).digest:  # the classic store
+            return dict.fromkeys(chains(image.layers), 0)
+        sizes = layer_sizes(next(iter(await self._engine.image_manifests(image.id)), b""))
+        pairs = zip(chains(image.layers), image.layers, strict=True)
+        return {chain: sizes[layer] for chain, layer in pairs if layer in sizes}
+
+    async def take(self, image: str, chunks: AsyncIterator[bytes]) -> None:
+        """Load a client's archive, unless the image is here.  Raises SwarmError.
+
+        The uploads of a stack take turns, because each may use half of the free disk space.
+        """
+        prefix = _parts(image).prefix
+        async with self._turns.setdefault(prefix, asyncio.Lock()):
+            self._unneeded_since.pop(image, None)
+            if await self._engine.inspect_image(image) is None:
+                await self._load(image, await self.known(prefix), chunks)
+
+    async def copy(self, image: str, source: Source) -> None:
+        """Get the image from a node that offers it, unless it is here.  Raises SwarmError."""
+        async with self._turns.setdefault(image, asyncio.Lock()):
+            if await self._engine.inspect_image(image):
+                return
+            known = await self.known(_parts(image).prefix)
+            wanted = pack(Wanted(image=image, chains=frozenset(known)))
+            connection = await self._peers.dial(source.address, methods.RPC, node_id=source.node_id)
+            async with (
+                RpcConnection(connection) as link,
+                contextlib.aclosing(link.stream(methods.SEND_LAYERS, wanted)) as items,
+                contextlib.aclosing(in_time(items)) as chunks,
+            ):
+                await self._load(image, known, chunks)
+
+    async def _load(self, image: str, known: dict[str, int], chunks: AsyncIterator[bytes]) -> None:
+        parts = _parts(image)
+        self._loading.append(parts.prefix)
+        try:
+            verifier = BuiltVerifier(image, parts.digest, known, await self._room())
+            await load_verified(self._engine, verifier, chunks)
+        except EngineError:
+            # The containerd store names an image before it unpacks it.
+            with contextlib.suppress(EngineError):
+                await self._engine.remove_image(image)
+            raise
+        finally:
+            self._loading.remove(parts.prefix)
+            self._bell.ring()
+        log.info("loaded a built image", extra={"image": image, "bytes": verifier.bytes_fed})
+
+    async def _room(self) -> int:
+        """The engine stores the archive before it unpacks the layers."""
+        space = await self._ports.meters.disk((await self._engine.info()).image_dir)
+        reserve = min(_RESERVE_BYTES, space.total_bytes // 10)
+        return (space.total_bytes - space.used_bytes - reserve) // 2
+
+    async def run(self) -> None:
+        """Prune once a period while there are built images, until cancelled."""
+        has_any = True
+        while True:
+            await self._bell.wait(PERIOD_S if has_any else None)
+            try:
+                has_any = await self._prune()
+            except SwarmError as error:
+                has_any = True
+                log.warning("could not prune built images", extra={"reason": str(error)})
+
+    async def _prune(self) -> bool:
+        names, now = await self.names(), self._ports.clock.monotonic()
+        asked = pack(sorted(set(map(short_name, names))))
+        needed = unpack(await self._ask(asked), frozenset[str]) if names else frozenset()
+        self._layers = {name: self._layers[name] for name in names if name in self._layers}
+        self._unneeded_since = {
+            name: self._unneeded_since.get(name, now) for name in names if name not in needed
+        }
+        for name in list(self._unneeded_since):
+            is_due = now - self._unneeded_since.get(name, now) >= GRACE_S
+            is_idle = _parts(name).prefix not in self._loading
+            if is_due and is_idle and await self._engine.remove_image(name):
+                log.info("removed an unneeded image", extra={"image": name})
+        return bool(names)
+
+
+def _parts(image: str) -> Built:
+    if (parts := built_parts(image)) is None:
+        raise InvalidArgumentError(f"{image:.200} is not the name of a built image")
+    return parts

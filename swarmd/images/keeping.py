@@ -1,0 +1,168 @@
+"""Keeps built images on several nodes: at once after an upload, and in a loop of the leader.
+
+Nothing is stored.  A manager asks the nodes what they have, and has them copy what they lack.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Sequence
+
+import msgspec
+
+from swarmd.dispatcher.images import COPIES, keepers, needed_builds
+from swarmd.errors import SwarmError
+from swarmd.images.built import BuiltImages
+from swarmd.images.copies import Offer
+from swarmd.images.sources import OfferOn, Source
+from swarmd.model.node import Node
+from swarmd.peers import methods
+from swarmd.peers.fan_out import for_ready_nodes
+from swarmd.peers.identity import Identity
+from swarmd.peers.pool import ConnectionPool
+from swarmd.ports import Peer, Seconds
+from swarmd.store.store import Store
+from swarmd.store.view import View
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+PERIOD_S: Seconds = 30.0
+#: Time limits: for one node to list its images, for all nodes, and for one copy.
+_LIST_S: Seconds = 10.0
+_ALL_LISTS_S: Seconds = 60.0
+_COPY_S: Seconds = 3600.0
+_PROBLEM_CHARS = 200
+
+
+class _Keep(msgspec.Struct, frozen=True, kw_only=True):
+    """A manager's request to copy an image."""
+
+    image: str
+    source: Source
+
+
+class Kept(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """Where an image is."""
+
+    #: host names
+    nodes: list[str]
+    #: why it has fewer copies than it should
+    problems: list[str]
+
+
+class Keeping:
+    """A manager's calls about built images, and each node's answers."""
+
+    def __init__(
+        self,
+        built: BuiltImages,
+        identity: Callable[[], Identity],
+        peers: ConnectionPool,
+        offer_on: OfferOn,
+    ) -> None:
+        self._built, self._identity, self._peers, self._offer_on = built, identity, peers, offer_on
+
+    async def run(self, store: Store) -> None:
+        """As the leader, replace lost copies of all needed images, until cancelled."""
+        told: dict[str, list[str]] = {}
+        while True:
+            await asyncio.sleep(PERIOD_S)
+            view = store.view()
+            found = await self.spread(view, needed_builds(view))
+            for image, kept in found.items():
+                if kept.problems and kept.problems != told.get(image):
+                    extra = {"image": image, "reason": "; ".join(kept.problems)}
+                    log.warning("a built image has too few copies", extra=extra)
+            told = {image: kept.problems for image, kept in found.items()}
+
+    async def spread(self, view: View, images: Sequence[str]) -> dict[str, Kept]:
+        """Bring each image to the nodes that keep it."""
+        if not images:
+            return {}
+        nodes = keepers(view)
+        held = await self._held(view, images)
+        return {image: await self._spread(image, nodes, held) for image in images}
+
+    async def holders(self, view: View, image: str) -> list[str]:
+        """The host names of nodes that have the image."""
+        held = await self._held(view, [image])
+        return sorted(node.hostname for node in keepers(view) if image in held.get(node.id, ()))
+
+    async def _held(self, view: View, images: Sequence[str]) -> dict[str, frozenset[str]]:
+        """The other nodes are asked only if one of the keepers lacks an image."""
+        nodes = keepers(view)
+        held = await self._lists(view, nodes[:COPIES])
+        if not all(held.get(node.id, frozenset()).issuperset(images) for node in nodes[:COPIES]):
+            held |= await self._lists(view, nodes[COPIES:])
+        return held
+
+    async def _spread(
+        self, image: str, nodes: Sequence[Node], held: dict[str, frozenset[str]]
+    ) -> Kept:
+        having = [node for node in nodes if image in held.get(node.id, ())]
+        if not having:
+            return Kept(nodes=[], problems=["no node that answers has it"])
+        problems: list[str] = []
+
+        async def bring(node: Node) -> None:
+            problem = "it does not answer"
+            for source in having[:COPIES] if node.id in held else ():
+                if not (problem := await self._copy(image, source, node)):
+                    having.append(node)
+                    return
+            problems.append(f"{node.hostname}: {problem}"[:_PROBLEM_CHARS])
+
+        async with asyncio.TaskGroup() as group:
+            for node in nodes[:COPIES]:
+                if node not in having:
+                    group.create_task(bring(node))
+        for node in nodes[COPIES : 2 * COPIES]:  # in place of those that failed
+            if len(having) < COPIES and node not in having:
+                await bring(node)
+        names = sorted(node.hostname for node in having)
+        return Kept(nodes=names, problems=sorted(problems) if len(having) < COPIES else [])
+
+    async def _lists(self, view: View, nodes: Collection[Node]) -> dict[str, frozenset[str]]:
+        """The built images of each of the nodes that answers, by its id."""
+        own, asked = self._identity(), {node.id for node in nodes}
+        found: dict[str, frozenset[str]] = {}
+
+        async def ask(node: Node) -> None:
+            if node.id not in asked:
+                return
+            if node.id == own.node_id:
+                found[node.id] = frozenset(await self._built.names())
+            else:
+                link = await self._peers.to_node(node, own.advertise_address)
+                answer = await link.call(methods.LIST_BUILT, b"", timeout_s=None)
+                found[node.id] = unpack(answer, frozenset[str])
+
+        await for_ready_nodes(view, ask, each_s=_LIST_S, all_s=_ALL_LISTS_S)
+        return found
+
+    async def _copy(self, image: str, sender: Node, receiver: Node) -> str:
+        """Why the receiver still lacks the image, or ""."""
+        own = self._identity()
+        source = await self._offer_on(sender, Offer(image=image, node_id=receiver.id))
+        if source is None:
+            return f"{sender.hostname} does not offer the image"
+        try:
+            if receiver.id == own.node_id:
+                await self._built.copy(image, source)
+            else:
+                link = await self._peers.to_node(receiver, own.advertise_address)
+                request = pack(_Keep(image=image, source=source))
+                await link.call(methods.KEEP_BUILT, request, timeout_s=_COPY_S)
+        except SwarmError as error:
+            return f"not copied from {sender.hostname}: {error}"
+        return ""
+
+    async def answer_list(self, _peer: Peer, _payload: bytes) -> bytes:
+        """→ the names of this node's built images."""
+        return pack(await self._built.names())
+
+    async def answer_keep(self, _peer: Peer, payload: bytes) -> bytes:
+        """Copy an image for a manager's `spread`."""
+        keep = unpack(payload, _Keep)
+        await self._built.copy(keep.image, keep.source)
+        return b""

@@ -1,0 +1,96 @@
+"""The content of a built image, and the archive in which its missing layers travel."""
+
+import gzip
+import io
+import json
+import shutil
+import tarfile
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import IO
+
+from swarmd.client.http import Json
+from swarmd.engine.archive import layers_of
+from swarmd.errors import PreconditionError
+
+#: What an image tells its containers.  The other keys describe the build.
+_SETTINGS = """
+    Cmd Entrypoint Env ExposedPorts Healthcheck Labels OnBuild Shell StopSignal User Volumes WorkingDir
+""".split()  # noqa: SIM905
+_GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+
+
+def config_of(inspected: Json) -> bytes:
+    """The config of the shipped image, from what `docker image inspect` says of the built one.
+
+    It has no time, no history and no attestation, so equal content has an equal digest.  The id
+    of the built image would not do: it depends on the image store, and may change with each build.
+    """
+    given = inspected.get("Config") or {}
+    config = {
+        "architecture": inspected["Architecture"],
+        "variant": inspected.get("Variant"),
+        "os": inspected["Os"],
+        "created": "1970-01-01T00:00:00Z",
+        "config": {key: given[key] for key in _SETTINGS if given.get(key)},
+        "rootfs": {"type": "layers", "diff_ids": inspected["RootFS"].get("Layers") or []},
+    }
+    present = {key: value for key, value in config.items() if value not in (None, "")}
+    return json.dumps(present, sort_keys=True, separators=(",", ":")).encode()
+
+
+def write_archive(target: IO[bytes], config: bytes, saved: Path | None, known: int) -> None:
+    """Write the config, and the layers of `docker save` but for the lowest `known`, gzipped."""
+    with (
+        gzip.GzipFile("", "wb", compresslevel=1, fileobj=target) as zipped,
+        tarfile.open(fileobj=zipped, mode="w", format=tarfile.PAX_FORMAT) as archive,
+    ):
+        _add(archive, "config", io.BytesIO(config), len(config))
+        layers = _layers(saved, layers_of(config), known) if saved else ()
+        for number, (layer, size) in enumerate(layers):
+            _add(archive, str(number), layer, size)
+
+
+def _add(archive: tarfile.TarFile, name: str, content: IO[bytes], size: int) -> None:
+    member = tarfile.TarInfo(name)
+    member.size = size
+    archive.addfile(member, content)
+
+
+def _layers(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[tuple[IO[bytes], int]]:
+    """Each missing layer uncompressed, and its size."""
+    with tarfile.open(saved) as archive:
+        images = json.load(_member(archive, "manifest.json"))
+        fits = (
+            one for one in images if layers_of(_member(archive, one["Config"]).read()) == digests
+        )
+        if (image := next(fits, None)) is None:
+            raise PreconditionError("`docker save` wrote another image than the one that was built")
+        for name in dict.fromkeys(image["Layers"][known:]):
+            layer = _member(archive, name)
+            start, size = layer.read(len(_ZSTD)), layer.seek(0, io.SEEK_END)
+            layer.seek(0)
+            if start == _ZSTD:
+                raise PreconditionError(
+                    "a layer is compressed with zstd, which swarmd cannot read: use a base image "
+                    "with gzip, or a registry"
+                )
+            if not start.startswith(_GZIP):
+                yield layer, size
+                continue
+            with tempfile.TemporaryFile() as plain, gzip.open(layer) as unzipped:
+                shutil.copyfileobj(unzipped, plain)
+                size = plain.tell()
+                plain.seek(0)
+                yield plain, size
+
+
+def _member(archive: tarfile.TarFile, name: str) -> IO[bytes]:
+    try:
+        found = archive.extractfile(name)
+    except KeyError:
+        found = None
+    if found is None:
+        raise PreconditionError(f"`docker save` left out {name}: build with `pull: true`")
+    return found

@@ -1,0 +1,81 @@
+"""Runs the client's own `docker`, with its context, builder and logins."""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+from swarmd.client.http import Json
+from swarmd.errors import PreconditionError
+from swarmd.lib.printable import one_line
+from swarmd.ship.recipes import Recipe
+
+_STDERR = 2
+
+
+class Docker:
+    """Raises PreconditionError if there is no `docker`, or no engine behind it.
+
+    Attributes:
+        architecture: the engine's, as Go names it.
+    """
+
+    def __init__(self) -> None:
+        self.architecture = _output("version", "--format={{.Server.Arch}}").strip()
+        is_off = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
+        self._has_buildx = not is_off and _run("buildx", "version").returncode == 0
+
+    def check(self, recipe: Recipe) -> None:
+        """Raises ComposeError if the build cannot even start."""
+        if not (recipe.is_remote or Path(recipe.context).is_dir()):
+            raise recipe.at.refusal(f"the context {recipe.context} is no folder: correct the path")
+        if recipe.of_buildx and not self._has_buildx:
+            raise recipe.at.refusal(
+                f"{recipe.of_buildx[0]} needs buildx: install that plugin of docker"
+            )
+
+    def build(self, recipe: Recipe, tag: str, *, is_quiet: bool) -> Json | None:
+        """What `docker image inspect` says of the new image; None if the build fails.
+
+        The builder prints to the standard error.
+        """
+        verb = ("buildx", "build", "--load") if self._has_buildx else ("build", "--force-rm")
+        quiet = ("--quiet",) if is_quiet else ()
+        ended = subprocess.run(
+            ["docker", *verb, *quiet, f"--tag={tag}", *recipe.flags, "--", recipe.context],
+            input=recipe.dockerfile.encode(),
+            stdout=subprocess.DEVNULL if is_quiet else _STDERR,
+            env={**os.environ, **recipe.variables},
+            check=False,
+        )
+        return None if ended.returncode else dict(json.loads(_output("image", "inspect", tag))[0])
+
+    def save(self, image_id: str, file: Path) -> None:
+        """Write the image's archive."""
+        _output("save", f"--output={file}", image_id)
+
+
+def _run(*arguments: str) -> "subprocess.CompletedProcess[str]":
+    try:
+        return subprocess.run(
+            ["docker", *arguments],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            check=False,
+        )
+    except FileNotFoundError:
+        raise PreconditionError(
+            "a build needs the docker command on this machine: install Docker"
+        ) from None
+
+
+def _output(*arguments: str) -> str:
+    ended = _run(*arguments)
+    if ended.returncode:
+        raise PreconditionError(
+            f"`docker {arguments[0]}` failed on this machine, which builds the images: "
+            f"{one_line(ended.stderr.strip())}"
+        )
+    return ended.stdout

@@ -1,0 +1,166 @@
+"""Whole daemons take built images, keep them on three nodes, and prune them."""
+
+import asyncio
+import gzip
+import json
+from collections.abc import AsyncIterator, Coroutine, Iterator
+from typing import Any
+
+import pytest
+
+from swarmd.api.message import Request, Upload
+from swarmd.engine.archive import digest_of
+from swarmd.errors import BadRequestError, NotFoundError
+from swarmd.images import built, keeping
+from swarmd.model.names import NAMESPACE_LABEL, built_name
+from swarmd.model.node import Role
+from swarmd.model.task import Task
+from swarmd.ports import DiskSpace
+from swarmd.sim.client import API, Client, answer
+from swarmd.sim.engine_state import archive_of
+from swarmd.sim.meters import IdleMeters
+from swarmd.sim.world import Machine
+from tests.sim.test_succession import post
+from tests.unit.api.access.parts import caller
+from tests.unit.daemon.swarm import Swarm
+
+BASE = b"base" * 50_000
+
+
+class Hosts(Swarm):
+    """A manager and four workers."""
+
+    def do(self, work: Coroutine[Any, Any, Any]) -> Any:
+        return self.loop.run_until_complete(work)
+
+    def ship(self, *layers: bytes, stack: str = "shop") -> str:
+        return self.do(Client(self.world).ship(stack, "web", *layers))
+
+    def having(self, image: str) -> list[Machine]:
+        return [one for one in self.world.live() if image in one.engine.images]
+
+    def run(self, name: str, image: str, machine: Machine) -> Task:
+        template = {
+            "ContainerSpec": {"Image": image},
+            "Placement": {"Constraints": [f"node.hostname=={machine.name}"]},
+            "RestartPolicy": {"Condition": "none"},
+        }
+        spec = {"Name": name, "Labels": {NAMESPACE_LABEL: "shop"}, "TaskTemplate": template}
+        self.do(post(self.first, "service_create", spec))
+        self.do(asyncio.sleep(5))
+        view = self.first.daemon.view()
+        [task] = view.tasks_of(view.service_named(name).id).values()
+        return task
+
+    def upload(self, stack: str, name: str, data: bytes, **more: Any) -> None:
+        async def chunks() -> AsyncIterator[bytes]:
+            yield data
+
+        parts = {"params": {"id": stack}, "query": {"name": name}, "chunks": chunks(), **more}
+        request = Upload(method="POST", target="/", version=API, **parts)
+        self.do(answer(self.first, self.first.daemon.images.upload(request)))
+
+
+@pytest.fixture
+def swarm() -> Iterator[Hosts]:
+    made = Hosts(hosts=5)
+    made.do(made.found())
+    for machine in made.world.machines[1:]:
+        made.do(made.join(machine, Role.WORKER))
+    made.do(asyncio.sleep(5))
+    yield made
+    made.end()
+
+
+def test_three_nodes_keep_an_image_and_get_only_the_layers_that_they_lack(swarm: Hosts) -> None:
+    first, second = swarm.ship(BASE, b"1"), swarm.ship(BASE, b"2")
+    assert len(swarm.having(first)) == len(swarm.having(second)) == 3
+    assert swarm.ship(BASE, b"2") == second
+    for machine in swarm.having(second):
+        assert [size > len(BASE) for size in machine.engine.loaded] == [True, False]
+
+
+def test_any_other_node_gets_it_with_a_task_and_asks_no_registry(swarm: Hosts) -> None:
+    image = swarm.ship(BASE, b"1")
+    other = next(one for one in swarm.world.machines if one not in swarm.having(image))
+    assert swarm.run("shop_a", image, other).is_running
+    assert len(swarm.having(image)) == 4
+    # The simulated registry has every image.
+    lost = built_name("shop", "web", "amd64", digest_of(b""))
+    assert "deploy with --build" in swarm.run("shop_b", lost, other).status.err
+
+
+def test_the_leader_replaces_a_lost_copy_and_passes_over_a_wrong_one(swarm: Hosts) -> None:
+    image = swarm.ship(BASE, b"1")
+    swarm.run("shop_a", image, swarm.first)
+    manager, lost, _ = swarm.having(image)
+    good = manager.engine.built[image]
+    manager.engine.built[image] = (*good[:-1], b"another")
+    swarm.world.kill(lost)
+    swarm.do(asyncio.sleep(3 * keeping.PERIOD_S))
+    assert [one.engine.built[image] for one in swarm.having(image)[1:]] == [good, good]
+
+
+def test_an_image_stays_as_long_as_a_revision_names_it(
+    swarm: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(built, "GRACE_S", 100)
+    monkeypatch.setattr(built, "PERIOD_S", 20)
+    used, unused = swarm.ship(BASE, b"1"), swarm.ship(BASE, b"2")
+    swarm.run("shop_a", used, swarm.first)
+    swarm.do(asyncio.sleep(10))  # the removal is another revision
+    swarm.do(Client(swarm.world).write("service_remove", "DELETE", "shop_a"))
+    swarm.do(asyncio.sleep(60))
+    assert not list(swarm.first.daemon.view().all_specs())
+    assert len(swarm.having(unused)) == 3
+    swarm.do(asyncio.sleep(80))
+    assert (len(swarm.having(used)), swarm.having(unused)) == (3, [])
+
+
+def test_a_caller_ships_only_its_own_content_under_the_names_of_its_stack(swarm: Hosts) -> None:
+    theirs = swarm.ship(BASE, stack="bank")
+    config, limited = swarm.first.engine.built[theirs][0], caller("deploy", "shop")
+    own, whole = theirs.replace("/bank/", "/shop/"), gzip.compress(archive_of(config, BASE))
+    with pytest.raises(NotFoundError, match="limited to shop"):
+        swarm.upload("bank", theirs, whole, caller=limited)
+    for name, data, said in (
+        (theirs, whole, "name the image swarmd.invalid/shop/"),
+        ("busybox:latest", whole, "name the image"),
+        (own, gzip.compress(archive_of(config)), "lacks the layer"),  # which only `bank` has
+        (own, gzip.compress(archive_of(b"{}", BASE)), "does not match"),
+        (own, whole[:100], "truncated"),
+        (own, archive_of(config, BASE), "gzip"),
+    ):
+        with pytest.raises(BadRequestError, match=said):
+            swarm.upload("shop", name, data, caller=limited)
+    assert swarm.first.engine.images == {theirs}
+    swarm.upload("shop", own, whole, caller=limited)
+    assert len(swarm.having(own)) == 3
+
+
+def test_a_caller_learns_where_its_own_images_are_and_nothing_of_others(swarm: Hosts) -> None:
+    def ask(route: str, stack: str, name: str) -> Any:
+        parts = {"params": {"id": stack}, "query": {"name": name}}
+        request = Request(
+            method="GET", target="/", version=API, caller=caller("deploy", "shop"), **parts
+        )
+        handler = swarm.first.daemon.images.handlers()[route]
+        return json.loads(swarm.do(answer(swarm.first, handler(request))).body)
+
+    own, theirs = swarm.ship(b"own"), swarm.ship(b"theirs", stack="bank")
+    assert ask("stack_layers", "shop", "") == {"Chains": [digest_of(b"own")]}
+    assert ask("stack_image_nodes", "shop", own)["Nodes"] == [one.name for one in swarm.having(own)]
+    assert ask("stack_image_nodes", "shop", theirs.replace("/bank/", "/shop/")) == {"Nodes": []}
+    for route in ("stack_layers", "stack_image_nodes"):
+        with pytest.raises(NotFoundError, match="limited to shop"):
+            ask(route, "bank", theirs)
+
+
+def test_an_upload_leaves_room_on_the_disk(swarm: Hosts, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def nearly_full(_self: IdleMeters, _path: str) -> DiskSpace:
+        return DiskSpace(total_bytes=100 << 30, used_bytes=(98 << 30) - len(BASE))
+
+    monkeypatch.setattr(IdleMeters, "disk", nearly_full)
+    with pytest.raises(BadRequestError, match="too large for the free space"):
+        swarm.ship(BASE)
+    assert len(swarm.having(swarm.ship(b"small"))) == 3
