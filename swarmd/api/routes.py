@@ -103,6 +103,7 @@ _OURS = """
     POST   /swarmd/node/vacate                     node_vacate          administer  swarm
     GET    /swarmd/versions                        node_versions        read        own
     GET    /swarmd/volumes                         swarm_volumes        read        own
+    DELETE /swarmd/volumes/{id}                    swarm_volume_remove  administer  swarm
     GET    /swarmd/backups                         backup_list          deploy      own
     POST   /swarmd/backups/repository              backup_repository    administer  swarm
     GET    /swarmd/operations                      operation_list       read        own

@@ -31,6 +31,8 @@ _GROUPS = {
     "task": ("swarmd.cli.main:task", "Examine Swarm tasks"),
     "user": ("swarmd.cli.main:user", "Manage users"),
     "token": ("swarmd.cli.main:token", "Manage tokens of the remote API"),
+    "up": ("swarmd.cli.commands.project:up", "Deploy a Compose project, with its files and data"),
+    "down": ("swarmd.cli.commands.project:down", "Remove a Compose project"),
     "console": ("swarmd.cli.commands.console:console", "Show the swarm in a web browser"),
     "exec": ("swarmd.cli.commands.docker_cli:exec_", "Run a command in a task on any node"),
     "cp": ("swarmd.cli.commands.docker_cli:cp", "Copy files from or to a task"),

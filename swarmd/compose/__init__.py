@@ -25,6 +25,7 @@ Inside, in the order in which a file goes through them:
     check         reports how each key is handled           budget        limits a whole load
     data_notes    volumes that lose data in a swarm         build         `build` in one form
     single_host   keys that only Compose's dialect honours  differences   of the two, for a file
+    project_mounts  what `swarmd up` makes of `./paths`     project_data  who stays with which data
 
 There are two dialects, and one way through.  Each `Document` knows whether it means what it means
 to `docker stack deploy` or to `docker compose`, and each step that differs asks it.

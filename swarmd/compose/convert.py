@@ -58,6 +58,8 @@ class StackSpecs:
     left_out: tuple[str, ...]
     #: that of the files, absolute
     folder: str = ""
+    #: the dialect of the files
+    is_compose: bool = False
 
 
 def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
@@ -97,6 +99,7 @@ def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
         },
         tuple(name_in(stack, name) for name in loaded.left_out),
         loaded.folder,
+        loaded.is_compose,
     )
 
 

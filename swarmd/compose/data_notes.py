@@ -41,7 +41,7 @@ def _bind_notes(specs: StackSpecs) -> Iterator[Note]:
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
         paths = [one["Source"] for one in mounts if one["Type"] == "bind"]
         own = [path for path in paths if f"{path}/".startswith(f"{specs.folder}/")]
-        if own and specs.folder and not _pins(spec):
+        if own and specs.folder and not pins(spec):
             yield _note(
                 specs,
                 name,
@@ -60,7 +60,7 @@ def writer_notes(specs: StackSpecs) -> list[Note]:
 
 
 def _warning(stack: str, volume: str, services: Mapping[str, Spec]) -> Iterator[str]:
-    is_pinned = bool(set.intersection(*map(_pins, services.values())))
+    is_pinned = bool(set.intersection(*(set(pins(one)) for one in services.values())))
     name = volume.removeprefix(f"{stack}_")
     first, *others = (service.removeprefix(f"{stack}_") for service in services)
     spec = next(iter(services.values()))
@@ -80,9 +80,10 @@ def _constraints(spec: Spec) -> list[str]:
     return list(spec["TaskTemplate"].get("Placement", {}).get("Constraints") or ())
 
 
-def _pins(spec: Spec) -> set[tuple[str, str]]:
+def pins(spec: Spec) -> dict[tuple[str, str], str]:
+    """The constraints that tie a spec to a node, by their key and value."""
     found = (_PIN.fullmatch(text.strip()) for text in _constraints(spec))
-    return {(one[1].lower(), one[2].strip().lower()) for one in found if one}
+    return {(one[1].lower(), one[2].strip().lower()): one[0] for one in found if one}
 
 
 def _follows(spec: Spec) -> bool:

@@ -53,6 +53,11 @@ def combined(
     ]
     Place(documents[-1]).spend((len(files) - 1) * sum(map(_copy_steps, files)))
     merged = merge(files, is_compose=documents[0].is_compose)
+    services = section(merged, "services")
+    for name in services if documents[0].is_compose else ():
+        key = ("services", name, "env_file")
+        at = Place(max(reversed(documents), key=lambda one: one.depth(key)), key[:2])
+        services[name] = reader.with_files(section(services, name), at)
     for include in wanted:
         _add(merged, include.model(), include.at)
     return merged

@@ -21,7 +21,7 @@ from swarmd.compose.host_access import denied_keys, translate_host_access
 from swarmd.compose.include import combined, without_erased
 from swarmd.compose.model import Model
 from swarmd.compose.notes import Note, Severity
-from swarmd.compose.reader import SECTIONS, Reader, section, with_files_applied
+from swarmd.compose.reader import SECTIONS, Reader, section
 from swarmd.compose.relations import Services, translate_relations
 from swarmd.compose.translation import Translation
 from swarmd.compose.variables import Variables
@@ -101,8 +101,6 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     )
     merged = combined(documents, reader)
     documents = (*reader.others, *documents)
-    found = section(merged, "services")
-    merged["services"] = {name: with_files_applied(section(found, name)) for name in found}
     left_out = profiles.left_out(section(merged, "services"), asked_profiles, variables)
     merged = profiles.without(merged, left_out)
     model = {**{section: {} for section in SECTIONS}, **merged, "version": version}

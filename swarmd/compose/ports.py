@@ -135,4 +135,4 @@ def _long(value: Json, at: Place) -> Json:
     port = shapes.mapped(_FIELDS(value, at), at)
     if "target" not in port:
         raise at.refusal("missing mandatory field 'target'")
-    return port
+    return {"mode": "ingress", "protocol": "tcp"} | port if at.is_compose else port

@@ -81,13 +81,17 @@ class Reader:
         """`above` are the services that extend this one."""
         found = dict(shapes.mapped(service, at))
         own = self._filled(shapes.mapped(found.get("environment", {}), at), at)
-        of_files = self._of_files(found.pop("env_file", []), own, at)
-        at.spend(value_steps(of_files | own) - len(of_files | own))  # the client's may be long
+        at.spend(value_steps(own) - len(own))  # the client's values may be long
+        inner = self.folder.inner if at.is_compose else ""
+        entries = (shapes.mapped(one, at) for one in shapes.listed(found.get("env_file", []), at))
+        files = [
+            {**one, "path": posixpath.join(inner, str(one.get("path", "")))} for one in entries
+        ]
         labels = self._file_labels(found.pop("label_file", []), at / "label_file")
-        read = {"environment": own, "env_file": of_files, "label_file": labels}
+        read: dict[str, Json] = {"environment": own, "env_file": files, "label_file": labels}
         found |= {key: value for key, value in read.items() if value}
         if not at.is_compose:
-            found = with_files_applied(found)
+            found = self.with_files(found, at)
         if "volumes" in found:
             found["volumes"] = self._mounts(found["volumes"], at / "volumes")
         if "build" in found:
@@ -137,6 +141,23 @@ class Reader:
         reader = replace(self, folder=self.folder.below(posixpath.dirname(path)))
         having = [document for document in documents if name in _services(document)]
         return reader, (having or documents)[-1]
+
+    def with_files(self, service: Mapping[str, Json], at: Place) -> dict[str, Json]:
+        """The service with its `env_file` and `label_file` below its own variables and labels.
+
+        Docker's stacks do that in each file.  Compose does it after merging, so there the paths
+        are from the first file's folder.
+        """
+        found, own = dict(service), section(service, "environment")
+        reader = replace(self, folder=replace(self.folder, inner="")) if at.is_compose else self
+        of_files = reader._of_files(found.pop("env_file", []), own, at)  # noqa: SLF001 - its own class
+        at.spend(value_steps(of_files) - len(of_files))
+        labels = section(found, "label_file") | section(found, "labels")
+        found.pop("label_file", None)
+        for key, both in (("environment", of_files | own), ("labels", labels)):
+            if both:
+                found[key] = {name: both[name] for name in sorted(both)}
+        return found
 
     def _of_files(self, files: Json, own: Mapping[str, Json], at: Place) -> dict[str, Json]:
         """Later files over earlier ones.  In Compose, their values may name the service's variables."""
@@ -205,19 +226,6 @@ def variables_of(text: str, known: Mapping[str, str], name: str, at: Place) -> d
         return parse_env_file(text, known, name=name, budget=budget)
     warn = partial(at.note, Severity.DOUBTFUL)
     return parse_as_compose(text, known, name=name, warn=warn, budget=budget)
-
-
-def with_files_applied(service: Mapping[str, Json]) -> dict[str, Json]:
-    """The service with what its `env_file` and `label_file` held below its own variables and labels.
-
-    Docker's stacks do that for each file, and Compose after it has merged them.
-    """
-    found = dict(service)
-    for file_key, key in (("env_file", "environment"), ("label_file", "labels")):
-        if both := section(found, file_key) | section(found, key):
-            found[key] = {name: both[name] for name in sorted(both)}
-        found.pop(file_key, None)
-    return found
 
 
 def _with_all_in_deploy(service: dict[str, Json]) -> dict[str, Json]:

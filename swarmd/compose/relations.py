@@ -35,9 +35,9 @@ def translate_relations(services: Services) -> None:
         with one.leniently("depends_on") as at:
             for name, entry in _entries(one.written("depends_on"), at):
                 _depend(one, name, entry, services)
-        _follow_links(one, services)
         _share_network(one, services)
         _share_volumes(one, services)
+        _add_implied(one, services)
     _check_cycles(services)
     for one in services.values():
         if one.service.get("waits_for"):
@@ -123,10 +123,11 @@ def _depend(one: Translation, name: str, entry: Mapping[str, Json], services: Se
         services[name].service["is_one_shot"] = _runs_once(services[name].service)
 
 
-def _follow_links(one: Translation, services: Services) -> None:
-    """In Compose, a service starts after those that it links to."""
+def _add_implied(one: Translation, services: Services) -> None:
+    """In Compose, a service starts after those that it links to, or shares something with."""
     with one.leniently("links") as at:
-        for link in shapes.texts(one.written("links") or [], at) if at.is_compose else ():
+        links = shapes.texts(one.written("links") or [], at) if at.is_compose else []
+        for link in [*links, *_shared(one.service)] if at.is_compose else ():
             if (name := link.partition(":")[0]) in services:
                 one.service.setdefault("waits_for", {}).setdefault(name, Condition.STARTED.value)
 

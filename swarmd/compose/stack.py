@@ -132,7 +132,7 @@ def stack_plan(
         ),
         *(payload for payload in payloads if isinstance(payload, CreatePayload)),
         *(
-            _deployment(name, spec, services.get(name), resolve_image)
+            _deployment(name, spec, services.get(name), resolve_image, is_compose=specs.is_compose)
             for name, spec in specs.services.items()
         ),
     )
@@ -197,7 +197,12 @@ def _removals(specs: StackSpecs, services: Mapping[str, Mapping[str, Json]]) -> 
 
 
 def _deployment(
-    name: str, spec: Mapping[str, Json], existing: Mapping[str, Json] | None, resolve_image: str
+    name: str,
+    spec: Mapping[str, Json],
+    existing: Mapping[str, Json] | None,
+    resolve_image: str,
+    *,
+    is_compose: bool,
 ) -> CreateService | UpdateService:
     if existing is None:
         return CreateService(name, spec, resolves_image=resolve_image != "never")
@@ -208,6 +213,11 @@ def _deployment(
     if is_same and not resolves_image:
         image = _text(deployed, "ContainerSpec", "Image")
         kept["ContainerSpec"] = {**_mapping(spec, "TaskTemplate", "ContainerSpec"), "Image": image}
+        if is_compose and (platforms := _at(deployed, "Placement", "Platforms")):
+            kept["Placement"] = {
+                **_mapping(spec, "TaskTemplate", "Placement"),
+                "Platforms": platforms,
+            }
     template = {**_mapping(spec, "TaskTemplate"), **kept}
     return UpdateService(
         id=_text(existing, "ID"),

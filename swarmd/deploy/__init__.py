@@ -4,6 +4,8 @@
     steps     makes the specs, and sends what `compose` has planned
     remove    removes objects of a stack
     revision  makes the requests one revision; applies a saved plan
+    project   finds the files, variables and name of a project, and reads what it mounts
+    up down   what `swarmd up` and `down` add to a deployment and a removal
     messages  where progress and warnings go
 
 The command line and the console call it.  It prints nothing, and blocks while it waits.  The caller

@@ -245,7 +245,8 @@ class _Deployer:
         spec, warning = self._pinned(operation, headers)
         if isinstance(operation, compose.CreateService):
             return Write("POST", "/services/create", None, headers, spec), warning
-        if operation.resolves_image and self._was_rebuilt(operation.id, spec):
+        looks = operation.resolves_image or self._specs.is_compose
+        if looks and self._was_rebuilt(operation.id, spec):
             template = spec["TaskTemplate"]
             spec = {
                 **spec,

@@ -1,4 +1,4 @@
-"""When a node became the home of a sticky slot, or ceased to be.
+"""When a node became the home of a sticky slot, or ceased to be; and who may share a home.
 
 The swarm's records can forget that: a restore turns them back, and a host that joins again gets a
 new record.  So each host remembers its own changes, and reports them.
@@ -7,7 +7,12 @@ new record.  So each host remembers its own changes, and reports them.
 from collections.abc import Mapping
 from typing import TypeAlias
 
+from swarmd.errors import InvalidArgumentError
 from swarmd.model.base import Record
+from swarmd.model.names import dns_name_problem
+from swarmd.model.settings import BACKUP, MOVE_AFTER, STICKY, is_sticky
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 
 #: So many changes of one node are kept.  With `MOST_LABEL_CHARS`, they fit into its description.
@@ -55,3 +60,21 @@ def merged(known: HomeChanges, more: HomeChanges) -> HomeChanges:
     labels = (label for label in both if len(label) <= MOST_LABEL_CHARS)
     kept = sorted(labels, key=lambda label: (both[label].at, label))[-MOST_CHANGES:]
     return {label: both[label] for label in kept}
+
+
+def check_shared_home(spec: ServiceSpec) -> None:
+    """Raises InvalidArgumentError if the spec shares a home, and could not stay at it."""
+    if not spec.labels.get(SHARED_HOME):
+        return
+    owner, container = spec.labels[SHARED_HOME], spec.task_template.container_spec
+    mounts = container.mounts if container else ()
+    problems = {
+        f"needs {STICKY}=yes: add it": not is_sticky(spec.labels),
+        "must be the full name of a service": dns_name_problem(owner),
+        f"conflicts with {MOVE_AFTER}: remove one": spec.labels.get(MOVE_AFTER),
+        f"leaves backups to {owner}: set {BACKUP} there": owner != spec.name
+        and spec.labels.get(BACKUP),
+        "conflicts with a volume for each slot": any(".Task.Slot" in one.source for one in mounts),
+    }
+    for problem in filter(problems.get, problems):
+        raise InvalidArgumentError(f"label {SHARED_HOME} {problem}")

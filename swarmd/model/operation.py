@@ -129,6 +129,13 @@ class Operation(Record, frozen=True, kw_only=True):
     owed_since: Timestamp = 0
     #: why the one before failed
     earlier_problem: str = ""
+    #: the services whose tasks all have the slot's home, and stop with it
+    sharers: tuple[str, ...] = ()
+
+    @property
+    def task_prefixes(self) -> tuple[str, ...]:
+        """How the names of the tasks begin that it stops."""
+        return (f"{self.subject}.", *(f"{name}." for name in self.sharers))
 
     @property
     def id(self) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model import features, routes
+from swarmd.model import features, routes, volumes
 from swarmd.model.setting_types import (
     COMMA_LIST,
     COMMAND,
@@ -31,8 +31,8 @@ from swarmd.model.setting_types import (
     one_of,
 )
 
-#: By label.  `routes` has the rows of its own.
-SETTINGS: dict[str, Setting] = dict(routes.SETTINGS)
+#: By label.  `routes` and `volumes` have rows of their own.
+SETTINGS: dict[str, Setting] = {**routes.SETTINGS, **volumes.SETTINGS}
 BINPACK, LEAST_LOAD = "binpack", "least-load"
 _PERCENT = 100
 

@@ -17,6 +17,7 @@ from swarmd.model.autoscale import read_policy
 from swarmd.model.constraints import check_placement, parse_preferences
 from swarmd.model.container_options import check_options
 from swarmd.model.dependencies import parse_dependencies
+from swarmd.model.homes import check_shared_home
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
 from swarmd.model.port_addresses import check_addresses
 from swarmd.model.routes import check_canary_options
@@ -266,6 +267,7 @@ def _check_port_map(spec: ServiceSpec) -> None:
 
 
 def _check_stateful(spec: ServiceSpec) -> None:
+    check_shared_home(spec)
     if is_stateful(spec.labels) and spec.mode.kind is not ModeKind.REPLICATED:
         raise InvalidArgumentError(
             f"per=slot, {STICKY} and {ORDERED} need a replicated service: remove them, or change "

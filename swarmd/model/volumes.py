@@ -1,4 +1,4 @@
-"""The volumes of a spec, and warnings about uses that lose data.
+"""The volumes of a spec, the setting of services that share some, and warnings about uses that lose data.
 
 It reads specs as Docker's JSON, because the command line checks stack files with it.
 """
@@ -6,7 +6,20 @@ It reads specs as Docker's JSON, because the command line checks stack files wit
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
+from swarmd.model.features import OPERATIONS_LEVEL
+from swarmd.model.setting_types import TEXT, Setting
+
 Spec: TypeAlias = Mapping[str, Any]
+
+SHARED_HOME = "swarmd.shared-home"
+_SHARED_HELP = "Keep all tasks at the home of this service's slot 1, and move them with it"
+#: Rows of `settings.SETTINGS`.
+SETTINGS = {SHARED_HOME: Setting(SHARED_HOME, TEXT, _SHARED_HELP, level=OPERATIONS_LEVEL)}
+
+
+def home_slot(labels: Mapping[str, str], service: str, slot: int) -> tuple[str, int]:
+    """The slot whose home is that of a sticky service's slot: itself, unless it shares one."""
+    return (labels[SHARED_HOME], 1) if labels.get(SHARED_HOME) else (service, slot)
 
 
 class Volume(NamedTuple):

@@ -330,7 +330,7 @@ class Node:
             methods.SAMPLES: self.planes.proxy.answer_samples,
             methods.EXAMINE: self.checker.answer,
             methods.USAGE: self.sampler.answer,
-            methods.VOLUMES: self.volumes.answer,
+            **self.volumes.answers(),
             methods.INVENTORY: self._listing.answer,
             **self.images.handlers,
             methods.SUMMON: self._on_announcement,

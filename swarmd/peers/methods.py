@@ -46,6 +46,7 @@ WITHDRAWN = "node.withdrawn"
 EXAMINE = "node.examine"
 USAGE = "node.usage"
 VOLUMES = "node.volumes"
+REMOVE_VOLUME = "node.remove-volume"
 INVENTORY = "node.inventory"
 SUMMON = "node.summon"
 ENLIST = "raft.enlist"
@@ -102,6 +103,7 @@ RULES: Mapping[str, Access] = {
     EXAMINE: Access.MANAGERS,
     USAGE: Access.MANAGERS,
     VOLUMES: Access.MANAGERS,
+    REMOVE_VOLUME: Access.MANAGERS,
     INVENTORY: Access.MANAGERS,
     SUMMON: Access.MANAGERS,
     ENLIST: Access.MANAGERS,

@@ -20,5 +20,5 @@ Act:
     local       its volumes: checks, new ones, the switch
     transfer    copies volumes from one node to another
     catalog     a manager creates the repository, and lists backups
-    report      a node lists its volumes, and a manager asks all nodes
+    report      a node lists or removes its volumes, and a manager asks for that
 """

@@ -26,7 +26,7 @@ class LocalVolumes:
     async def _listed(self) -> Mapping[str, Volume]:
         return {one.name: one for one in await self._engine.list_volumes()}
 
-    async def own(self, operation: Operation, *, may_run: str | None) -> list[Volume]:
+    async def own(self, operation: Operation, *, may_run: tuple[str, ...] | None) -> list[Volume]:
         """The slot's volumes.  Only containers whose names begin with `may_run` may run with them."""
         listed, found = await self._listed(), []
         for name in (one.name for one in operation.volumes):
@@ -45,7 +45,7 @@ class LocalVolumes:
         return sum([await self._files.size(p) for p in paths if await self._files.has_files(p)])
 
     async def prepare(
-        self, operation: Operation, size_bytes: int, *, may_run: str | None
+        self, operation: Operation, size_bytes: int, *, may_run: tuple[str, ...] | None
     ) -> list[str]:
         """Make an empty volume for each of the slot's, if there is room.  Returns their paths.
 
@@ -124,7 +124,7 @@ class LocalVolumes:
         return left
 
 
-def _check(volume: Volume, may_run: str | None) -> None:
+def _check(volume: Volume, may_run: tuple[str, ...] | None) -> None:
     if volume.driver != "local" or volume.options:
         raise PreconditionError(
             f"volume {volume.name} has a driver or options of its own here, so swarmd leaves it alone"

@@ -10,7 +10,7 @@ A node fills only new volumes, and the home changes in the commit that ends the 
 operation that fails leaves the slot on the data that it had.  The exception is `must_finish`.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
@@ -27,14 +27,22 @@ from swarmd.model.operation import Action, Mode, Operation, Phase
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, min_running
-from swarmd.model.task import TaskState, ending
+from swarmd.model.task import Task, TaskState, ending
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutNode, PutOperation, PutTask
 from swarmd.store.homes import relabelled
 from swarmd.store.view import View
 from swarmd.volumes import scratch
-from swarmd.volumes.requests import WaitError, planned, volumes_for
-from swarmd.volumes.slots import absence, find_slot, homes_of, name_of, refusal, tasks_in
+from swarmd.volumes.requests import WaitError, planned, sharer_names, volumes_for
+from swarmd.volumes.slots import (
+    absence,
+    find_slot,
+    homes_of,
+    name_of,
+    refusal,
+    slots_at_home,
+    tasks_in,
+)
 
 #: The longest that one phase keeps a slot stopped.
 HOLD_LIMIT = HOUR
@@ -159,6 +167,10 @@ def _check_slot(view: View, operation: Operation) -> None:
         raise PreconditionError(f"the home of {operation.subject} changed meanwhile")
     if operation.is_for_lost_home and homes and not absence(homes[0]):
         raise PreconditionError(f"{name_of(homes[0])} is back with the data of {operation.subject}")
+    if not set(sharer_names(view, service, slot)) <= set(operation.sharers):
+        raise PreconditionError(
+            f"another service shares the home of {operation.subject} now: try again"
+        )
     if operation.volumes:
         names = {one.name for one in volumes_for(view, operation, service)}
         if not names <= {one.name for one in operation.volumes}:
@@ -191,7 +203,7 @@ def _has_stopped(view: View, operation: Operation) -> bool:
         )
     # By name, because a task may belong to a service that was removed and created again.
     return not any(
-        (view.spec_of(task).name, task.slot) == (operation.service, operation.slot)
+        f"{view.spec_of(task).name}.{task.slot}.".startswith(operation.task_prefixes)
         and may_run(view, task)
         for node_id in (operation.source, operation.node_id)
         for task in view.tasks_on(node_id).values()
@@ -225,11 +237,10 @@ def _next(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
 
 
 def _stop(view: View, operation: Operation, service: Service, now: Timestamp) -> Iterator[Change]:
-    """Stop the slot's task, and create the next one, which waits for the operation's end."""
-    spec, node = view.scaled_spec(service), view.nodes()[operation.node_id]
-    wanted = [task for task in tasks_in(view, service, operation.slot) if task.is_wanted]
-    placed = [task for task in wanted if task.node_id and not task.is_terminal]
-    is_needed = placed or operation.source != node.id
+    """Stop the tasks at the slot's home, and create the next ones, which wait for the operation's end."""
+    node, slots = view.nodes()[operation.node_id], slots_at_home(view, service, operation.slot)
+    is_running = any(_placed(tasks_in(view, one, number)) for one, number in slots)
+    is_needed = is_running or operation.source != node.id
     if is_needed and (why := refusal(view, service, operation.slot, node)):
         raise PreconditionError(
             f"{operation.subject} could not start on {name_of(node)}, which {why}"
@@ -237,15 +248,28 @@ def _stop(view: View, operation: Operation, service: Service, now: Timestamp) ->
     if why := _shortage(view, operation, service):
         # While it waited here, nobody could restore the slot that it waits for.
         raise WaitError(why) if operation.is_requested else PreconditionError(why)
-    reason = Reason(Cause.OPERATION, operation.title)
+    for one, number in slots:
+        yield from _stop_slot(view, operation, one, number, now)
+
+
+def _placed(tasks: Sequence[Task]) -> list[Task]:
+    return [task for task in tasks if task.is_wanted and task.node_id and not task.is_terminal]
+
+
+def _stop_slot(
+    view: View, operation: Operation, service: Service, slot: int, now: Timestamp
+) -> Iterator[Change]:
+    wanted = [task for task in tasks_in(view, service, slot) if task.is_wanted]
+    placed, reason = _placed(wanted), Reason(Cause.OPERATION, operation.title)
+    is_restored = operation.action is Action.RESTORE and service.name == operation.service
     for task in placed:
         yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
     if placed and len(placed) == len(wanted):
         old = max(placed, key=lambda task: task.created_at)
         yield PutTask(record=successor(view, service, old, now), reason=reason)
-    elif not wanted and operation.action is Action.RESTORE and operation.slot <= spec.replicas:
+    elif not wanted and is_restored and slot <= view.scaled_spec(service).replicas:
         # Its restart policy had given it up.
-        yield PutTask(record=new_task(view, service, now, slot=operation.slot), reason=reason)
+        yield PutTask(record=new_task(view, service, now, slot=slot), reason=reason)
 
 
 def _shortage(view: View, operation: Operation, service: Service) -> str:
@@ -253,6 +277,8 @@ def _shortage(view: View, operation: Operation, service: Service) -> str:
 
     Without `swarmd.min-running`, the last running task waits for others that are starting.
     """
+    if operation.sharers:
+        return ""  # all its tasks have this home, so waiting would not help
     spec = view.scaled_spec(service)
     wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
     others = [task for task in wanted if task.slot != operation.slot]
@@ -269,9 +295,12 @@ def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change
     """Make the operation's node the slot's only home."""
     if operation.source == operation.node_id:
         return
-    label = home_label(operation.service, operation.slot)
-    reason = Reason(Cause.OPERATION, operation.title)
-    for node in filter(None, (view.node(operation.source), view.node(operation.node_id))):
-        labels = {key: text for key, text in node.spec.labels.items() if key != label}
-        labels |= {label: "yes"} if node.id == operation.node_id else {}
+    source, reason = view.node(operation.source), Reason(Cause.OPERATION, operation.title)
+    # A sharer may have had a home of its own there, to which a rollback would return it.
+    former = {home_label(name, 1) for name in operation.sharers}
+    moved = {home_label(operation.service, operation.slot)}
+    moved |= former.intersection(source.spec.labels if source else ())
+    for node in filter(None, (source, view.node(operation.node_id))):
+        labels = {key: text for key, text in node.spec.labels.items() if key not in moved}
+        labels |= dict.fromkeys(sorted(moved), "yes") if node.id == operation.node_id else {}
         yield PutNode(record=relabelled(view, node, labels, now), reason=reason)

@@ -1,12 +1,13 @@
-"""Lists this node's volumes, and collects those of all nodes for a manager."""
+"""Lists and removes this node's volumes, and asks the nodes for that on behalf of a manager."""
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from http import HTTPStatus
 
 import msgspec
 
-from swarmd.errors import EngineError, SwarmError, UnavailableError
+from swarmd.errors import ConflictError, EngineError, SwarmError, UnavailableError
 from swarmd.model.features import VOLUME_LISTS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
@@ -23,6 +24,8 @@ MEASURE_S: Seconds = 15.0
 #: The longest wait for one node, and for all of them.
 _ANSWER_S: Seconds = MEASURE_S + 10
 _COLLECT_S: Seconds = 60.0
+#: The engine deletes each file before it answers.
+_REMOVE_S: Seconds = 600.0
 
 
 class VolumeReports:
@@ -34,6 +37,39 @@ class VolumeReports:
         self._engine, self._identity, self._peers = engine, identity, peers
         #: Older engines refuse a second measurement at the same time.
         self._measuring = asyncio.Lock()
+
+    def answers(self) -> Mapping[str, Callable[[Peer, bytes], Awaitable[bytes]]]:
+        """By method."""
+        return {methods.VOLUMES: self.answer, methods.REMOVE_VOLUME: self._answer_removal}
+
+    async def _answer_removal(self, _peer: Peer, payload: bytes) -> bytes:
+        return pack(await self._remove_own(unpack(payload, str)))
+
+    async def _remove_own(self, name: str) -> bool:
+        """Whether it is gone; it is not while a container has it."""
+        try:
+            await self._engine.remove_volume(name)
+        except EngineError as error:
+            if error.status != HTTPStatus.CONFLICT:
+                raise
+            return False
+        return True
+
+    async def remove(self, node: Node, name: str) -> None:
+        """Remove a node's volume, if it exists.  Raises ConflictError while a container has it."""
+        own = self._identity()
+        if node.id == own.node_id:
+            is_gone = await self._remove_own(name)
+        elif node.feature_level < VOLUME_LISTS_LEVEL:
+            raise UnavailableError("its swarmd is too old: upgrade it")
+        else:
+            link = await self._peers.to_node(node, own.advertise_address)
+            answer = await link.call(methods.REMOVE_VOLUME, pack(name), timeout_s=_REMOVE_S)
+            is_gone = unpack(answer, bool)
+        if not is_gone:
+            raise ConflictError(
+                f"a container on {node.hostname} has volume {name}: remove it first"
+            )
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
         """Whether to measure → this node's volumes."""

@@ -12,6 +12,7 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.operation import Action, Backup, Mode, Operation, SlotVolume, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, value
+from swarmd.model.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.find import find_node
 from swarmd.store.view import View
@@ -24,6 +25,7 @@ from swarmd.volumes.slots import (
     homes_of,
     name_of,
     refusal,
+    sharers,
     slot_volumes,
     tasks_in,
 )
@@ -114,7 +116,11 @@ def planned(view: View, operation: Operation) -> Operation:
     node = _node(view, operation, service, home)
     mode = backup_mode(view, service) if operation.action is Action.BACKUP else None
     operation = msgspec.structs.replace(
-        operation, source=home.id if home else NO_NODE, node_id=node.id, mode=mode
+        operation,
+        source=home.id if home else NO_NODE,
+        node_id=node.id,
+        mode=mode,
+        sharers=sharer_names(view, service, slot),
     )
     if mode is Mode.DUMP:
         running = [t for t in tasks_in(view, service, slot) if t.is_wanted and t.is_running]
@@ -126,6 +132,12 @@ def planned(view: View, operation: Operation) -> Operation:
     if operation.reads_dump and volumes and (why := scratch.obstacle(node)):
         raise WaitError(why)
     return msgspec.structs.replace(operation, volumes=volumes)
+
+
+def sharer_names(view: View, service: Service, slot: int) -> tuple[str, ...]:
+    """What `Operation.sharers` holds."""
+    is_shared = view.spec(service).labels.get(SHARED_HOME)
+    return tuple(one.name for one in sharers(view, service, slot)) if is_shared else ()
 
 
 def backup_mode(view: View, service: Service) -> Mode:
@@ -212,8 +224,8 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
 
 
 def left_behind(view: View, service: Service) -> Iterator[str]:
-    """The directories of the host that the service writes to."""
-    container = view.spec(service).task_template.container_spec
-    for mount in container.mounts if container else ():
+    """The directories of the host that the service and its sharers write to."""
+    containers = (view.spec(one).task_template.container_spec for one in sharers(view, service, 1))
+    for mount in (mount for one in containers if one for mount in one.mounts):
         if mount.type == "bind" and not mount.read_only and not mount.source.endswith(".sock"):
             yield mount.source

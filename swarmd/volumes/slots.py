@@ -9,6 +9,7 @@ from swarmd.dispatcher.control.slots import new_task
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.explain.differences import volumes_of
+from swarmd.model.container_options import options_of
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import TaskID
 from swarmd.model.node import Node, NodeState
@@ -17,7 +18,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.task import Task, TaskState, TaskStatus
-from swarmd.model.volumes import Volume
+from swarmd.model.volumes import SHARED_HOME, Volume, home_slot
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 from swarmd.wire.container import volume_name
@@ -50,7 +51,8 @@ def bound_slots(view: View, nodes: Sequence[Node] = ()) -> Iterator[tuple[Servic
         for label in filter(home_service, node.spec.labels):
             name, slot = split_slot(home_service(label) + label[label.rindex(".") :])
             service = view.service_named(name) if slot else None
-            if service and service.name == name and is_sticky(view.spec(service).labels):
+            labels = view.spec(service).labels if service and service.name == name else {}
+            if service and is_sticky(labels) and home_slot(labels, name, slot) == (name, slot):
                 yield service, slot, node
 
 
@@ -66,12 +68,15 @@ def find_slot(view: View, reference: str) -> tuple[Service, int]:
             f"service {service.name} is not sticky, so its data has no home: run "
             f"`swarmd service update --sticky {service.name}`"
         )
+    if service and (owner := view.spec(service).labels.get(SHARED_HOME)):
+        return _owner(view, service, owner), 1
     if service and slot:
         return service, slot
     found = {
         f"{one.name}.{number}": (one, number)
         for one, number, node in bound_slots(view)
-        if one is service or reference in _names(view.spec(one), one, number, node)
+        for sharer in sharers(view, one, number)
+        if one is service or reference in _names(view.spec(sharer), sharer, number, node)
     }
     if len(found) > 1:
         raise InvalidArgumentError(
@@ -81,6 +86,34 @@ def find_slot(view: View, reference: str) -> tuple[Service, int]:
         hint = "name a slot of a sticky service, such as db.1. If it was removed, deploy it first"
         raise NotFoundError("slot", reference, hint=hint)
     return (service, 1) if service and not found else found.popitem()[1]
+
+
+def _owner(view: View, service: Service, name: str) -> Service:
+    owner = view.service_named(name)
+    if owner is None or view.spec(owner).labels.get(SHARED_HOME) != name:
+        raise PreconditionError(
+            f"{service.name} shares the home of {name}, which is gone or lacks the label "
+            f"{SHARED_HOME}={name}: deploy it again"
+        )
+    return owner
+
+
+def sharers(view: View, service: Service, slot: int) -> list[Service]:
+    """The service, and then the others that share the home of this slot."""
+    if (view.spec(service).labels.get(SHARED_HOME), slot) != (service.name, 1):
+        return [service]
+    others = (one for one in view.services().values() if one.id != service.id)
+    found = (one for one in others if view.spec(one).labels.get(SHARED_HOME) == service.name)
+    return [service, *sorted(found, key=lambda one: one.name)]
+
+
+def slots_at_home(view: View, service: Service, slot: int) -> list[tuple[Service, int]]:
+    """The slot, and the others with tasks that have its home."""
+    found = [(service, slot)]
+    for one in sharers(view, service, slot) if view.spec(service).labels.get(SHARED_HOME) else ():
+        numbers = {task.slot for task in view.tasks_of(one.id).values()} | {1}
+        found += [(one, n) for n in sorted(numbers) if (one.id, n) != (service.id, slot)]
+    return found
 
 
 def tasks_in(view: View, service: Service, slot: int) -> list[Task]:
@@ -117,16 +150,15 @@ def slot_volumes(
 ) -> tuple[SlotVolume, ...]:
     """The slot's named volumes on the engine's own disk.  Raises PreconditionError.
 
-    A task of another version counts too: an update may be rolled back.
+    A task of another version counts too: an update may be rolled back.  So do the slot's sharers.
     """
-    wanted = (task for task in tasks_in(view, service, slot) if task.is_wanted)
     found: dict[str, SlotVolume] = {}
-    for spec in (*map(view.spec_of, wanted), view.spec(service)):
+    for one, spec in _specs(view, service, slot):
         for mount, volume in volume_mounts(spec):
             is_lasting = volume._replace(is_writable=True).keeps_data
             if not (is_lasting and volume.is_local and (volume.is_writable or not writable_only)):
                 continue
-            name = expanded(volume.name, spec, service, slot, node)
+            name = expanded(volume.name, spec, one, slot, node)
             if volume.device and not volume.is_writable:
                 continue  # like a bind mount
             if volume.device or not _VOLUME_NAME.fullmatch(name):
@@ -138,6 +170,12 @@ def slot_volumes(
             plain = {key: text for key, text in labels.items() if "{{" not in text}
             found[name] = SlotVolume(name=name, labels=plain)
     return tuple(found[name] for name in sorted(found))
+
+
+def _specs(view: View, service: Service, slot: int) -> Iterator[tuple[Service, ServiceSpec]]:
+    for one, number in slots_at_home(view, service, slot):
+        wanted = (task for task in tasks_in(view, one, number) if task.is_wanted)
+        yield from ((one, spec) for spec in (*map(view.spec_of, wanted), view.spec(one)))
 
 
 def absence(node: Node) -> str:
@@ -171,7 +209,8 @@ def best_node(view: View, service: Service, slot: int, home: Node | None) -> Nod
 def _refusals(view: View, service: Service, slot: int, home: Node | None) -> Callable[[Node], str]:
     """Asks the scheduler's filters in a copy, in which the slot has stopped and has that home."""
     fork, label = Tables.of(view), home_label(service.name, slot)
-    for task in tasks_in(view, service, slot):
+    slots = slots_at_home(view, service, slot)
+    for task in (task for one, number in slots for task in tasks_in(view, one, number)):
         if not task.is_terminal:
             ended = task.observed(TaskStatus(state=TaskState.SHUTDOWN), view.time)
             fork.put_task(ended.asked_to(TaskState.REMOVE))
@@ -181,29 +220,36 @@ def _refusals(view: View, service: Service, slot: int, home: Node | None) -> Cal
             node.spec, labels=labels | ({label: "yes"} if node is home else {})
         )
         fork.put_node(msgspec.structs.replace(node, spec=spec))
-    filters = pipeline(fork, new_task(fork, service, view.time, slot=slot))
-    needs, own = Needs.of(view.spec(service)), own_counts(fork, service.id)
+    # One that follows a partner has no node while that is stopped.
+    asked = [
+        (pipeline(fork, new_task(fork, one, view.time, slot=slot)), one, own_counts(fork, one.id))
+        for one in sharers(view, service, slot)
+        if one is service or not options_of(view.spec(one)).shared
+    ]
 
     def refuses(node: Node) -> str:
-        one = candidate(fork, fork.nodes()[node.id], needs, own=own.get(node.id, 0))
-        first = first_no(filters, one)
-        return (
-            _sharer(view, service, slot, node) if first is None else filters[first].tell(one).text
-        )
+        for filters, member, own in asked:
+            needs = Needs.of(view.spec(member))
+            one = candidate(fork, fork.nodes()[node.id], needs, own=own.get(node.id, 0))
+            if (first := first_no(filters, one)) is not None:
+                return filters[first].tell(one).text + f" ({member.name})" * (member is not service)
+        return _other_user(view, service, slot, node)
 
     return refuses
 
 
-def _sharer(view: View, service: Service, slot: int, node: Node) -> str:
+def _other_user(view: View, service: Service, slot: int, node: Node) -> str:
     """Why the slot's volumes must not take their names on a node that is not its home yet."""
     if home_label(service.name, slot) in node.spec.labels:
         return ""
-    own = set(_names(view.spec(service), service, slot, node))
+    members = sharers(view, service, slot)
+    own = {name for one in members for name in _names(view.spec(one), one, slot, node)}
     tasks = (task for task in view.tasks_on(node.id).values() if task.is_wanted)
     others = [(view.service(task.service_id), task.slot) for task in tasks]
-    others += [(one, number) for one, number, _ in bound_slots(view, [node])]
+    bound = bound_slots(view, [node])
+    others += [(one, number) for owner, number, _ in bound for one in sharers(view, owner, number)]
     for other, number in others:
-        if other and (other.id, number) != (service.id, slot):
+        if other and home_slot(view.spec(other).labels, other.name, number) != (service.name, slot):
             for name in sorted(own.intersection(_names(view.spec(other), other, number, node))):
                 return f"has a volume {name} that {other.name}{f'.{number}' if number else ''} uses"
     return ""

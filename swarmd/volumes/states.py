@@ -13,11 +13,12 @@ from swarmd.model.node import Node
 from swarmd.model.operation import Action, Mode, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
+from swarmd.model.volumes import home_slot
 from swarmd.ports import Volume
 from swarmd.store.homes import claims
 from swarmd.store.view import View
 from swarmd.volumes.repository import last_good
-from swarmd.volumes.slots import bound_slots, expanded
+from swarmd.volumes.slots import bound_slots, expanded, sharers
 from swarmd.wire.times import rfc3339
 
 _ANONYMOUS = re.compile("[0-9a-f]{64}")
@@ -90,14 +91,18 @@ def _last_backups(view: View) -> dict[tuple[NodeID, str], str]:
     found = {}
     for service, slot, node in bound_slots(view):
         last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
-        spec = view.spec(service)
-        saved = [one for one in volumes_of(spec) if one.keeps_data and one.is_local]
+        saved = {
+            expanded(one.name, view.spec(sharer), sharer, slot, node)
+            for sharer in sharers(view, service, slot)
+            for one in volumes_of(view.spec(sharer))
+            if one.keeps_data and one.is_local
+        }
         if (
             last
             and (backup := last_good(view, last))
             and (backup.mode is not Mode.DUMP or len(saved) == 1)
         ):
-            for name in (expanded(one.name, spec, service, slot, node) for one in saved):
+            for name in saved:
                 found[node.id, name] = rfc3339(backup.at)
     return found
 
@@ -164,8 +169,9 @@ class _Specs:
 
     def _whole(self, node: Node, volume: Volume, service: Service) -> _Namer:
         """For a name that all slots have."""
-        is_here = service.name in map(home_service, _own(node))
-        is_elsewhere = service.name in self._with_homes and not is_here
+        owner, _ = home_slot(self._view.spec(service).labels, service.name, 1)
+        is_here = owner in map(home_service, _own(node))
+        is_elsewhere = owner in self._with_homes and not is_here
         return _Namer(service.name, is_elsewhere and self._ties(service, volume))
 
     def _ties(self, service: Service, volume: Volume) -> bool:

@@ -65,6 +65,8 @@ class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_na
     volumes: tuple[str, ...]
     #: the volumes that have the data from before
     kept: tuple[str, ...]
+    #: the services that share the home
+    sharers: tuple[str, ...]
     backup: ShownBackup | None
     stops_task: bool
 
@@ -95,6 +97,7 @@ def shown(view: View, operation: Operation) -> ShownOperation:
         node=node.hostname if node else "",
         volumes=tuple(one.name for one in operation.volumes),
         kept=operation.kept,
+        sharers=operation.sharers,
         backup=shown_backup(operation.service, operation.backup) if operation.backup else None,
         stops_task=operation.action in (Action.MOVE, Action.RESTORE)
         or operation.mode is Mode.STOPPED,

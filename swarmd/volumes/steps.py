@@ -114,7 +114,7 @@ class Step:
         backup = self._operation
         if not backup.volumes:
             return (), ()
-        may_run = f"{backup.subject}." if backup.mode is Mode.STOPPED else ""
+        may_run = backup.task_prefixes if backup.mode is Mode.STOPPED else ("",)
         volumes = await self._local.own(backup, may_run=None if backup.holds_slot else may_run)
         filled = tuple([one.name for one in volumes if await self._files.has_files(one.path)])
         had = backup.backup.filled if backup.backup and not backup.allows_empty else ()
@@ -147,7 +147,7 @@ class Step:
         # A dump says little of the room that it takes when it is loaded.
         size = max(found.size_bytes, await self._local.size(operation) if is_dump else 0)
         self.update(total_bytes=size)
-        may_run = "" if operation.action is Action.TRIAL else f"{operation.subject}."
+        may_run = ("",) if operation.action is Action.TRIAL else operation.task_prefixes
         paths = await self._local.prepare(operation, size, may_run=may_run)
         if is_dump and not paths:
             await self._archive.load(repository, found.id, None)

@@ -72,7 +72,7 @@ class Transfers:
         return next((one for one in moves if (one.run, one.node_id) == (run, receiver)), None)
 
     async def _answer(self, move: Operation, ask: Ask) -> tuple[Answer, str]:
-        volumes = await self._local.own(move, may_run=None if ask.is_final else f"{move.subject}.")
+        volumes = await self._local.own(move, may_run=None if ask.is_final else move.task_prefixes)
         if not ask.volume:
             self._files.check_programs()
             return Answer(size_bytes=await self._local.size(move)), ""

@@ -37,7 +37,7 @@ IO = {
     "ca": "acme acme_calls",
     "cli": "main registry wait",
     "cli.commands": (
-        "background backup completion console_run docker_cli doctor front importing pipe rebuild "
+        "background backup completion console_run docker_cli doctor front importing pipe project rebuild "
         "stats token user user_context volume_operations"
     ),
     "cli.commands.service": "create flags",
@@ -49,7 +49,7 @@ IO = {
     "daemon": "daemon main metrics_server node_runner preflight systemd task_api",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",
     "dataplane": "loop nameservers standalone stream withdrawal_delivery withdrawals",
-    "deploy": "files revision",
+    "deploy": "down files project revision",
     "dispatcher": "logs server",
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",

@@ -124,7 +124,9 @@ def test_a_canary_that_takes_no_order_is_taken_back_by_itself(shop: Shop) -> Non
     deployed = shop.deploy("5", "--atomic")
     file.write_text(plain)
     assert deployed.returncode == 1
-    assert re.search(r"shop_web +failed: the canaries failed more", deployed.stdout), deployed.stdout
+    assert re.search(r"shop_web +failed: the canaries failed more", deployed.stdout), (
+        deployed.stdout
+    )
     assert {one.version for one in shop.load.failed(since)} == {"5"}
     shop.swarm.eventually("the canaries are gone", lambda: shop.swarm.containers("shop_web") == web)
     serves_without_a_failure(shop, shop.load.mark(), "2")

@@ -29,6 +29,7 @@ from swarmd.model.spec import (
     VolumeOptions,
 )
 from swarmd.model.user import Rights
+from swarmd.model.volumes import SHARED_HOME
 from swarmd.routes.secrets import find_secret
 from swarmd.stacks.content import live
 from swarmd.store.entry import Kind
@@ -51,7 +52,7 @@ OWN_SETTINGS = frozenset(
         autoscale backup backup-command backup-keep backup-mode backup-trial catch-up concurrency
         canary depends-on early-names ipv6 max min min-running move-after one-shot ordered port-map
         pre-pull prefer progress-deadline publish-on rebalance restart-max-delay restore-command
-        scale-down-window scale-tolerance scale-up-window schedule sticky strategy time-limit
+        scale-down-window scale-tolerance scale-up-window schedule shared-home sticky strategy time-limit
         time-zone timetable
     """.split()  # noqa: SIM905
 )
@@ -296,6 +297,7 @@ def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]
             )
     named = {
         f"Labels.{settings.DEPENDS_ON}": dependencies(spec),
+        f"Labels.{SHARED_HOME}": [name for name in [spec.labels.get(SHARED_HOME)] if name],
         f"{_CONTAINER}.Labels.{options.NETWORK_OF} or {options.VOLUMES_FROM}": (
             options.options_of(spec).shared
         ),

@@ -10,12 +10,15 @@ from swarmd.api.access.ownership import check_slot, sees_named
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
+from swarmd.errors import ConflictError
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.node import Node, NodeState
+from swarmd.ports import Volume
+from swarmd.store.find import find_node
 from swarmd.store.view import View
 from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.report import VolumeReports
-from swarmd.volumes.states import node_volumes
+from swarmd.volumes.states import State, node_volumes
 from swarmd.volumes.status import shown_backup
 
 
@@ -36,6 +39,7 @@ class VolumeHandlers:
         """The handlers by route name."""
         return {
             "swarm_volumes": self.of_nodes,
+            "swarm_volume_remove": self.remove,
             "backup_list": self.backups,
             "backup_repository": self.create_repository,
         }
@@ -59,6 +63,16 @@ class VolumeHandlers:
                 volumes.append(volume)
             await asyncio.sleep(0)  # there may be thousands, each with templates to expand
         return respond.json({"Volumes": volumes, "Missing": missing})
+
+    async def remove(self, request: Request) -> Response:
+        """Remove a volume of the node in `node` (204), unless a service names it there."""
+        view, name = self._view(), request.params["id"]
+        node = find_node(view, request.query.get("node", ""))
+        (found,) = node_volumes(view, {node.id: [Volume(name=name, driver="local")]})
+        if found.state in (State.IN_USE, State.IDLE):
+            raise ConflictError(f"volume {name} is used by {found.used_by[0]}: remove that first")
+        await self._reports().remove(node, name)
+        return respond.empty()
 
     async def backups(self, request: Request) -> Response:
         """Respond with the backups of the service or slot in `of`; without it, of the swarm's state."""

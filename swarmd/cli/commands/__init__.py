@@ -2,6 +2,7 @@
 
 service/ stack/ swarm/           the large groups
 node network config secret user  the other groups
+project                          up and down
 token user_context               credentials of the remote API
 route                            the HTTP routes
 volume volume_operations         lists of volumes and backups; moves, backups and restores

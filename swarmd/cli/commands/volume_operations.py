@@ -222,9 +222,12 @@ def _outcome(one: Json) -> Iterator[str]:
         case "move":
             yield f"{slot} is on {node} now."
             if volumes:
-                ended = f"label=com.docker.swarm.service.name={slot.rpartition('.')[0]}"
+                prunes = "".join(
+                    f"docker container prune -f --filter label=com.docker.swarm.service.name={name} && "
+                    for name in one.get("Sharers") or [slot.rpartition(".")[0]]
+                )
                 yield f"{one['Source']} keeps the old copy. To remove it, run there:"
-                yield f"    docker container prune -f --filter {ended} && docker volume rm {volumes}"
+                yield f"    {prunes}docker volume rm {volumes}"
         case "restore":
             yield f"{slot} has the data of the backup now, on {node}."
         case "backup":

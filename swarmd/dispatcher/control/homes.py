@@ -7,7 +7,7 @@ import msgspec
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.slots import in_version, new_task
 from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest, stop_grace
-from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.dispatcher.scheduler.stateful import homes, label_of
 from swarmd.model.cluster import BEGINNING
 from swarmd.model.homes import Lease, Leases
 from swarmd.model.ids import NodeID
@@ -39,7 +39,7 @@ def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]
     yield from _follow_data(view, service, now)
     bound = {label for node in view.nodes().values() for label in node.spec.labels}
     for task in sorted(view.tasks_of(service.id).values(), key=lambda t: (t.created_at, t.id)):
-        label = home_label(service.name, task.slot)
+        label = label_of(view, service, task.slot)
         if label not in bound and may_run(view, task):
             bound.add(label)
             node = _labelled(view, view.nodes()[task.node_id], now, add=label)
@@ -51,7 +51,7 @@ def _follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Chang
     reason = Reason(Cause.HOME_FOUND, service.name)
     tasks = view.tasks_of(service.id).values()
     for slot in sorted({task.slot for task in tasks if task.is_wanted and not task.node_id}):
-        label = home_label(service.name, slot)
+        label = label_of(view, service, slot)
         found = whereabouts(view, label)
         if found.heir:
             yield PutNode(record=_labelled(view, found.heir, now, add=label), reason=reason)

@@ -14,7 +14,7 @@ from swarmd.dispatcher.scheduler import refusals
 from swarmd.dispatcher.scheduler.constraints import matches, untolerated
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
-from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.dispatcher.scheduler.stateful import homes, label_of
 from swarmd.dispatcher.scheduler.topology import Tally
 from swarmd.lib.memo import Memo
 from swarmd.model.constraints import Term, placement_excess, spread_keys, topology_terms
@@ -24,7 +24,7 @@ from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import Node
-from swarmd.model.settings import home_label, priority
+from swarmd.model.settings import priority
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.store.usage import NodeUsage, reservations
@@ -207,7 +207,7 @@ def _home(view: View, task: Task) -> Filter | None:
     nodes = {node.id: node.hostname or node.id for node in homes(view, task)}
     if not nodes:
         return None
-    where, label = min(nodes.values()), home_label(view.spec_of(task).name, task.slot)
+    where, label = min(nodes.values()), label_of(view, view.services()[task.service_id], task.slot)
     return Filter(
         passes=lambda c: c.node.id in nodes,
         explain=lambda _: f"the data of slot {task.slot} is on {where}",

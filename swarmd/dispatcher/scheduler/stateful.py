@@ -2,7 +2,8 @@
 
 A slot's *home* is the node that has its data.  It is stored as a label of that node, so it outlives
 the service as the volumes do, ends with the node, and can be changed by the operator.  The host
-remembers it too, and `store.homes` compares the two.
+remembers it too, and `store.homes` compares the two.  All slots of the services with one
+`swarmd.shared-home` have one home.
 """
 
 from collections.abc import Sequence
@@ -15,6 +16,7 @@ from swarmd.model.operation import Action, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_ordered, is_sticky
 from swarmd.model.task import Task
+from swarmd.model.volumes import SHARED_HOME, home_slot
 from swarmd.store.homes import whereabouts
 from swarmd.store.view import View
 
@@ -22,12 +24,17 @@ _IN_USE = "waiting for the slot's previous task to stop"
 _ANYWAY = "anyway"
 
 
+def label_of(view: View, service: Service, slot: int) -> str:
+    """The node label of the home of a sticky service's slot."""
+    return home_label(*home_slot(view.spec(service).labels, service.name, slot))
+
+
 def homes(view: View, task: Task) -> list[Node]:
     """The nodes that the task's slot is bound to; several only if the operator added one."""
     service = view.service(task.service_id)
     if service is None or not is_sticky(view.spec(service).labels):
         return []
-    label = home_label(service.name, task.slot)
+    label = label_of(view, service, task.slot)
     return [node for node in view.nodes().values() if label in node.spec.labels]
 
 
@@ -49,15 +56,17 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
             for task in pending:
                 if not homes(view, task):
                     found.setdefault(task.id, "waiting for other slots to return to their nodes")
+        if labels.get(SHARED_HOME) and pending and not homes(view, pending[0]):
+            later = sorted(pending, key=lambda one: (one.slot, one.id))[1:]
+            found |= {task.id: "waiting for the first task to choose the home" for task in later}
     if view.open_operations():
         found |= {task.id: why for task in pending if (why := _operation_wait(view, service, task))}
     return found
 
 
 def _operation_wait(view: View, service: Service, task: Task) -> str:
-    found = (
-        view.open_operations().get(operation_id(service.name, task.slot, one)) for one in Action
-    )
+    slot = home_slot(view.spec(service).labels, service.name, task.slot)
+    found = (view.open_operations().get(operation_id(*slot, one)) for one in Action)
     for one in filter(None, found):
         # A slot without a home would start empty, and make the restore fail.
         if one.holds_slot or (one.action is Action.RESTORE and not homes(view, task)):
@@ -69,7 +78,7 @@ def doubt(view: View, service: Service, slot: int) -> str:
     """Why the slot's home may have old data, and how to decide; empty if no node says so."""
     if not is_sticky(view.spec(service).labels):
         return ""
-    label = home_label(service.name, slot)
+    label = label_of(view, service, slot)
     found = whereabouts(view, label)
     if not (found.homes and found.is_in_doubt):
         return ""

@@ -90,6 +90,11 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
 @switch("--purge", text="Delete the stack's revisions too, so that it cannot be rolled back")
 def rm(session: Session, args: list[str], *, detach: bool, purge: bool) -> None:
     """Remove one or more stacks."""
+    remove_stacks(session, args, detach=detach, purge=purge)
+
+
+def remove_stacks(session: Session, args: list[str], *, detach: bool, purge: bool) -> None:
+    """Do what `stack rm` does."""
     from swarmd.cli.commands.stack.messages import PRINTED  # noqa: PLC0415 - keep `ls` lean
     from swarmd.deploy.remove import remove_all  # noqa: PLC0415 - keep `ls` lean
     from swarmd.deploy.revision import DeploymentClient  # noqa: PLC0415 - keep `ls` lean

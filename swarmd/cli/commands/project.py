@@ -1,0 +1,160 @@
+"""`swarmd up` and `down`: their flags and output.  The steps are in `swarmd.deploy`."""
+
+import dataclasses
+import os
+from collections.abc import Mapping
+from typing import Any
+
+import click
+
+from swarmd import compose
+from swarmd.cli.command import Function, Parsed, Session, SeveralError, command, repeated, switch
+from swarmd.cli.commands.stack.manage import remove_stacks
+from swarmd.cli.commands.stack.messages import PRINTED
+from swarmd.cli.commands.stack.wait import wait_for
+from swarmd.cli.flags.parse import positive_duration
+from swarmd.cli.plan.run import record, show
+from swarmd.cli.registry import auth_header
+from swarmd.client.http import Client
+from swarmd.client.planned import PlannedClient
+from swarmd.deploy.down import forget_homes, own_volumes, remove_volumes
+from swarmd.deploy.messages import Messages
+from swarmd.deploy.project import Asked, Project, find
+from swarmd.deploy.revision import Deployment, DeploymentClient, terms_of
+from swarmd.deploy.steps import Options, send
+from swarmd.deploy.up import DataPlan, addresses, look_at, plan_data, unnamed_volumes
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.printable import in_lines, one_line
+
+_SILENT = Messages(lambda _: None, lambda _: None)
+#: `--pull` → `Options.resolve_image`
+_PULL = {"missing": "changed", "always": "always", "never": "never"}
+
+
+def _project_flags(function: Function) -> Function:
+    for add in (
+        click.option("--project-directory", default="", help="Where relative paths start"),
+        repeated("--env-file", text="Read the variables of this file, and not of .env"),
+        click.option("-p", "--project-name", default="", help="The name of the stack"),
+        repeated("-f", "--file", text='Path to a Compose file, or "-" to read from stdin'),
+    ):
+        function = add(function)
+    return function
+
+
+def _project(flags: Mapping[str, Any], *, needs_files: bool = True) -> Project:
+    asked = Asked(
+        files=flags["file"],
+        name=flags["project_name"],
+        env_files=flags["env_file"],
+        directory=flags["project_directory"],
+    )
+    return find(asked, os.environ, _warn, needs_files=needs_files)
+
+
+def _warn(text: str) -> None:
+    PRINTED.warn(in_lines(text))
+
+
+@command("up")
+@_project_flags
+@repeated("--profile", text='Include the services of a profile, or "*" for all')
+@switch("--dry-run", text="Show what would change, without building or changing anything")
+@switch("--remove-orphans", text="Remove the services that the files no longer have")
+@click.option(
+    "--pull",
+    default="missing",
+    help='When to look for a newer image of a tag ("missing", "always", "never") (default "missing")',
+)
+@click.option(
+    "--timeout", type=Parsed("duration", positive_duration), help='Wait at most this long ("10m")'
+)
+@click.option("-m", "--message", default="", help="A note for `stack history`")
+@switch("--build", text="Has no effect: images are always built")
+@switch("-d", "--detach", text="Has no effect: no logs are shown")
+@switch("--wait", text="Has no effect: it always waits")
+def up(session: Session, _args: list[str], /, **flags: Any) -> int:
+    """Deploy a Compose project as `docker compose up` would run it, and wait for it.
+
+    Mounted files travel with it, and services stay with their data.
+    With --dry-run, the exit status is 0 if nothing would change, and 2 if something would.
+    """
+    if flags["pull"] not in _PULL:
+        raise InvalidArgumentError(f"--pull must be one of {', '.join(_PULL)}")
+    terms = terms_of(flags["message"], is_atomic=False, timeout=0)
+    project, client = _project(flags), session.client
+    loaded, files = project.load(flags["profile"])
+    swarm = look_at(client, project.name)
+    plan = plan_data(project, loaded, swarm)
+    specs = plan.specs(plan.files.loaded)
+    _tell(plan, specs, flags)
+    options = Options(
+        prune=flags["remove_orphans"],
+        resolve_image=_PULL[flags["pull"]],
+        logins=auth_header,
+        is_awaited=True,
+    )
+
+    def deploy(to: Client, messages: Messages, how: Options) -> list[str]:
+        plan.set_homes(to if isinstance(to, PlannedClient) else client)
+        return send(to, specs, how, messages)
+
+    if flags["dry_run"]:
+        planned = record(session, lambda dry: deploy(dry.client, PRINTED, options), is_json=False)
+        return show(planned.outcome(), is_json=False)
+    # What the leader would refuse must not stop it half way.
+    deploy(PlannedClient(client.host), _SILENT, dataclasses.replace(options, resolve_image="never"))
+    sender = DeploymentClient(client.host, terms, PRINTED.warn)
+    with sender.reporting(project.name, files):
+        service_ids = deploy(sender, PRINTED, options)
+    sent = Deployment(stack=project.name, service_ids=service_ids, revision=sender.revision)
+    wait_for(client, sent, is_quiet=False, timeout=flags["timeout"] or 0)
+    for warning in unnamed_volumes(client, specs) if sent.revision else ():
+        _warn(warning)
+    found = list(addresses(client, project.name))
+    for name, address in found:
+        click.echo(one_line(f"{name:<{max(len(one) for one, _ in found)}}  {address}"))
+    return 0
+
+
+def _tell(plan: DataPlan, specs: compose.StackSpecs, flags: Mapping[str, Any]) -> None:
+    for warning in (*map(str, plan.files.loaded.notes), *plan.warnings()):
+        _warn(warning)
+    orphans = sorted(plan.swarm.services.keys() - {*specs.services, *specs.left_out})
+    if orphans and not flags["remove_orphans"]:
+        _warn(f"The files no longer have {', '.join(orphans)}: add --remove-orphans to remove that")
+    click.echo(f"Project {plan.stack}")
+    for line in plan.lines():
+        click.echo(one_line(f"  {line}"))
+
+
+@command("down")
+@_project_flags
+@switch("-v", "--volumes", text="Delete the project's volumes too, on all nodes")
+@switch("--remove-orphans", text="Has no effect: all services of the project are removed")
+def down(session: Session, _args: list[str], /, **flags: Any) -> None:
+    """Remove the services, networks, secrets and configs of a Compose project.
+
+    Its data stays, and `swarmd up` finds it again.  External volumes and data directories stay even
+    with --volumes.
+    """
+    project, client = _project(flags, needs_files=False), session.client
+    if not flags["volumes"]:
+        remove_stacks(session, [project.name], detach=False, purge=False)
+        return
+    loaded = project.load(["*"])[0] if project.texts else None
+    swarm = look_at(client, project.name)
+    is_own = own_volumes(project.name, swarm, loaded)
+    listed = swarm.volumes()
+    remove_stacks(session, [project.name], detach=False, purge=False)
+    volumes = [one for one in listed["Volumes"] if is_own(one["Name"])]
+    kept, problems = remove_volumes(client, project.name, volumes, PRINTED)
+    for node in listed["Missing"]:
+        kept.add(node["NodeID"])
+        name = node["Hostname"] or node["NodeID"]
+        problems.append(
+            f"the volumes on {name} stay, because {node['Error']}: run this again later"
+        )
+    forget_homes(client, project.name, swarm, loaded, kept)
+    if problems:
+        raise SeveralError(problems)

@@ -1,0 +1,284 @@
+"""Keeps a project's services with their data, and with one another where they share it.
+
+The services that share a local volume or a directory of the node form a *group*.  Its members get
+one `swarmd.shared-home`.  That is named after a service, while the data is in volumes, which outlast
+a service's name.  So each deployment finds out where the volumes are, and makes that node the home.
+"""
+
+import posixpath
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple
+
+from swarmd.compose.convert import StackSpecs
+from swarmd.compose.data_notes import pins
+from swarmd.compose.errors import ComposeError
+from swarmd.compose.project_mounts import is_within
+from swarmd.model.container_options import NETWORK_OF, VOLUMES_FROM
+from swarmd.model.settings import BACKUP, MOVE_AFTER, STICKY, home_label, home_service, is_sticky
+from swarmd.model.volumes import SHARED_HOME, Spec, home_slot, volumes
+
+#: Paths that each host has its own of, and that hold no service's data.
+_SYSTEM_TREES = """/dev /proc /sys /lib/modules /var/lib/docker /run/dbus /run/udev /var/run/dbus
+    /usr/share/zoneinfo /etc/ssl/certs""".split()  # noqa: SIM905
+_SYSTEM_PATHS = """/ /run /var/run /var/log /etc/localtime /etc/timezone /etc/machine-id /etc/hosts
+    /etc/resolv.conf /etc/passwd /etc/group /etc/os-release""".split()  # noqa: SIM905
+_OPT_OUT = f'To let each node have its own, add {STICKY}: "no" to deploy.labels'
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Swarm:
+    """What the swarm has, as its API says it."""
+
+    #: the stack's ServiceSpecs, by name
+    services: Mapping[str, Spec]
+    #: by id
+    nodes: Mapping[str, Mapping[str, Any]]
+    #: `GET /swarmd/volumes`, which asks all nodes, and so is called only if it matters
+    volumes: Callable[[], Mapping[str, Any]]
+
+    def has_volume(self, name: str) -> bool:
+        """Whether a service of the stack mounts it, or a node has it."""
+        return any(self.users(name)) or bool(self.copies(name))
+
+    def users(self, volume: str) -> Iterator[Spec]:
+        """The stack's services that mount the volume."""
+        specs = self.services.values()
+        return (spec for spec in specs if any(one.name == volume for one in volumes(spec)))
+
+    def copies(self, name: str) -> list[Mapping[str, Any]]:
+        """The volumes of that name."""
+        return [one for one in self.volumes()["Volumes"] if one["Name"] == name]
+
+    def homes(self, service: str) -> set[str]:
+        """The nodes with the home label of the service's first slot."""
+        return self.labelled(home_label(service, 1).__eq__)
+
+    def labelled(self, fits: Callable[[str], bool]) -> set[str]:
+        """The nodes with such a label."""
+        return {key for key, node in self.nodes.items() if any(map(fits, node["Spec"]["Labels"]))}
+
+    def names(self, node_ids: set[str]) -> str:
+        """For messages."""
+        found = (self.nodes[key].get("Description", {}).get("Hostname") or key for key in node_ids)
+        return " and ".join(sorted(found))
+
+
+class Group(NamedTuple):
+    """Services that run on one node.  All names are full."""
+
+    #: the one after which the home is named
+    owner: str
+    services: Sequence[str]
+    #: names of volumes, and absolute paths of the node
+    data: Sequence[str]
+    #: the node that has the data; empty if the scheduler is to choose
+    node_id: str = ""
+
+
+class _Store(NamedTuple):
+    """A local volume or a path of the node, as one service mounts it."""
+
+    service: str
+    name: str
+    #: the service may write to it, or somebody else has filled it
+    has_data: bool
+    #: the directory of the node that it is, if any
+    path: str = ""
+    is_external: bool = False
+    is_in_memory: bool = False
+
+
+def groups(specs: StackSpecs, swarm: Swarm) -> list[Group]:
+    """The groups of a stack, each with the node of its data.  Raises ComposeError."""
+    services: Mapping[str, Spec] = specs.services
+    mounted = [one for name, spec in services.items() for one in _stores(name, spec, swarm)]
+    filled = [one for one in mounted if one.has_data]
+    stores = [one for one in mounted if any(_overlap(one, other) for other in filled)]
+    links = [(a.service, b.service) for a in filled for b in stores if _overlap(a, b)]
+    links += [(name, other) for name, spec in services.items() for other in _partners(spec)]
+    found = []
+    for members in _connected(links):
+        own = [one for one in stores if one.service in members]
+        is_global = all("Global" in services[name]["Mode"] for name in members)
+        if own and not is_global:
+            found.append(_Placing(specs, swarm, sorted(members), own).group())
+    return found
+
+
+def tied(specs: StackSpecs, found: Sequence[Group]) -> StackSpecs:
+    """The specs with the labels of their groups, and with the pins of all members in each."""
+    services: dict[str, Any] = dict(specs.services)
+    for group in found:
+        pinned = [text for name in group.services for text in pins(services[name]).values()]
+        for name in group.services:
+            spec = services[name]
+            template, labels = spec["TaskTemplate"], {STICKY: "yes", SHARED_HOME: group.owner}
+            placement, container = template["Placement"], template["ContainerSpec"]
+            if wanted := list(dict.fromkeys([*placement.get("Constraints", ()), *pinned])):
+                placement = {**placement, "Constraints": wanted}
+            if "Mounts" in container:
+                container = {**container, "Mounts": list(map(_created, container["Mounts"]))}
+            template = {**template, "Placement": placement, "ContainerSpec": container}
+            services[name] = {**spec, "Labels": spec["Labels"] | labels, "TaskTemplate": template}
+    return replace(specs, services=services)
+
+
+def _created(mount: Spec) -> Spec:
+    """Compose makes a directory that is missing."""
+    if not _data_path(mount) or mount.get("ReadOnly"):
+        return mount
+    return {**mount, "BindOptions": {**mount.get("BindOptions", {}), "CreateMountpoint": True}}
+
+
+def _data_path(mount: Spec) -> str:
+    path = posixpath.normpath(mount.get("Source", ""))
+    is_system = path in _SYSTEM_PATHS or any(is_within(path, tree) for tree in _SYSTEM_TREES)
+    return "" if mount["Type"] != "bind" or is_system or path.endswith(".sock") else path
+
+
+def _stores(name: str, spec: Spec, swarm: Swarm) -> Iterator[_Store]:
+    """Nothing of a service whose labels say where it runs."""
+    labels, mounts = spec["Labels"], spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+    if labels.get(STICKY) == "no" or labels.get(MOVE_AFTER) or labels.get(SHARED_HOME):
+        return
+    for mount in mounts:
+        if (path := _data_path(mount)) and "{{" not in path:
+            yield _Store(name, path, not mount.get("ReadOnly"), path)
+    named = (mount for mount in mounts if mount["Type"] == "volume")
+    for mount, one in zip(named, volumes(spec), strict=True):
+        is_external = "Labels" not in mount.get("VolumeOptions", {})
+        if not one.name or "{{" in one.name or not (one.is_local or one.device == "tmpfs"):
+            continue
+        if not (is_external and any(copy["Driver"] != "local" for copy in swarm.copies(one.name))):
+            path, has_data = one.device * one.is_local, one.is_writable or is_external
+            yield _Store(name, one.name, has_data, path, is_external, not one.is_local)
+
+
+def _overlap(one: _Store, other: _Store) -> bool:
+    if one.path and other.path:
+        return is_within(one.path, other.path) or is_within(other.path, one.path)
+    return one.name == other.name
+
+
+def _partners(spec: Spec) -> list[str]:
+    labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
+    entries = f"{labels.get(NETWORK_OF, '')},{labels.get(VOLUMES_FROM, '')}".split(",")
+    return [entry.partition(":")[0] for entry in entries if entry]
+
+
+def _connected(links: Sequence[tuple[str, str]]) -> list[frozenset[str]]:
+    sets: dict[str, frozenset[str]] = {}
+    for pair in links:
+        both = frozenset(pair).union(*(sets.get(name, ()) for name in pair))
+        sets |= dict.fromkeys(both, both)
+    return sorted(set(sets.values()), key=min)
+
+
+class _Placing:
+    """Finds the owner and the node of one group."""
+
+    def __init__(
+        self, specs: StackSpecs, swarm: Swarm, members: Sequence[str], stores: Sequence[_Store]
+    ) -> None:
+        self._specs, self._swarm, self._stores = specs, swarm, stores
+        everything: Mapping[str, Spec] = specs.services
+        self._members = {name: everything[name] for name in members if name in everything}
+        self._owner = min(self._members, key=self._rank)
+
+    def _rank(self, name: str) -> tuple[bool, ...]:
+        spec, deployed = self._members[name], self._swarm.services.get(name, {"Labels": {}})
+        return (
+            not spec["Labels"].get(BACKUP),
+            bool(_partners(spec)),
+            deployed["Labels"].get(SHARED_HOME) != name,
+            not self._swarm.homes(name),
+            spec["TaskTemplate"].get("RestartPolicy", {}).get("Condition") != "any",
+        )
+
+    def _refusal(self, service: str, text: str) -> ComposeError:
+        return (self._specs.declared[f"service {service}"] / "volumes").refusal(text)
+
+    def group(self) -> Group:
+        data = sorted({one.name for one in self._stores})
+        for name, spec in self._members.items():
+            if "Replicated" not in spec["Mode"] or any("{{" in one.name for one in volumes(spec)):
+                raise self._refusal(
+                    name,
+                    f"a job, a global service and one with `per: slot` cannot be kept with "
+                    f"{data[0]}: make it a plain service. {_OPT_OUT}",
+                )
+        return Group(self._owner, list(self._members), data, self._node())
+
+    def _node(self) -> str:
+        swarm, homes = self._swarm, self._swarm.homes(self._owner)
+        named = {one.name: one for one in self._stores if one.name != one.path}
+        places = {name: self._place(one) for name, one in named.items() if not one.is_in_memory}
+        nodes = set[str]().union(*places.values())
+        path = next((one for one in self._stores if one.path), None)
+        nodes |= homes if path or not nodes else set()
+        if len(nodes) > 1:
+            where = [f"{name} is on {swarm.names(ids)}" for name, ids in places.items() if ids]
+            where = where if where[1:] else [*where, f"its home is {swarm.names(homes)}"]
+            raise self._refusal(
+                self._owner,
+                f"its data has to be on one node, but {', and '.join(where)}: bring it together "
+                "with `swarmd volume move`, then run `swarmd up` again",
+            )
+        is_pinned = any(map(pins, self._members.values()))
+        if path and not (homes or is_pinned or len(swarm.nodes) == 1):
+            raise self._refusal(
+                path.service,
+                f"{path.path} is another directory on each node: name the one that has the data in "
+                "deploy.placement.constraints (node.hostname==NODE), or mount a named volume",
+            )
+        if nodes - homes and (silent := nodes & self._silent()):
+            raise self._refusal(
+                self._owner,
+                f"{swarm.names(silent)} may have its data, and does not answer: start that node. "
+                "If it is lost, run `swarmd node rm --force` for it",
+            )
+        return next(iter(nodes), "")
+
+    def _silent(self) -> set[str]:
+        return {
+            one["NodeID"] for one in self._swarm.volumes()["Missing"]
+        } & self._swarm.nodes.keys()
+
+    def _place(self, store: _Store) -> set[str]:
+        """The node with the volume's current data, if any has."""
+        swarm = self._swarm
+        sticky = (spec for spec in swarm.users(store.name) if is_sticky(spec["Labels"]))
+        owners = [home_slot(spec["Labels"], spec["Name"], 1) for spec in sticky]
+        is_shared = all(spec["Labels"].get(SHARED_HOME) for spec in swarm.users(store.name))
+        found = set[str]().union(*(swarm.homes(name) for name, _ in owners))
+        if not (found and is_shared):
+            found = self._by_copies(store.name, found)
+        if len(found) > 1:
+            raise self._refusal(
+                store.service,
+                f"{swarm.names(found)} each have a volume {store.name}: remove those with old data "
+                f"(`docker volume rm` on their hosts). {_OPT_OUT}",
+            )
+        if store.is_external and not found:
+            raise self._refusal(
+                store.service,
+                f"no node has the external volume {store.name}: run `docker volume create` on one",
+            )
+        return found
+
+    def _by_copies(self, name: str, homes: set[str]) -> set[str]:
+        swarm, prefix = self._swarm, f"{self._specs.stack}_"
+        copies = [one for one in swarm.copies(name) if one["State"] != "old copy"]
+        if found := homes | {one["NodeID"] for one in copies if one["State"] == "in use"}:
+            return found
+        own = swarm.labelled(lambda label: home_service(label) in self._members)
+        # A service that the files no longer have may have been this one.
+        former = swarm.labelled(
+            lambda label: (
+                home_service(label).startswith(prefix)
+                and home_service(label) not in self._specs.services
+            )
+        )
+        found = {one["NodeID"] for one in copies} | ((own or former) & self._silent())
+        return found & (own | former) or found

@@ -1,0 +1,91 @@
+"""Removes a project's volumes, once its services are gone."""
+
+import re
+import time
+from collections.abc import Callable, Iterable, Sequence
+from http import HTTPStatus
+
+from swarmd import compose
+from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.compose.containers import volume_name
+from swarmd.compose.project_data import Swarm
+from swarmd.compose.project_mounts import DATA_DIRECTORY, UNNAMED
+from swarmd.compose.relations import name_in
+from swarmd.deploy.messages import Messages
+from swarmd.deploy.up import relabel
+from swarmd.lib.printable import one_line
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.settings import home_service
+
+#: A node removes the containers of a removed service a little later.
+_TRIES, _PAUSE_S = 60, 0.5
+
+
+def own_volumes(stack: str, swarm: Swarm, loaded: compose.Loaded | None) -> Callable[[str], bool]:
+    """Tells the volumes that the files declare, or that the services mount, and that are not external."""
+    declared = loaded.model["volumes"] if loaded else {}
+    names = {
+        volume_name(stack, key, one) for key, one in declared.items() if not one.get("external")
+    }
+    sources = [
+        mount["Source"]
+        for spec in swarm.services.values()
+        for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+        if mount.get("VolumeOptions", {}).get("Labels", {}).get(NAMESPACE_LABEL) == stack
+    ]
+    patterns = [re.escape(name) for name in (*names, *sources)]
+    patterns = [one.replace(re.escape("{{.Task.Slot}}"), "[0-9]+") for one in patterns]
+    patterns += [re.escape(f"{stack}_{one}") + ".+" for one in (UNNAMED, DATA_DIRECTORY)]
+    external = {one.get("name") for one in declared.values() if one.get("external")}
+    matches = re.compile("|".join(patterns)).fullmatch
+    return lambda name: name not in external and matches(name) is not None
+
+
+def remove_volumes(
+    client: Client, stack: str, volumes: Sequence[Json], messages: Messages
+) -> tuple[set[str], list[str]]:
+    """Remove these volumes of the nodes' list, but no data directory.
+
+    Returns the nodes that keep one, and the problems.
+    """
+    kept, problems = set(), []
+    for one in volumes:
+        what = one_line(f"volume {one['Name']} on {one['Hostname']}")
+        if one["Name"].startswith(f"{stack}_{DATA_DIRECTORY}"):
+            messages.progress(f"Keeping {what}: it is a data directory, which Compose keeps too")
+            kept.add(one["NodeID"])
+            continue
+        messages.progress(f"Removing {what}")
+        try:
+            _remove(client, one)
+        except ApiError as error:
+            problems.append(f"failed to remove {what}: {error}")
+            kept.add(one["NodeID"])
+    return kept, problems
+
+
+def _remove(client: Client, volume: Json) -> None:
+    for left in reversed(range(_TRIES)):
+        try:
+            client.delete(path("swarmd", "volumes", volume["Name"]), {"node": volume["NodeID"]})
+        except ApiError as error:
+            if not (
+                left and error.status == HTTPStatus.CONFLICT and "a container" in error.message
+            ):
+                raise
+            time.sleep(_PAUSE_S)
+        else:
+            return
+
+
+def forget_homes(
+    client: Client, stack: str, swarm: Swarm, loaded: compose.Loaded | None, kept: Iterable[str]
+) -> None:
+    """Remove the services' home labels, but not from the nodes that have `kept` a volume."""
+    written = loaded.model["services"] if loaded else ()
+    names = {*swarm.services, *(name_in(stack, name) for name in written)}
+    for node_id in sorted(swarm.nodes.keys() - set(kept)):
+        if labels := [
+            key for key in swarm.nodes[node_id]["Spec"]["Labels"] if home_service(key) in names
+        ]:
+            relabel(client, node_id, remove=labels)

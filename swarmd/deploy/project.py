@@ -1,0 +1,187 @@
+"""Finds a project as `docker compose` does: its files, its variables and its name."""
+
+import os
+import re
+import stat
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from swarmd import compose
+from swarmd.client.files import STDIN, explained, text
+from swarmd.client.http import Json
+from swarmd.compose.document import Place, parse
+from swarmd.compose.envfile import parse_as_compose
+from swarmd.compose.interpolate import interpolate
+from swarmd.compose.project_mounts import LocalFile
+from swarmd.deploy.files import load_files
+from swarmd.errors import InvalidArgumentError
+
+_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_OVERRIDES = (
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+)
+_NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
+#: Of one mounted folder that travels.
+MOST_FILES, MOST_BYTES = 100, 2 << 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Asked:
+    """What the command line says of a project; all may be empty."""
+
+    files: Sequence[str] = ()
+    name: str = ""
+    env_files: Sequence[str] = ()
+    directory: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Project:
+    """A project, before its files are checked."""
+
+    #: that of its stack
+    name: str
+    #: absolute
+    folder: Path
+    #: file → its text, in the order in which they override each other
+    texts: Mapping[str, str] = field(repr=False)
+    variables: Mapping[str, str] = field(repr=False)
+
+    def load(self, profiles: Sequence[str] = ()) -> tuple[compose.Loaded, list[Json]]:
+        """As `load_files`, with Compose's meaning."""
+        return load_files(
+            list(self.texts),
+            profiles,
+            variables=self.variables,
+            folder=self.folder,
+            read_text=lambda name: self.texts[name] if name in self.texts else text(name),
+            is_compose=True,
+        )
+
+
+def find(
+    asked: Asked, own: Mapping[str, str], warn: Callable[[str], None], *, needs_files: bool = True
+) -> Project:
+    """The project of the current directory, or the one that is asked for.
+
+    `own` are the client's variables.  Without `needs_files`, a name is enough.
+    Raises InvalidArgumentError, and OSError for a file that cannot be read.
+    """
+    start = _folder(asked, asked.files)
+    variables = _variables(asked, start, own, warn)
+    separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
+    named = [one for one in variables.get("COMPOSE_FILE", "").split(separator) if one]
+    name = asked.name or variables.get(_NAME_VARIABLE, "")
+    files = list(asked.files) or named or _searched(start)
+    if not files and (needs_files or not name):
+        raise InvalidArgumentError(
+            f"there is no {_FILES[0]} in {start} or above it: name a file with --file"
+        )
+    folder = _folder(asked, files)
+    if folder != start and not asked.env_files:
+        variables = _variables(asked, folder, variables, warn)
+    texts = {file: text(file) for file in files}
+    name = _checked(asked.name or variables.get(_NAME_VARIABLE, "")) or _own_name(
+        texts, variables, folder
+    )
+    return Project(
+        name=name, folder=folder, texts=texts, variables={**variables, _NAME_VARIABLE: name}
+    )
+
+
+def _folder(asked: Asked, files: Sequence[str]) -> Path:
+    first = files[0] if files and files[0] != STDIN else "."
+    return Path(os.path.normpath(Path(asked.directory or Path(first).parent).absolute()))
+
+
+def _searched(start: Path) -> list[str]:
+    for folder in (start, *start.parents):
+        main, override = (
+            [n for n in names if (folder / n).is_file()] for names in (_FILES, _OVERRIDES)
+        )
+        if main:
+            return [os.path.relpath(folder / name) for name in (main[0], *override[:1])]
+    return []
+
+
+def _variables(
+    asked: Asked, folder: Path, own: Mapping[str, str], warn: Callable[[str], None]
+) -> dict[str, str]:
+    """The client's own over those of later files, over those of earlier ones."""
+    named = asked.env_files or [one for one in own.get("COMPOSE_ENV_FILES", "").split(",") if one]
+    is_off = own.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "true")
+    default = (
+        [] if is_off or not (folder / ".env").is_file() else [os.path.relpath(folder / ".env")]
+    )
+    found: dict[str, str] = {}
+    for file in named or default:
+        found |= parse_as_compose(text(file), {**found, **own}, name=file, warn=warn)
+    return {**found, **own}
+
+
+def _normal(name: str) -> str:
+    return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
+
+
+def _checked(name: str) -> str:
+    if name != _normal(name):
+        raise InvalidArgumentError(
+            f'invalid project name "{name}": use lowercase letters, digits, - and _, and begin with '
+            "a letter or digit"
+        )
+    return name
+
+
+def _own_name(texts: Mapping[str, str], variables: Mapping[str, str], folder: Path) -> str:
+    """The last `name` of the files, or that of the folder."""
+    names = [
+        str(interpolate(document.values["name"], Place(document, ("name",)), variables))
+        for file, content in texts.items()
+        for document in parse(file, content, is_compose=True)
+        if document.values.get("name")
+    ]
+    if name := _normal("".join(names[-1:])) or _normal(folder.name):
+        return name
+    raise InvalidArgumentError(f"{folder} gives the project no name: add --project-name")
+
+
+def local_files(folder: Path, mounted: str) -> list[LocalFile] | None:
+    """A `project_mounts.Look` for the project in `folder`.  It stops reading at the limits."""
+    top, found, size = Path(mounted), [], 0
+    try:
+        if not top.exists():
+            return None
+        allowed = (folder.resolve(), top.resolve())
+        for path in _walk(top, allowed):
+            with path.open("rb") as file:
+                data, info = file.read(MOST_BYTES + 1), os.fstat(file.fileno())
+            name = "" if path == top else path.relative_to(top).as_posix()
+            found.append(
+                LocalFile(name, data, stat.S_IMODE(info.st_mode), info.st_uid, info.st_gid)
+            )
+            size += len(data)
+            if len(found) > MOST_FILES or size > MOST_BYTES:
+                raise InvalidArgumentError(
+                    f"is too large to upload, with more than {MOST_FILES} files or {MOST_BYTES >> 20} MiB"
+                )
+    except OSError as error:
+        raise InvalidArgumentError(f"cannot be uploaded ({explained(error)})") from error
+    return found
+
+
+def _walk(path: Path, allowed: Sequence[Path], above: Sequence[Path] = ()) -> Iterator[Path]:
+    """The regular files.  A link is followed if the Compose file names it, or if it stays inside."""
+    real = path.resolve() if path.exists() else path
+    if above and (real in above or not any(map(real.is_relative_to, allowed))):
+        raise InvalidArgumentError(f"has the link {path.name}, which leads out of it")
+    if path.is_dir():
+        for entry in sorted(path.iterdir()):
+            yield from _walk(entry, allowed, (*above, real))
+    elif path.is_file():
+        yield path
+    else:
+        raise InvalidArgumentError(f"cannot be uploaded, because {path.name} is no regular file")

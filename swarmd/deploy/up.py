@@ -1,0 +1,140 @@
+"""The steps that `swarmd up` adds to a deployment: it looks at the swarm, plans the data, and tells addresses."""
+
+import functools
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from swarmd import compose
+from swarmd.client.files import payload_data
+from swarmd.client.http import ApiError, Client, Json, filters, path
+from swarmd.compose.project_data import Group, Swarm, groups, tied
+from swarmd.compose.project_mounts import Carried, carried
+from swarmd.deploy.project import Project, local_files
+from swarmd.errors import PreconditionError
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.port_addresses import HOST_IP, bracketed, from_label, key_of
+from swarmd.model.routes import ROUTE, option
+from swarmd.model.settings import home_label
+
+
+def stack_services(client: Client, stack: str) -> list[Json]:
+    """The services that the stack has now."""
+    return client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
+
+
+def look_at(client: Client, stack: str) -> Swarm:
+    """What the swarm has.  Raises ApiError on a node that is no manager."""
+
+    @functools.cache
+    def volumes() -> Json:
+        try:
+            return client.get("/swarmd/volumes")
+        except ApiError as error:
+            if not error.is_not_found:
+                raise
+            raise PreconditionError(
+                f"the daemon at {client.host} cannot list the nodes' volumes: upgrade swarmd"
+            ) from error
+
+    services = {one["Spec"]["Name"]: one["Spec"] for one in stack_services(client, stack)}
+    nodes = {node["ID"]: node for node in client.list("/nodes")}
+    return Swarm(services=services, nodes=nodes, volumes=volumes)
+
+
+@dataclass(frozen=True, slots=True)
+class DataPlan:
+    """What becomes of a project's files and data."""
+
+    stack: str
+    swarm: Swarm
+    files: Carried
+    groups: Sequence[Group] = ()
+
+    def specs(self, loaded: compose.Loaded) -> compose.StackSpecs:
+        """The specs of `files.loaded`, or of that with other images.  Raises ComposeError."""
+
+        def read(file: str, kind: str) -> bytes:
+            return self.files.data.get(file) or payload_data(file, kind)
+
+        return tied(compose.specs(loaded, self.stack, read_data=read), self.groups)
+
+    def lines(self) -> Iterator[str]:
+        """The plan, for people."""
+        yield from self.files.lines
+        for group in self.groups:
+            names = [name.removeprefix(f"{self.stack}_") for name in group.services]
+            verb = "stay together" if names[1:] else "stays"
+            node = self.swarm.names({group.node_id}) if group.node_id else "one node"
+            yield f"{', '.join(names)} {verb} on {node}, with {', '.join(group.data)}"
+
+    def warnings(self) -> Iterator[str]:
+        """What could not be found out."""
+        is_new = any(not group.node_id for group in self.groups)
+        for node in self.swarm.volumes()["Missing"] if is_new else ():
+            yield f"Volumes on {node['Hostname'] or node['NodeID']} are not considered: {node['Error']}"
+
+    def set_homes(self, client: Client) -> None:
+        """Make the node of each group's data its only home."""
+        for group in self.groups:
+            label, homes = home_label(group.owner, 1), self.swarm.homes(group.owner)
+            if group.node_id and len(self.swarm.nodes) > 1:
+                for node_id in sorted(homes ^ {group.node_id}, key=homes.__contains__):
+                    relabel(client, node_id, add=[label] * (node_id not in homes), remove=[label])
+
+
+def relabel(
+    client: Client, node_id: str, *, add: Sequence[str] = (), remove: Sequence[str]
+) -> None:
+    """Remove home labels of a node, and then add some."""
+    node = client.get(path("nodes", node_id))
+    labels = {key: text for key, text in node["Spec"]["Labels"].items() if key not in remove}
+    spec = node["Spec"] | {"Labels": labels | dict.fromkeys(add, "yes")}
+    client.post(path("nodes", node_id, "update"), spec, {"version": str(node["Version"]["Index"])})
+
+
+def plan_data(project: Project, loaded: compose.Loaded, swarm: Swarm) -> DataPlan:
+    """Decide on the mounts of a project in which each service has an image.  Raises ComposeError."""
+    grants = [node.get("Description", {}).get("Grants", []) for node in swarm.nodes.values()]
+    loaded = compose.within_grants(loaded, lambda: grants)
+    look = functools.partial(local_files, project.folder)
+    plan = DataPlan(project.name, swarm, carried(loaded, project.name, look, swarm.has_volume))
+    return replace(plan, groups=groups(plan.specs(plan.files.loaded), swarm))
+
+
+def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
+    """A warning for each service that runs with a volume which only its image declares."""
+    listed = (client.find("/swarmd/volumes") or {}).get("Volumes", ())
+    tasks = (name for one in listed if one["IsAnonymous"] for name in one["UsedBy"])
+    for name in sorted({task.rpartition(".")[0] for task in tasks} & specs.services.keys()):
+        yield (
+            f"{name} has a volume without a name, and its next task gets an empty one. If it keeps "
+            "data there, mount a named volume at the path that its image declares"
+        )
+
+
+def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
+    """Each route and published port of the stack, with its service."""
+    host = client.get("/info")["Swarm"].get("NodeAddr") or "NODE"
+    for service in sorted(stack_services(client, stack), key=lambda one: one["Spec"]["Name"]):
+        name, labels = service["Spec"]["Name"].removeprefix(f"{stack}_"), service["Spec"]["Labels"]
+        for route in option(labels, ROUTE) or ():
+            yield name, f"https://{route.address}"
+        given = service.get("Endpoint", {}).get("Ports", ())
+        asked = service["Spec"].get("EndpointSpec", {}).get("Ports", ())
+        taken = set(map(key_of, asked))
+        for port in from_label(asked, labels):
+            chosen = (
+                one.get("PublishedPort")
+                for one in given
+                if one["TargetPort"] == port["TargetPort"] and key_of(one) not in taken
+            )
+            yield name, _address(port, port.get("PublishedPort") or next(chosen, None), host)
+
+
+def _address(port: Json, number: int | None, host: str) -> str:
+    target = f"{port['TargetPort']}/{port['Protocol']}"
+    if port.get("PublishMode") == "host":
+        where = f"{bracketed(port[HOST_IP])}:" if HOST_IP in port else "port "
+        return f"{where}{number or 'of the engine'} on the node of each task → {target}"
+    where = " on each node" * (HOST_IP in port)
+    return f"{bracketed(port.get(HOST_IP, host))}:{number or '?'}{where} → {target}"

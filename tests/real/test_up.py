@@ -1,0 +1,107 @@
+"""A project in the shapes of well-known products, from `swarmd up` through a drain to `down`."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.real.swarm import RealSwarm
+
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
+
+#: A one-shot setup and a worker on the application's volume, a database with a data directory and a
+#: loopback port, and a proxy with mounted files.
+COMPOSE = """
+x-base: &base {image: busybox, stop_signal: SIGKILL}
+services:
+  setup:
+    <<: *base
+    entrypoint: /setup.sh
+    volumes: [./setup.sh:/setup.sh:ro, media:/media]
+  app:
+    <<: *base
+    command: httpd -f -h /media
+    container_name: the-app
+    restart: unless-stopped
+    depends_on: {setup: {condition: service_completed_successfully}}
+    volumes: [media:/media]
+  worker:
+    <<: *base
+    command: sleep 1000
+    deploy: {replicas: 2}
+    volumes: ["media:/media:ro", "queue:/queue"]
+  db:
+    <<: *base
+    entrypoint: []
+    command: httpd -f -h /data
+    env_file: db.env
+    ports: ["127.0.0.1:8473:80"]
+    volumes: [./data:/data]
+  proxy:
+    <<: *base
+    command: httpd -f -h /www
+    read_only: true
+    tmpfs: [/run]
+    security_opt: ["no-new-privileges:true"]
+    ports: ["8472:80"]
+    volumes: [./www:/www]
+volumes: {media: , queue: }
+"""
+FILES = {
+    "compose.yaml": COMPOSE,
+    "setup.sh": "#!/bin/sh\necho prepared >> /media/index.html\n",
+    "db.env": 'TOPIC="room/{{ .Room }}" # quoted\n',
+    "www/index.html": "first",
+    "www/sub/empty": "",
+}
+
+
+def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path: Path) -> None:
+    for name, text in FILES.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
+
+    def said(*argv: str, status: int = 0) -> str:
+        command = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url, *argv]
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+        print(f"$ swarmd {' '.join(argv)}\n{done.stdout}{done.stderr}")  # noqa: T201 - for a failure
+        assert done.returncode == status
+        return done.stdout
+
+    def within(service: str, script: str, count: int = 1) -> str:
+        task = swarm.settled(f"site_{service}", count)[-1]
+        return swarm.engine_docker(task.place, "exec", task.container_id, "sh", "-c", script)
+
+    up = ("up", "-p", "site", "--pull", "never")
+    assert "./www/index.html" in said(*up, "--dry-run", status=2)
+    shown = said(*up)
+    assert "app, setup, worker stay together on one node, with site_media, site_queue" in shown
+    assert f"proxy  {swarm.ip(1)}:8472 → 80/tcp" in shown
+    assert within("db", 'echo "$TOPIC" | tee /data/row') == "room/{{ .Room }}\n"
+    assert within("worker", "cat /media/index.html; echo job > /queue/job", 2) == "prepared\n"
+    script = "touch /www/lost || wc -c < /www/sub/empty; touch /run/pid && wget -qO- the-app"
+    assert within("proxy", script).split() == ["0", "prepared"]
+
+    (tmp_path / "www/index.html").write_text("second")
+    assert "4 services unchanged" in said(*up)
+    assert within("proxy", "cat /www/index.html") == "second"
+
+    (home,) = {task.place for task in swarm.settled("site_worker", 2)}
+    said("node", "drain", "--move-data", swarm.host(home))
+    (app,) = swarm.settled("site_app", 1)
+    assert {task.place for task in swarm.settled("site_worker", 2)} == {app.place} != {home}
+    swarm.docker(1, "node", "update", "--availability", "active", swarm.host(home))
+
+    said("down", "-p", "site")
+    (tmp_path / "compose.yaml").write_text(COMPOSE.replace("  db:", "  store:"))
+    said(*up)
+    assert within("store", "cat /data/row") == "room/{{ .Room }}\n"
+    assert within("worker", "cat /media/* /queue/job", 2).split() == ["prepared", "prepared", "job"]
+
+    said("down", "-p", "site", "--volumes")
+    for number in swarm.numbers:
+        for name in swarm.engine_docker(number, "volume", "ls", "-qf", "name=site_").split():
+            assert name == "site_dir.data"
+            swarm.engine_docker(number, "volume", "rm", name)

@@ -1,0 +1,186 @@
+"""`swarmd up` keeps services with their data, or refuses."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from swarmd.api.writes.rehearsal import rehearse
+from swarmd.compose import ComposeError
+from swarmd.compose.project_data import Swarm
+from swarmd.deploy.down import own_volumes
+from swarmd.deploy.project import Project
+from swarmd.deploy.up import DataPlan, plan_data
+
+TOP = """
+volumes:
+  one:
+  two:
+  old: {external: true}
+  nfs: {driver_opts: {type: nfs, o: addr=a, device: ":/a"}}
+"""
+
+
+def swarm(
+    copies: str = "", homes: str = "", silent: str = "", services: Mapping[str, Any] | None = None
+) -> Swarm:
+    """Three nodes.  `copies` are `volume@node[:state]`, and `homes` are `service@node`."""
+    labels = [one.split("@") for one in homes.split()]
+    nodes = {
+        key: {
+            "Spec": {
+                "Labels": {f"swarmd.home.s_{name}.1": "yes" for name, at in labels if at == key}
+            }
+        }
+        for key in ("n1", "n2", "n3")
+    }
+    parts = [f"{one}:orphan".replace("@", ":").split(":") for one in copies.split()]
+    listed = {
+        "Volumes": [
+            {"Name": name, "NodeID": node, "State": state.replace("-", " "), "Driver": "local"}
+            for name, node, state, *_ in parts
+        ],
+        "Missing": [
+            {"NodeID": key, "Hostname": key, "Error": "it is down"} for key in silent.split()
+        ],
+    }
+    return Swarm(services=services or {}, nodes=nodes, volumes=lambda: listed)
+
+
+def planned(folder: Path, there: Swarm | None = None, **services: str) -> DataPlan:
+    lines = "".join(f"  {name}: {{image: a, {body}}}\n" for name, body in services.items())
+    texts = {"c.yml": f"services:\n{lines}{TOP}"}
+    project = Project(name="s", folder=folder, texts=texts, variables={})
+    plan = plan_data(project, project.load()[0], there or swarm())
+    rehearse(plan.specs(plan.files.loaded))
+    return plan
+
+
+def specs_of(plan: DataPlan) -> Mapping[str, Any]:
+    return plan.specs(plan.files.loaded).services
+
+
+def container(plan: DataPlan, name: str = "s_a") -> Any:
+    return specs_of(plan)[name]["TaskTemplate"]["ContainerSpec"]
+
+
+def fill(folder: Path, files: Mapping[str, bytes]) -> None:
+    for name, data in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(data)
+        (folder / name).chmod(0o600 if name.endswith(".key") else 0o644)
+
+
+def test_who_shares_data_or_a_namespace_is_in_one_group(tmp_path: Path) -> None:
+    plan = planned(
+        tmp_path,
+        a="volumes: [one:/d]",
+        b="volumes: ['one:/d:ro', ./data:/e], restart: always",
+        c="volumes: [./data/:/e], network_mode: 'service:vpn'",
+        vpn="deploy: {placement: {constraints: [node.hostname==n2]}}",
+        own="volumes: [/anonymous]",
+        free="volumes: [nfs:/d, 'two:/e:ro', /var/run/docker.sock:/s, /etc/localtime:/l]",
+        each="volumes: [one:/d], deploy: {labels: {swarmd.sticky: 'no'}}",
+    )
+    assert [tuple(group[:3]) for group in plan.groups] == [
+        ("s_b", ["s_a", "s_b", "s_c", "s_vpn"], ["s_dir.data", "s_one"]),
+        ("s_own", ["s_own"], ["s_at.own.anonymous"]),
+    ]
+    first = specs_of(plan)["s_a"]
+    assert first["Labels"]["swarmd.shared-home"] == "s_b"
+    assert first["TaskTemplate"]["Placement"] == {"Constraints": ["node.hostname==n2"]}
+
+
+@pytest.mark.parametrize(
+    ("there", "node"),
+    [
+        (swarm(), ""),
+        (swarm("s_one@n2"), "n2"),
+        (swarm("s_one@n1 s_one@n2", "a@n2"), "n2"),
+        (swarm("s_one@n1 s_one@n2", "renamed@n2"), "n2"),
+        (swarm("s_one@n1 s_one@n3:in-use"), "n3"),
+        (swarm("s_one@n1:old-copy s_one@n3:idle"), "n3"),
+        (swarm("s_one@n1", "a@n2", silent="n2"), "n2"),
+    ],
+)
+def test_the_home_is_where_the_current_data_is(tmp_path: Path, there: Swarm, node: str) -> None:
+    assert [one.node_id for one in planned(tmp_path, there, a="volumes: [one:/d]").groups] == [node]
+
+
+def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> None:
+    deployed = specs_of(planned(tmp_path, b="volumes: [one:/d, ./data:/e]"))
+    fill(tmp_path, {"data/of-a-local-run": b"x"})
+    there = Swarm(services=deployed, nodes=swarm(homes="b@n3").nodes, volumes=pytest.fail)
+    plan = planned(
+        tmp_path, there, a="volumes: [one:/d], restart: always", b="volumes: [one:/d, ./data:/e]"
+    )
+    assert plan.groups == [("s_b", ["s_a", "s_b"], ["s_dir.data", "s_one"], "n3")]
+    assert not plan.files.data
+
+
+@pytest.mark.parametrize(
+    ("body", "there", "problem"),
+    [
+        ("volumes: [one:/d]", swarm("s_one@n1 s_one@n2"), "n1 and n2 each have a volume s_one"),
+        ("volumes: [one:/d]", swarm("s_one@n1 s_one@n2", "a@n1 b@n2"), "each have a volume"),
+        (
+            "volumes: [one:/d, two:/e]",
+            swarm("s_one@n1 s_two@n2"),
+            "s_one is on n1, and s_two is on n2",
+        ),
+        ("volumes: [one:/d]", swarm("s_one@n1", "b@n2", silent="n2"), "n2 may have its data"),
+        ("volumes: [old:/d]", swarm(), "no node has the external volume old"),
+        ("volumes: [/srv/media:/d]", swarm(), "/srv/media is another directory on each node"),
+        ("volumes: [one:/d], deploy: {mode: replicated-job}", swarm(), "cannot be kept with s_one"),
+        ("volumes: [../missing:/d]", swarm(), "../missing is outside the project"),
+        ("volumes: [./data:/d, ./data/in:/e]", swarm(), "./data/in overlaps the data directory"),
+        ("volumes: [./empty.json:/d]", swarm(), "seems to be for the service to write to"),
+        ("volumes: [./db:/d]", swarm(), "./db/a.db seems to be for the service to write to"),
+        ("volumes: ['./huge:/d:ro']", swarm(), "./huge is too large to upload"),
+        ("volumes: ['./many:/d']", swarm(), "too large to upload.*named volume"),
+        ("volumes: ['./linked:/d:ro']", swarm(), "has the link out, which leads out of it"),
+    ],
+)
+def test_what_could_lose_or_split_data_is_refused(
+    tmp_path: Path, body: str, there: Swarm, problem: str
+) -> None:
+    folder = tmp_path / "project"
+    fill(
+        folder, {"empty.json": b"", "db/a.db": b"SQLite format 3", "linked/a": b"a", "../out": b"a"}
+    )
+    fill(folder, {f"many/{number}": b"a" for number in range(101 * ("many" in body))})
+    (folder / "linked/out").symlink_to(tmp_path / "out")
+    with (folder / "huge").open("wb") as file:
+        file.truncate(10 << 30)
+    with pytest.raises(ComposeError, match=f"c.yml:2: service a: volumes: .*{problem}"):
+        planned(folder, there, a=body)
+
+
+def test_files_travel_read_only_and_private_ones_as_secrets(tmp_path: Path) -> None:
+    fill(tmp_path, {"a.conf": b"a", "site/x.key": b"k", "site/in/b": b"", "site/up/c": b"hidden"})
+    plan = planned(tmp_path, a="volumes: [./a.conf:/etc/a.conf, './site:/www:ro', nfs:/www/up]")
+    found = container(plan)
+
+    def targets(references: Sequence[Any]) -> dict[str, int]:
+        return {one["File"]["Name"]: one["File"]["Mode"] for one in references}
+
+    assert targets(found["Configs"]) == {"/etc/a.conf": 0o444, "/www/in/b": 0o444}
+    assert targets(found["Secrets"]) == {"/www/x.key": 0o400}
+    assert found["Mounts"][0] == {"Type": "tmpfs", "Target": "/www", "ReadOnly": True}
+    assert "  ./site/x.key" in list(plan.lines())
+    assert not plan.groups
+
+
+def test_a_directory_of_a_named_node_is_made_there(tmp_path: Path) -> None:
+    pinned = "volumes: [/srv/m:/d], deploy: {placement: {constraints: [node.hostname==n1]}}"
+    plan = planned(tmp_path, a=pinned, b="volumes: ['/srv/m/in:/d:ro']")
+    assert plan.groups[0].services == ["s_a", "s_b"]
+    assert container(plan)["Mounts"][0]["BindOptions"] == {"CreateMountpoint": True}
+
+
+def test_down_takes_no_volume_of_others_for_the_projects(tmp_path: Path) -> None:
+    plan = planned(tmp_path, swarm("old@n1"), a="volumes: [one:/d, old:/e, /f]")
+    is_own = own_volumes("s", swarm(services=specs_of(plan)), plan.files.loaded)
+    names = ["s_one", "s_two", "s_at.a.f", "old", "s_one2", "s_eu_one", "s_one-before-1"]
+    assert list(filter(is_own, names)) == names[:3]

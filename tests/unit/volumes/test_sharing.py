@@ -1,0 +1,77 @@
+"""Services with one `swarmd.shared-home`, on simulated hosts."""
+
+import asyncio
+import json
+
+import pytest
+
+from swarmd.errors import SwarmError
+from swarmd.model import settings
+from swarmd.model.operation import Phase
+from swarmd.model.volumes import SHARED_HOME
+from tests.unit.volumes.scene import Scene
+
+SHARING = {settings.STICKY: "yes", SHARED_HOME: "app"}
+
+
+async def create(
+    scene: Scene, name: str, replicas: int, labels: dict[str, str], *volumes: str
+) -> None:
+    mounts = [{"Type": "volume", "Source": one, "Target": f"/{one}"} for one in volumes]
+    spec = {
+        "Name": name,
+        "Labels": labels,
+        "TaskTemplate": {"ContainerSpec": {"Image": "busybox", "Mounts": mounts}},
+        "Mode": {"Replicated": {"Replicas": replicas}},
+    }
+    await scene.client.write("service_create", "POST", "", json.dumps(spec).encode())
+
+
+def nodes(scene: Scene) -> list[str]:
+    """Of each running task of the two services."""
+    services = filter(None, map(scene.view.service_named, ("app", "worker")))
+    tasks = (task for one in services for task in scene.view.tasks_of(one.id).values())
+    return [task.node_id for task in tasks if task.is_running and task.is_wanted]
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_all_tasks_run_on_one_node_and_move_and_are_saved_together(seed: int) -> None:
+    scene = Scene(seed=seed)
+
+    async def ended(action: str) -> tuple[str, list[str]]:
+        await scene.ask(action, slot="worker.2")
+        await scene.until(lambda: (one := scene.last(action, "app")) and one.has_ended)
+        found = scene.last(action, "app")
+        assert found is not None
+        assert found.phase is Phase.DONE, found.problem
+        await scene.until(lambda: nodes(scene) == [found.node_id] * 4)
+        return found.node_id, [one.name for one in found.volumes]
+
+    async def story() -> None:
+        await create(scene, "worker", 3, SHARING, "media", "queue")
+        await asyncio.sleep(5)
+        await create(scene, "app", 1, SHARING, "media")
+        await scene.until(lambda: len(nodes(scene)) == 4)
+        (first,) = set(nodes(scene))
+        second, volumes = await ended("move")
+        assert second != first
+        assert volumes == ["media", "queue"]
+        assert await ended("backup") == (second, volumes)
+
+    scene.play(story)
+
+
+def test_a_shared_home_that_could_not_hold_is_refused() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        for labels, volume, problem in (
+            ({SHARED_HOME: "app"}, "a", "needs swarmd.sticky"),
+            (SHARING | {settings.MOVE_AFTER: "1m"}, "a", "conflicts with swarmd.move-after"),
+            (SHARING | {settings.BACKUP: "@daily"}, "a", "leaves backups to app"),
+            (SHARING, "a-{{.Task.Slot}}", "a volume for each slot"),
+        ):
+            with pytest.raises(SwarmError, match=problem):
+                await create(scene, "worker", 1, labels, volume)
+
+    scene.play(story)
