@@ -33,7 +33,7 @@ class Swarm:
     #: the stack's ServiceSpecs, by name
     services: Mapping[str, Spec]
     #: by id
-    nodes: Mapping[str, Mapping[str, Any]]
+    nodes: Mapping[str, dict[str, Any]]
     #: `GET /swarmd/volumes`, which asks all nodes, and so is called only if it matters
     volumes: Callable[[], Mapping[str, Any]]
 

@@ -7,14 +7,19 @@ from dataclasses import dataclass, replace
 from swarmd import compose
 from swarmd.client.files import payload_data
 from swarmd.client.http import ApiError, Client, Json, filters, path
+from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project_data import Group, Swarm, groups, tied
 from swarmd.compose.project_mounts import Carried, carried
+from swarmd.compose.relations import name_in
 from swarmd.deploy.project import Project, local_files
 from swarmd.errors import PreconditionError
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import BUILT, NAMESPACE_LABEL, built_name
 from swarmd.model.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.settings import home_label
+from swarmd.ship.platforms import architecture_of, node_platforms
+from swarmd.ship.recipes import recipes
+from swarmd.ship.steps import with_images
 
 
 def stack_services(client: Client, stack: str) -> list[Json]:
@@ -60,6 +65,9 @@ class DataPlan:
 
     def lines(self) -> Iterator[str]:
         """The plan, for people."""
+        for name, service in self.files.loaded.written["services"].items():
+            if "build" in service:
+                yield f"{name} is built here, and changes too if its sources have changed"
         yield from self.files.lines
         for group in self.groups:
             names = [name.removeprefix(f"{self.stack}_") for name in group.services]
@@ -90,6 +98,21 @@ def relabel(
     labels = {key: text for key, text in node["Spec"]["Labels"].items() if key not in remove}
     spec = node["Spec"] | {"Labels": labels | dict.fromkeys(add, "yes")}
     client.post(path("nodes", node_id, "update"), spec, {"version": str(node["Version"]["Index"])})
+
+
+def unbuilt(project: Project, loaded: compose.Loaded, swarm: Swarm) -> compose.Loaded:
+    """The project as it is planned: a service with `build` has the image that it runs, or a stand-in.
+
+    Raises ComposeError for a `build` that cannot work.
+    """
+    wanted = recipes(loaded, str(project.folder), node_platforms(swarm.nodes.values()))
+    names = {}
+    for one in wanted:
+        labels = swarm.services.get(name_in(project.name, one.service), {}).get("Labels", {})
+        stand_in = built_name(project.name, one.service, architecture_of(one.platform), "0" * 64)
+        is_built = labels.get(IMAGE_LABEL, "").startswith(BUILT)
+        names[one.service] = labels[IMAGE_LABEL] if is_built else stand_in
+    return with_images(loaded, names, [name for one in wanted for name in one.secrets])
 
 
 def plan_data(project: Project, loaded: compose.Loaded, swarm: Swarm) -> DataPlan:

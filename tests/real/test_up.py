@@ -1,5 +1,6 @@
 """A project in the shapes of well-known products, from `swarmd up` through a drain to `down`."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -11,7 +12,7 @@ from tests.real.swarm import RealSwarm
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 #: A one-shot setup and a worker on the application's volume, a database with a data directory and a
-#: loopback port, and a proxy with mounted files.
+#: loopback port, and a built proxy with mounted files.
 COMPOSE = """
 x-base: &base {image: busybox, stop_signal: SIGKILL}
 services:
@@ -39,7 +40,8 @@ services:
     ports: ["127.0.0.1:8473:80"]
     volumes: [./data:/data]
   proxy:
-    <<: *base
+    build: .
+    stop_signal: SIGKILL
     command: httpd -f -h /www
     read_only: true
     tmpfs: [/run]
@@ -50,6 +52,7 @@ volumes: {media: , queue: }
 """
 FILES = {
     "compose.yaml": COMPOSE,
+    "Dockerfile": "FROM busybox\nVOLUME /cache\n",
     "setup.sh": "#!/bin/sh\necho prepared >> /media/index.html\n",
     "db.env": 'TOPIC="room/{{ .Room }}" # quoted\n',
     "www/index.html": "first",
@@ -63,12 +66,19 @@ def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path:
         (tmp_path / name).write_text(text)
         (tmp_path / name).chmod(0o755)
 
+    variables = os.environ | {
+        "PATH": f"{Path(swarm.docker_command(1)[0]).parent}:{os.environ['PATH']}",
+        "DOCKER_HOST": f"unix://{swarm.lab.socket_path(swarm.host(1))}",
+    }
+
     def said(*argv: str, status: int = 0) -> str:
         command = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url, *argv]
-        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False
+        )
         print(f"$ swarmd {' '.join(argv)}\n{done.stdout}{done.stderr}")  # noqa: T201 - for a failure
         assert done.returncode == status
-        return done.stdout
+        return done.stdout + done.stderr
 
     def within(service: str, script: str, count: int = 1) -> str:
         task = swarm.settled(f"site_{service}", count)[-1]
@@ -78,6 +88,8 @@ def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path:
     assert "./www/index.html" in said(*up, "--dry-run", status=2)
     shown = said(*up)
     assert "app, setup, worker stay together on one node, with site_media, site_queue" in shown
+    assert "site_proxy has a volume without a name" in shown
+    assert "Nothing had to change" in said(*up)
     assert f"proxy  {swarm.ip(1)}:8472 → 80/tcp" in shown
     assert within("db", 'echo "$TOPIC" | tee /data/row') == "room/{{ .Room }}\n"
     assert within("worker", "cat /media/index.html; echo job > /queue/job", 2) == "prepared\n"

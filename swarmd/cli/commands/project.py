@@ -22,9 +22,10 @@ from swarmd.deploy.messages import Messages
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.revision import Deployment, DeploymentClient, terms_of
 from swarmd.deploy.steps import Options, send
-from swarmd.deploy.up import DataPlan, addresses, look_at, plan_data, unnamed_volumes
+from swarmd.deploy.up import DataPlan, addresses, look_at, plan_data, unbuilt, unnamed_volumes
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import in_lines, one_line
+from swarmd.ship import build_and_ship
 
 _SILENT = Messages(lambda _: None, lambda _: None)
 #: `--pull` → `Options.resolve_image`
@@ -85,7 +86,7 @@ def up(session: Session, _args: list[str], /, **flags: Any) -> int:
     project, client = _project(flags), session.client
     loaded, files = project.load(flags["profile"])
     swarm = look_at(client, project.name)
-    plan = plan_data(project, loaded, swarm)
+    plan = plan_data(project, unbuilt(project, loaded, swarm), swarm)
     specs = plan.specs(plan.files.loaded)
     _tell(plan, specs, flags)
     options = Options(
@@ -95,18 +96,23 @@ def up(session: Session, _args: list[str], /, **flags: Any) -> int:
         is_awaited=True,
     )
 
-    def deploy(to: Client, messages: Messages, how: Options) -> list[str]:
-        plan.set_homes(to if isinstance(to, PlannedClient) else client)
-        return send(to, specs, how, messages)
+    def rehearse(planned: Client, messages: Messages, how: Options) -> None:
+        plan.set_homes(planned)
+        send(planned, specs, how, messages)
 
     if flags["dry_run"]:
-        planned = record(session, lambda dry: deploy(dry.client, PRINTED, options), is_json=False)
+        planned = record(session, lambda dry: rehearse(dry.client, PRINTED, options), is_json=False)
         return show(planned.outcome(), is_json=False)
     # What the leader would refuse must not stop it half way.
-    deploy(PlannedClient(client.host), _SILENT, dataclasses.replace(options, resolve_image="never"))
+    rehearse(
+        PlannedClient(client.host), _SILENT, dataclasses.replace(options, resolve_image="never")
+    )
+    built = build_and_ship(client, project.name, plan.files.loaded, project.folder, PRINTED)
+    specs = plan.specs(built)
     sender = DeploymentClient(client.host, terms, PRINTED.warn)
+    plan.set_homes(client)
     with sender.reporting(project.name, files):
-        service_ids = deploy(sender, PRINTED, options)
+        service_ids = send(sender, specs, options, PRINTED)
     sent = Deployment(stack=project.name, service_ids=service_ids, revision=sender.revision)
     wait_for(client, sent, is_quiet=False, timeout=flags["timeout"] or 0)
     for warning in unnamed_volumes(client, specs) if sent.revision else ():
