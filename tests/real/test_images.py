@@ -288,6 +288,7 @@ def test_a_built_image_travels_by_layers_and_outlives_its_node(
         )
 
     with _containerd_store(swarm, swarm.host(3)):
+        swarm.eventually("all are ready", lambda: set(swarm.node_states(1).values()) == {"Ready"})
         hosts = ", ".join(map(swarm.host, swarm.numbers))
         assert re.search(
             f"Shipped web: 3 of 3 layers, .* MB, kept on {hosts}\n", said := deploy("one")
