@@ -171,6 +171,11 @@ def _routes(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
     source = "traefik.http.routers" if routes.has_traefik_routers(spec) else routes.ROUTE
     for host in dict.fromkeys(route.host for route in routes.claimed_routes(spec)):
         yield Need(f"Labels.{source}", f"host={host}")
+    yield from route_secret_needs(view, rights, spec)
+
+
+def route_secret_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+    """What the secrets need that a spec's routes name.  They are found by name, at each use."""
     for label in (routes.AUTH, routes.CERTIFICATE):
         for name in spec.labels.get(label, "").replace(",", " ").split():
             # One that does not exist yet could become another stack's.

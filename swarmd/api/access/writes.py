@@ -149,6 +149,7 @@ class _Check:
                     old := by_id(self._before, change.kind, change.id)
                 ):
                     self._deploys(change.kind, old.spec)
+                    self._gives_up(change.kind, old.spec)
             elif change.kind not in (Kind.SPEC, Kind.PLAN):  # these only follow from other changes
                 self._refuse(f"remove a {change.kind}", UserRole.ADMINISTER)
 
@@ -281,12 +282,27 @@ class _Check:
         spec, view = payload.spec, self._after
         if old := live(self._before, (kind, spec.name)):
             self._deploys(kind, old.spec)
+            self._gives_up(kind, old.spec)
         self._deploys(kind, spec)
         users = {key[0] for identity in view.revisions(payload) for key in view.users(identity)}
         for service in filter(None, map(view.service, sorted(users))):
             self._deploys(Kind.SERVICE, view.spec(service))
         needs = [*self._new_object(kind, spec), *admission.payload_needs(spec)]
         self._require(f"{kind} {spec.name}", needs)
+
+    def _gives_up(self, kind: Kind, spec: Spec) -> None:
+        """Without the secret `shop_tls`, the routes of `shop` would get anybody's secret `tls`."""
+        before, after, needs_of = self._before, self._after, admission.route_secret_needs
+        for service in after.services_in(stack_of(spec)) if kind is Kind.SECRET else ():
+            for version, stored in after.specs_of(service.id).items():
+                had = set(needs_of(before, self._rights, stored.spec))
+                needs = [
+                    need
+                    for need in needs_of(after, self._rights, stored.spec)
+                    if need not in had and (version == service.spec_version or not need.is_dangling)
+                ]
+                what = f"service {service.name} without secret {spec.name}"
+                self._require(what, needs, "Remove that label first, or ask")
 
     def _node(self, node: Node) -> None:
         old = self._before.node(node.id)

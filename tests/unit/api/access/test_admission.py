@@ -196,6 +196,19 @@ async def test_a_removed_secret_of_an_earlier_spec_does_not_close_the_stack(root
     await ci.ok(UPDATE, _with(Image="web:2"), version=ci.version)
 
 
+async def test_removing_its_own_secret_gives_a_route_no_other_of_that_name(root: Client) -> None:
+    ci, remove = root.of(), "DELETE /secrets/shop_bank_key"
+    await ci.ok("POST /secrets/create", owned("shop_x", Data="eA==") | {"Name": "shop_bank_key"})
+    await ci.ok(CREATE, spec(labels={"swarmd.route-certificate": "bank_key,key"}))
+    assert "needs the grant secret=bank_key" in await ci.refused(remove)
+    assert "needs the grant secret=key" in await ci.refused("DELETE /secrets/shop_key")
+    await ci.ok(UPDATE, spec(), version=ci.version)
+    await ci.ok("DELETE /secrets/shop_key")
+    await ci.refused(remove)  # a failed update would return to the earlier spec
+    await ci.ok("DELETE /services/shop_web")
+    await ci.ok(remove)
+
+
 async def test_a_swarm_without_workers_says_so_at_once(root: Client) -> None:
     await root.api.cluster.commit(Delete(kind=Kind.NODE, id="n2"))
     assert "has no workers) needs the grant managers" in await root.of().refused(CREATE, spec())
