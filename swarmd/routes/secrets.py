@@ -13,9 +13,10 @@ from swarmd.store.view import View
 
 _USER = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
 #: The proxy computes the hash for each request, and serves nobody else meanwhile.  So costs are low.
+#: That of SHA-2 grows tenfold with a long password, which any client can send.
 _HASH = re.compile(
     r"\$2[aby]\$(0[4-9]|10)\$[./A-Za-z0-9]{53}"
-    r"|\$[56]\$(rounds=[0-9]{4,5}\$)?[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]{43,86}"
+    r"|\$[56]\$(rounds=[0-9]{4}\$)?[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]{43,86}"
 )
 
 
@@ -53,7 +54,7 @@ def users_in(text: str, source: str) -> tuple[tuple[str, str], ...]:
         if not (_USER.fullmatch(user) and _HASH.fullmatch(hashed)):
             raise InvalidArgumentError(
                 f"line {number} of {source} is not USER:HASH with bcrypt (cost 10 at most) or "
-                "SHA-2: make it with `htpasswd -nB USER`"
+                "SHA-2 (under 10,000 rounds): make it with `htpasswd -nB USER`"
             )
         found[user] = hashed
     if not found:

@@ -48,7 +48,14 @@ def test_a_bad_value_is_refused(name: str, text: str, said: str):
 
 
 @pytest.mark.parametrize(
-    "text", ["", "ann:clear", "a'b:$2y$05$" + "a" * 53, "a:$2y$31$" + "a" * 53]
+    "text",
+    [
+        "",
+        "ann:clear",
+        "a'b:$2y$05$" + "a" * 53,
+        "a:$2y$31$" + "a" * 53,
+        "a:$5$rounds=99999$s$" + "a" * 43,
+    ],
 )
 def test_passwords_that_are_unsafe_or_too_costly_are_refused(text: str):
     with pytest.raises(InvalidArgumentError, match="htpasswd"):
