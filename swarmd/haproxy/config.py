@@ -10,7 +10,7 @@ from hashlib import blake2b
 
 from swarmd.haproxy import shares
 from swarmd.haproxy.shares import Kind
-from swarmd.lib.sites import path_key, stem
+from swarmd.lib.sites import BEGINS, path_key, stem
 from swarmd.ports.acme import CHALLENGE_PATH
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Servers, Tasks
 
@@ -20,6 +20,8 @@ WAKE_S = 60
 _HTTPS_PORT = 443
 _LEAST_SLOTS = 8
 _FORWARDED = "X-Forwarded-"
+#: A path's segment `.` or `..`, as any application may read it.
+_DOTS = r"'[/\\]\.{1,2}([/\\;]|$)'"
 
 _START = """\
 # Written by swarmd, which ignores changes.
@@ -34,6 +36,8 @@ global
     hard-stop-after 1h
     ssl-default-bind-options ssl-min-ver TLSv1.2
     tune.ssl.default-dh-param 2048
+    # An upload by HTTP/2 moves one window in a round trip, and the default is 64 KiB.
+    tune.h2.initial-window-size 524288
 
 defaults
     mode http
@@ -55,14 +59,26 @@ _FINDING = """\
     http-request set-var(txn.site) var(txn.host),map_str({folder}/hosts.map)
     http-request set-var(txn.site) var(txn.host),field(2,.,0),map_str({folder}/wildcards.map) \
 unless {{ var(txn.site) -m found }}
+    # An application could read another host in "a.test, b.test" or "a.test:1@b.test".
+    http-request deny deny_status 400 if {{ var(txn.site) -m found }} \
+!{{ req.fhdr(host) -m reg '^[A-Za-z0-9_-][A-Za-z0-9_.-]*(:[0-9]*)?$' }}
+    # After this upgrade, the client's requests would pass unseen.
+    http-request del-header Upgrade if {{ req.fhdr(upgrade) -m sub -i h2 }}
     # Applications decode a path, so /%61dmin and //admin must meet the rules of /admin.
     acl is_odd path -m sub % //
     http-request set-var(txn.path) path unless is_odd
     http-request set-var(txn.path) path,url_dec,regsub(/+,/,g),regsub([?],_,g) \
 if is_odd !{{ path -m sub %00 }}
     http-request deny deny_status 400 if !{{ var(txn.path) -m found }} || \
-{{ var(txn.path) -m sub /. }} {{ var(txn.path) -m reg '/\\.{{1,2}}(/|;|$)' }}
-    use_backend %[var(txn.site),concat(,txn.path,/?),map_beg({folder}/routes.map,unknown)]
+{{ var(txn.path) -m sub /. '\\' }} {{ var(txn.path) -m reg {dots} }}
+    http-request set-var(txn.route) var(txn.site),concat(,txn.path,/?),{route}
+    # Some drop ";parameters" or take a backslash for a slash.  Both readings must have one route.
+    acl is_vague var(txn.path) -m sub ; '\\'
+    http-request set-var(txn.loose) path,regsub(;[^/]*,,g),url_dec,regsub(;[^/]*,,g),\
+regsub('\\x5c',/,g),regsub(/+,/,g),regsub([?],_,g) if is_vague
+    http-request deny deny_status 400 if is_vague {{ var(txn.site) -m found }} \
+!{{ var(txn.site),concat(,txn.loose,/?),{route},strcmp(txn.route) eq 0 }}
+    use_backend %[var(txn.route)]
     default_backend unknown
 
 backend unknown
@@ -92,7 +108,7 @@ def files(
         *_indented(_binds(ports, folder, has_ipv6=has_ipv6)),
         *_indented(_challenges(table, folder)),
         *_indented(_client(table.trusted, folder)),
-        _FINDING.format(folder=folder),
+        _FINDING.format(folder=folder, dots=_DOTS, route=f"map_beg({folder}/routes.map,unknown)"),
     ]
     for route in table.routes:
         lines += _backend(route, servers.get(route.service_id, {}), folder)
@@ -162,9 +178,14 @@ def _client(trusted: Collection[str], folder: str) -> Iterator[str]:
         for scheme in ("http", "https"):
             says = f"{{ req.hdr({_FORWARDED}Proto,-1) -m str -i {scheme} }}"
             yield f"http-request set-var(txn.scheme) str({scheme}) {condition} {says}"
-    yield f"http-request del-header {_FORWARDED.lower()} -m beg"
+    # CGI and WSGI take `_` for `-`.
+    for name in ("x-forwarded", "x_forwarded", "x-real-ip", "x-real_ip", "x_real"):
+        yield f"http-request del-header {name} -m beg"
     yield "http-request del-header Forwarded"
-    yield "http-request del-header X-Real-IP"
+    # A proxy in the task would drop the headers that this one names.
+    names_ours = f"{{ req.hdr(connection) -m beg -i {_FORWARDED} X-Real-IP }}"
+    yield f"http-request deny deny_status 400 if {names_ours}"
+    yield "http-request add-header X-Real-IP %[var(txn.client)]"
     yield f"http-request add-header {_FORWARDED}For %[var(txn.client)]"
     yield f"http-request add-header {_FORWARDED}Proto %[var(txn.scheme)]"
 
@@ -199,6 +220,8 @@ def _rules(route: ProxyRoute, folder: str) -> Iterator[str]:
         )
     if route.strips_path and (prefix := stem(route.path)):
         yield f"http-request replace-path '^{re.escape(prefix)}/?(.*)' '/\\1'"
+        if route.path.endswith(BEGINS):  # `/api../x` has become `/../x`
+            yield f"http-request deny deny_status 400 if {{ path,url_dec -m reg {_DOTS} }}"
         yield f"http-request add-header {_FORWARDED}Prefix {prefix}"
 
 

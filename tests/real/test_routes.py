@@ -1,6 +1,7 @@
 """Each node's HAProxy answers the swarm's routes, and loses no request while tasks move."""
 
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -22,11 +23,18 @@ def client(formed: RealSwarm, tmp_path_factory: pytest.TempPathFactory):
 
 def test_a_request_finds_its_service_by_host_and_path(client: Client):
     forged = ("-H", "X-Forwarded-For: 192.0.2.1", "-H", "X-Forwarded-Host: bank.test")
+    forged += ("-H", "X-Real-IP: 192.0.2.1")
     told = client.told("https://SHOP.test/api/cart?n=1", *forged, node=3)
     assert (told["name"], told["path"], told["x-forwarded-prefix"]) == ("api", "/cart?n=1", "/api")
-    assert told["x-forwarded-for"] == client.swarm.ip(OUTSIDE)
+    assert told["x-forwarded-for"] == told["x-real-ip"] == client.swarm.ip(OUTSIDE)
     assert told["x-forwarded-proto"] == "https"
     assert "x-forwarded-host" not in told
+    for header in ("X_Forwarded_For: 192.0.2.1", "X-Real_IP: 192.0.2.1", "Upgrade: h2c"):
+        sent = ("--http1.1", "-H", header, "-H", "Connection: upgrade")
+        assert header.partition(":")[0].lower() not in client.told("https://shop.test/", *sent)
+    dropping = ("Connection: X-Forwarded-For", "Connection: close, x-real-ip")
+    for header in ("Host: a.test, shop.test", "Host: shop.test:1@a", *dropping):
+        assert client.ask("http://shop.test/", "-H", header)[0] == 400
     assert client.told("https://shop.test/apis")["name"] == "web"
     assert client.told("https://eu.shop.test/api")["name"] == "web"
     assert client.ask("http://other.test/") == (404, "404 No route\n")
@@ -39,6 +47,22 @@ def test_a_request_finds_its_service_by_host_and_path(client: Client):
         return any(client.swarm.daemons[1].get("/swarmd/services/web/usage")["Requests"])
 
     client.swarm.eventually("the service's usage has its requests", is_recorded)
+
+
+def test_an_upload_by_http2_may_have_512_kib_under_way(client: Client):
+    program = r"""
+import socket, ssl, struct, sys
+tls = ssl.create_default_context(cafile=sys.argv[1])
+tls.set_alpn_protocols(["h2"])
+link = tls.wrap_socket(socket.create_connection((sys.argv[2], 443), 30), server_hostname="shop.test")
+link.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0]))
+frames = link.makefile("rb")
+settings = frames.read(int.from_bytes(frames.read(9)[:3], "big"))
+print(dict(struct.iter_unpack("!HI", settings))[4])  # SETTINGS_INITIAL_WINDOW_SIZE
+"""
+    swarm = client.swarm
+    argv = [sys.executable, "-S", "-c", program, str(client.ca), swarm.ip(1)]
+    assert int(swarm.lab.run(swarm.host(OUTSIDE), argv)) == 512 * 1024
 
 
 def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: Client):
@@ -100,6 +124,7 @@ def test_options_guard_a_route_and_a_bad_one_leaves_the_others_alone(
     client.awaits(403, *forwarded)
     swarmd(swarm, "swarm", "update", "--trusted-proxies", swarm.ip(OUTSIDE))
     client.awaits(200, *forwarded)
+    assert client.told(*forwarded)["x-real-ip"] == "192.0.2.1"
     jar = ("-b", str(tmp_path / "jar"), "-c", str(tmp_path / "jar"))
     assert len({client.told(*forwarded, *jar, node=n)["task"] for n in (1, 1, 2, 2, 3, 3)}) == 1
 
@@ -125,15 +150,23 @@ def test_traefiks_labels_become_routes_and_none_opens_a_guarded_path(client: Cli
     swarmd(swarm, "swarm", "update", "--traefik-labels")
     client.awaits(200, url)
     wanted = {
-        200: ("/admi", "/admin/up", "/a%20b//c"),
-        400: ("/%61dmin/%zz", "/admin/up%00", "/x%2f..%2fadmin"),
+        200: ("/admi", "/admin/up", "/a%20b//c", "/a;b=c/d%5ce"),
+        400: (
+            "/%61dmin/%zz",
+            "/admin/up%00",
+            "/x%2f..%2fadmin",
+            "/x%5c..%5cadmin",
+            "/admin../x",
+            "/;x/admin",
+            "/;x%2fy/admin",
+            "/%5cadmin",
+        ),
         401: ("/admin", "/admin.php", "/%61dmin", "//admin", "/admin/up/", "/admin/up/%3f"),
         503: ("/sso", "/ssology", "/dashboard"),
     }
     for status, paths in wanted.items():
-        assert {p: client.ask(url + p, "--path-as-is")[0] for p in paths} == dict.fromkeys(
-            paths, status
-        )
+        options = ("--path-as-is", "-u", "ann:wrong" if status == 401 else "ann:open")
+        assert {p: client.ask(url + p, *options)[0] for p in paths} == dict.fromkeys(paths, status)
     assert client.told(f"{url}/admin/users", "-u", "ann:open")["path"] == "/users"
     assert "has the middleware sso@file" in swarmd(swarm, "route", "ls")
     swarm.docker(1, "service", "rm", "old")
