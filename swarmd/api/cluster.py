@@ -25,6 +25,7 @@ from swarmd.model.stack import AtomicState
 from swarmd.model.task import Task
 from swarmd.model.user import Rights
 from swarmd.ports import CertificateFacts, Timestamp
+from swarmd.ports.registries import Registries
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change
 from swarmd.store.sequencer import Write
@@ -40,6 +41,11 @@ SelectTasks: TypeAlias = Callable[[View], Iterable[Task]]
 
 class Cluster(Protocol):
     """The swarm as this node knows it."""
+
+    @property
+    def registries(self) -> Registries:
+        """This node's way to registries and credential programs."""
+        ...
 
     def standing(self) -> Standing:
         """This node's swarm status and role, read from memory."""

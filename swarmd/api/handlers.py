@@ -23,6 +23,7 @@ from swarmd.api.extensions import (
     users,
     whatif,
 )
+from swarmd.api.extensions.logins import Logins
 from swarmd.api.extensions.plan import Planning
 from swarmd.api.extensions.saved_plans import SavedPlans
 from swarmd.api.leader import ALONE, Forwarder, Leadership
@@ -68,6 +69,7 @@ class ClusterHandlers:
         self._routed = {
             **_ROUTED,
             **Settings(crypto).handlers(),
+            **Logins(crypto).handlers(),
             **payloads,
             **planning.handlers(),
             **whatif.Forecasting(planning).handlers(),

@@ -161,6 +161,9 @@ _OURS = """
     POST   /swarmd/tokens/{id}/update              token_update         administer  swarm
     POST   /swarmd/tokens/{id}/used                token_used           administer  swarm
     DELETE /swarmd/tokens/{id}                     token_remove         administer  swarm
+    GET    /swarmd/logins                          login_list           administer  swarm
+    POST   /swarmd/logins                          login_create         administer  swarm
+    DELETE /swarmd/logins                          login_remove         administer  swarm
     GET    /swarmd/caller                          caller               discover    own
     POST   /swarmd/backup                          backup               administer  swarm
     POST   /swarmd/restore                         restore              administer  swarm

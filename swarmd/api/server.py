@@ -184,8 +184,11 @@ class Server:
             await self._upstream.refresh(_GLANCE_S)
         version = agreed(asked, self._upstream.facts)
         call = _request(request, caller, version, path + mark + query, match.params)
-        if caller is not None and (refusal := await self._refusal(match.name, call)):
-            return await self._send(request, refusal)
+        early = await self._refusal(match.name, call) if caller is not None else None
+        if early is None and match.name == "distribution":
+            early = await self._guards.containers.look_up(call)
+        if early is not None:
+            return await self._send(request, early)
         if match.kind is routes.Kind.OURS or not (call.rights.is_root or _is_of_engine(match)):
             return await self._answer(request, match.name, _for(match, asked, call))
         if not call.rights.is_root:

@@ -33,6 +33,7 @@ _GROUPS = {
     "token": ("swarmd.cli.main:token", "Manage tokens of the remote API"),
     "up": ("swarmd.cli.commands.project:up", "Deploy a Compose project, with its files and data"),
     "down": ("swarmd.cli.commands.project:down", "Remove a Compose project"),
+    "registry": ("swarmd.cli.main:registry", "Manage the swarm's logins at registries"),
     "console": ("swarmd.cli.commands.console:console", "Show the swarm in a web browser"),
     "exec": ("swarmd.cli.commands.docker_cli:exec_", "Run a command in a task on any node"),
     "cp": ("swarmd.cli.commands.docker_cli:cp", "Copy files from or to a task"),
@@ -336,6 +337,17 @@ token = LazyGroup(
         "update": ("swarmd.cli.commands.token:update", "Change a token's rights"),
     },
     "Manage tokens of the remote API",
+)
+
+registry = LazyGroup(
+    "registry",
+    {
+        "list": ("swarmd.cli.commands.registry:ls", ""),
+        "login": ("swarmd.cli.commands.registry:login", "Log the swarm in to a registry"),
+        "logout": ("swarmd.cli.commands.registry:logout", "Remove a login of the swarm"),
+        "ls": ("swarmd.cli.commands.registry:ls", "List the logins of the swarm"),
+    },
+    "Manage the swarm's logins at registries",
 )
 
 front = LazyGroup(

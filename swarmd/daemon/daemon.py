@@ -76,7 +76,7 @@ class Daemon:
         self, ports: Ports, settings: NodeSettings, *, default_advertise_address: str = ""
     ) -> None:
         self._ports = ports
-        self.crashes = ports.crashes
+        self.crashes, self.registries = ports.crashes, ports.registries
         self._default_advertise = default_advertise_address
         self.nouns = ClusterHandlers(self, self, ports.crypto)
         self.usage = UsageHandlers(self.view, lambda: self._managing().collector)

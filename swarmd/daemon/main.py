@@ -51,6 +51,7 @@ from swarmd.dns.sockets import listen
 from swarmd.dns.standby import Standby
 from swarmd.doctor.limits import limits
 from swarmd.engine.client import DockerEngine
+from swarmd.engine.registries import EngineRegistries
 from swarmd.errors import InvalidArgumentError, StateError, SwarmError
 from swarmd.haproxy.process import HAProxy
 from swarmd.lib.tasks import leaves, supervise
@@ -167,6 +168,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
                 volume_files=HostVolumeFiles(),
                 archive=Restic(cache_dir=_cache_dir(config), engine=engine_path),
                 signers=HTTPSigners(),
+                registries=EngineRegistries(engine_path, config.grants),
                 task_probes=NamespaceProbes(),
                 prometheus=HTTPPrometheus(),
                 proxy=proxy,
@@ -234,7 +236,7 @@ async def _serve(
     copies = SecretGuard(upstream, str(root_for(config.state_dir)), daemon.may_have_secrets)
     trace = Trace(front, daemon.own_id, SystemClock().monotonic)
     gate = Gate(daemon, front, daemon.nouns.forwarded)
-    containers = CallerContainers(daemon, elsewhere, front, trace)
+    containers = CallerContainers(daemon, elsewhere, front, trace, X509Crypto())
     guards = Guards(trace, None if config.allow_secret_copies else copies, gate, containers)
     server = Server(config.hosts, front, upstream, elsewhere, guards, held=held)
     remote = RemoteApi(daemon, gate, server.protocols, X509Crypto(), TLSNetwork().addresses)

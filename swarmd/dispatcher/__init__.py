@@ -18,5 +18,6 @@ Pure:
     statuses       filters the agents' reports
     payloads       gives secrets and configs to the nodes that need them
     standalone     addresses of standalone containers
+    swarm_logins   which of the swarm's logins an image gets
     images         which nodes get an image, and which images are needed
 """

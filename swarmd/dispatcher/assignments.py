@@ -4,13 +4,15 @@ A task belongs to its node's set from ASSIGNED until it is deleted from the stor
 container removed.  What an agent itself reported is not echoed back to it.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 
 from swarmd.dispatcher.control.logins import login_for
+from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.lib.redact import redacted
 from swarmd.model.assignment import Assignments
+from swarmd.model.cluster import Login
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version
 from swarmd.model.names import registry_of
 from swarmd.model.service import StoredSpec
@@ -35,10 +37,15 @@ class _Credentials(msgspec.Struct, frozen=True, gc=False):
         return redacted(self, "auth")
 
 
+#: The swarm's login and a service's own → the value of X-Registry-Auth.
+Header = Callable[[Login | None, str], str]
+
+
 class AssignmentFeed:
     """One session's assignments: a core that turns views into messages."""
 
-    def __init__(self, node_id: NodeID, term: int) -> None:
+    def __init__(self, node_id: NodeID, term: int, header: Header = lambda _, own: own) -> None:
+        self._header = header
         self._node_id = node_id
         self._term = term
         self._sequence = 0
@@ -91,21 +98,30 @@ class AssignmentFeed:
 
         Empty credentials make the agent forget those that it has.
         """
-        starting = (t for t in tasks if t.is_active and not t.is_running)
-        # If two versions with different registries start here at once, the newer one wins.
-        newest = {t.service_id: t for t in sorted(starting, key=lambda t: t.spec_version)}
-        wanted = {i: one for i, task in newest.items() if (one := _credentials(view, task)).auth}
+        starting: dict[ServiceID, list[Task]] = {}
+        for task in tasks:
+            if task.is_active and not task.is_running:
+                starting.setdefault(task.service_id, []).append(task)
+        found = {i: _credentials(view, some, self._header) for i, some in starting.items()}
+        wanted = {i: one for i, one in found.items() if one.auth}
         told, self._credentials = self._credentials, wanted
         now = dict.fromkeys(told, _Credentials()) | wanted
         return {i: one for i, one in now.items() if told.get(i) != one}
 
 
-def _credentials(view: View, task: Task) -> _Credentials:
-    service = view.service(task.service_id)
-    if service is None or not (service.registry_auth or service.other_logins):
+def _credentials(view: View, tasks: Sequence[Task], header: Header) -> _Credentials:
+    """For the tasks of one service that start on one node."""
+    service = view.service(tasks[0].service_id)
+    if service is None or not (service.registry_auth or service.other_logins or view.logins()):
         return _Credentials()
-    registry = registry_of(view.spec_of(task).image)
-    return _Credentials(login_for(view, service, registry), registry)
+    # If two versions with different registries start here at once, the newer one wins.
+    newest = view.spec_of(max(tasks, key=lambda task: task.spec_version)).image
+    registry, login = registry_of(newest), login_of(view, newest)
+    # The node shows it for every image of that registry, and a login may be for one path only.
+    images = {view.spec_of(task).image for task in tasks}
+    if any(registry_of(one) == registry and login_of(view, one) is None for one in images):
+        login = None
+    return _Credentials(header(login, login_for(view, service, registry)), registry)
 
 
 def is_assigned(task: Task) -> bool:

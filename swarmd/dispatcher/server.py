@@ -46,6 +46,7 @@ from swarmd.dispatcher.standalone import (
     record_of,
 )
 from swarmd.dispatcher.statuses import accepted, first_images
+from swarmd.dispatcher.swarm_logins import header
 from swarmd.errors import NoLeaderError, NotPermittedError, SwarmError, UnavailableError
 from swarmd.lib.bell import Bell
 from swarmd.lib.memo import Memo
@@ -249,7 +250,7 @@ class Dispatcher:
             self._wake_planes()
         kinds = {one.kind for one in touched}
         managers = managers_of(self._store.glance()) if Kind.NODE in kinds else self._managers
-        if Kind.CLUSTER in kinds or managers != self._managers:
+        if kinds & {Kind.CLUSTER, Kind.LOGIN} or managers != self._managers:
             self._managers = managers
             self._wake_everybody()
             return
@@ -390,7 +391,7 @@ class Dispatcher:
         """Stream a node's assignments: session id → Assignments."""
         node_id, session_id = NodeID(peer.node_id), _session_id(payload)
         self._check(node_id, session_id)
-        feed = AssignmentFeed(node_id, self._term)
+        feed = AssignmentFeed(node_id, self._term, partial(header, self._crypto))
         async for _ in self._changes(node_id, session_id):
             message: Assignments | None = feed.next(self._store.view())
             if message is not None:

@@ -90,6 +90,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.VOLUME: "an operation worked on the data of {0}",
     Cause.REFUSAL: "a request was refused: {0}",
     Cause.CERTIFICATE: "{0}",
+    Cause.LOGIN: "{0}",
 }
 #: The texts of events that change nothing, with the object's name and its node's.
 _ACCESSES = {
@@ -98,6 +99,7 @@ _ACCESSES = {
     Cause.BACKUP: "backup taken",
     Cause.REFUSAL: "refused: {0}",
     Cause.CERTIFICATE: "{0}",
+    Cause.LOGIN: "{0}",
 }
 
 
@@ -121,7 +123,7 @@ class ShownEvent(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     service_id: str
     node_id: str
     hostname: str
-    #: create | update | remove | terminal | exec | backup | volume | refusal | certificate
+    #: create | update | remove | terminal | exec | backup | volume | refusal | certificate | login
     action: str
     text: str
     fields: tuple[FieldChange, ...]

@@ -16,6 +16,7 @@ from swarmd.dispatcher.scheduler.quota import stack_of, summary, waiting_for_roo
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes
+from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.lib.golang import duration_text
 from swarmd.model.autoscale import policy_of
 from swarmd.model.container_options import options_of
@@ -221,8 +222,9 @@ def _failure_text(view: View, service: Service, failure: Failure, tasks: Sequenc
     # What a process or its check prints may speak of logins too.
     is_refused = any(t.status.err == failure.text and not t.status.container for t in tasks)
     image, has_login = view.spec(service).image, bool(service.registry_auth)
-    advice = login_advice(failure.text, image, has_login=has_login) if is_refused else ""
-    return f"{text}. {advice}" if advice else text
+    scope = login.scope if (login := login_of(view, image)) else ""
+    advice = login_advice(failure.text, image, has_login=has_login, of_swarm=scope)
+    return f"{text}. {advice}" if advice and is_refused else text
 
 
 def _is_slow(task: Task, before: Task | None, now: Timestamp) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from swarmd.agent.actions import Pull, Pulled
+from swarmd.dispatcher.swarm_logins import fallback_in
 from swarmd.engine.archive import pinned_digest
 from swarmd.errors import (
     EngineError,
@@ -20,7 +21,7 @@ from swarmd.images.copies import Copies, Offer
 from swarmd.images.keeping import Keeping
 from swarmd.images.prune import Pruner
 from swarmd.images.sources import Search, Source
-from swarmd.model.names import BUILT, is_mutable
+from swarmd.model.names import BUILT, is_mutable, is_refused_login
 from swarmd.model.node import Node
 from swarmd.net.caller import RpcConnection
 from swarmd.net.serve import Handler
@@ -105,7 +106,7 @@ class Images:
             refusal = EngineError(404, "an image id cannot be pulled")
             return Pulled(image_id=await self._copy(pull, refusal))
         try:
-            digest = await self._engine.pull_image(pull.image, pull.registry_auth, answered)
+            digest = await self._pull(pull.image, pull.registry_auth, answered)
         except EngineError as error:
             if not pull.is_shared or await self._engine.inspect_image(pull.image):
                 raise
@@ -113,6 +114,17 @@ class Images:
         if digest and is_mutable(pull.image):
             await self._name_by_digest(pull, digest)
         return Pulled(digest=digest)
+
+    async def _pull(self, image: str, auth: str, answered: Callable[[], None]) -> str:
+        """If the registry refuses the swarm's login, try the service's own."""
+        try:
+            return await self._engine.pull_image(image, auth, answered)
+        except EngineError as error:
+            if not (is_refused_login(error.message, image) and (own := fallback_in(auth))):
+                raise
+            extra = {"image": image, "reason": error.message}
+            log.warning("the swarm's login is refused, trying the service's own", extra=extra)
+        return await self._engine.pull_image(image, own, answered)
 
     async def _name_by_digest(self, pull: Pull, digest: str) -> None:
         """The containerd image store records only the name that was pulled, and a tag may move.
@@ -123,7 +135,7 @@ class Images:
         try:
             found = await self._engine.inspect_image(image)
             if found is not None and found.id == digest:
-                await self._engine.pull_image(image, pull.registry_auth, lambda: None)
+                await self._pull(image, pull.registry_auth, lambda: None)
         except EngineError as error:
             extra = {"image": image, "reason": error.message}
             log.warning("a rollback to this image will need its registry", extra=extra)

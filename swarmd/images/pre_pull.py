@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from swarmd.agent.actions import Pull
 from swarmd.agent.assigned import SpecKey
 from swarmd.dispatcher.images import credentials, is_pre_pulling, nodes_of, pre_pull_ended
+from swarmd.dispatcher.swarm_logins import header, login_of
 from swarmd.engine.archive import pinned_digest
 from swarmd.errors import SwarmError
 from swarmd.explain.forecast import Forecast
@@ -18,7 +19,7 @@ from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import prune_threshold, shares_image
-from swarmd.ports import Timestamp
+from swarmd.ports import Crypto, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind
 from swarmd.store.sequencer import Write
@@ -47,8 +48,8 @@ async def planned_nodes(view: View, service: Service, now: Timestamp) -> set[Nod
 class PrePulls:
     """Runs the pre-pulls of one leadership term."""
 
-    def __init__(self, store: Store, pull_on: PullOn) -> None:
-        self._store, self._pull_on = store, pull_on
+    def __init__(self, store: Store, pull_on: PullOn, crypto: Crypto) -> None:
+        self._store, self._pull_on, self._crypto = store, pull_on, crypto
         self._running: dict[SpecKey, asyncio.Task[None]] = {}
         self._planned: dict[SpecKey, set[NodeID]] = {}
         self._bell = Bell()
@@ -91,7 +92,9 @@ class PrePulls:
         pull = Pull(
             image=spec.image,
             version=(service.id, service.spec_version),
-            registry_auth=credentials(view, service),
+            registry_auth=header(
+                self._crypto, login_of(view, spec.image), credentials(view, service)
+            ),
             is_shared=shares_image(spec.labels),
             is_pinned=bool(pinned_digest(spec.image)),
             prune_at=prune_threshold(spec.labels),

@@ -35,7 +35,7 @@ _REASONS = reasons_by_key(
         "selector": "a service owns its tasks without a selector",
         "ports containerPort": "services of a stack reach each other on all ports",
         "imagePullPolicy": "nodes pull an image once for each version of a service",
-        "imagePullSecrets": "credentials come from `stack deploy --with-registry-auth`",
+        "imagePullSecrets": "credentials come from `swarmd registry login`",
         "serviceAccount serviceAccountName automountServiceAccountToken": (
             "there is no Kubernetes API"
         ),

@@ -18,7 +18,7 @@ _REASONS = reasons_by_key(
         "backoffFactor maxLaunchDelay maxLaunchDelaySeconds": "the restart delay is constant",
         "fetch uris artifacts storeUrls": "nothing is downloaded: put the files into the image",
         "secrets": "the secret store is not read: see the steps at the top",
-        "pullConfig": "credentials come from `stack deploy --with-registry-auth`",
+        "pullConfig": "credentials come from `swarmd registry login`",
         "disk size": "disk space is not reserved",
         "forcePullImage forcePull": "nodes pull an image once for each version of a service",
         "acceptedResourceRoles role": "there are no roles: use taints",

@@ -6,6 +6,7 @@ from swarmd.autoscale.loop import Autoscaler
 from swarmd.dispatcher.control.loop import ControlLoop
 from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
 from swarmd.images.pre_pull import PrePulls
+from swarmd.images.renewal import Renewal
 from swarmd.manager.announce_leader import LeaderAnnouncer
 from swarmd.manager.atomic_deployments import AtomicDeployments
 from swarmd.manager.canary_verdicts import CanaryVerdicts
@@ -42,7 +43,8 @@ class LeaderLoops:
         self._rotating = RootRotation(store, ports.random, ports.crypto)
         self.announcer = LeaderAnnouncer(store, self.dispatcher.has_session, node.announce)
         self.autoscaling = Autoscaler(store, node.usage, ports.prometheus)
-        self.pre_pulls = PrePulls(store, node.pull_on)
+        self.pre_pulls = PrePulls(store, node.pull_on, ports.crypto)
+        self._renewal = Renewal(store, ports)
         self.operations = Operations(store, ports.crypto)
         self.routes = RouteFeed(store, ports.crypto)
         self._ordering = Ordering(store, ports, self.routes.take_certificates)
@@ -70,6 +72,7 @@ class LeaderLoops:
                 ("pre-pulls", self.pre_pulls.run),
                 ("built images", lambda: self._keep_built(self._store)),
                 ("operations on volumes", self.operations.run),
+                ("registry logins", self._renewal.run),
             ):
                 group.create_task(self._supervise(name, run))
             await self._ordering.needed.wait()

@@ -103,6 +103,8 @@ SECRET_VARIABLES_LEVEL = 8
 RIGHTS_LEVEL = 8
 #: A node keeps built images, and copies them from other nodes.
 BUILT_IMAGES_LEVEL = 8
+#: Adds the swarm's logins at registries.
+LOGINS_LEVEL = 8
 #: Adds quotas of stacks.
 QUOTAS_LEVEL = 8
 #: Adds probes, whether a running task is ready, and names of tasks that are not.

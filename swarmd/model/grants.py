@@ -13,18 +13,22 @@ from swarmd.model.container_options import ContainerOptions, is_cdi_name
 
 _PRIVILEGED, _GPUS, _ALL_DEVICES, _DEVICE = "privileged", "gpus", "devices", "device="
 _RUNTIME = "runtime="
+_PROGRAM = "credentials="
 
 
 def parse_grant(text: str) -> str:
     """A value of `--allow` in normal form.  Raises InvalidArgumentError."""
     if text in (_PRIVILEGED, _GPUS, _ALL_DEVICES) or re.fullmatch(rf"{_RUNTIME}[\w.-]+", text):
         return text
+    if text.startswith(_PROGRAM) and is_program_name(text.removeprefix(_PROGRAM)):
+        return text
     device = text.removeprefix(_DEVICE)
     is_path = device.startswith("/dev/") and "*" not in device[:-1]
     if text.startswith(_DEVICE) and (is_path or is_cdi_name(device)):
         return text.rstrip("/")
     raise InvalidArgumentError(
-        "must be privileged, gpus, runtime=NAME, devices, or device=/dev/NAME, which may end with *"
+        "must be privileged, gpus, runtime=NAME, credentials=NAME, devices, or device=/dev/NAME, "
+        "which may end with *"
     )
 
 
@@ -37,6 +41,16 @@ def missing_grants(options: ContainerOptions, granted: Collection[str]) -> list[
         *(_DEVICE + device.source for device in options.devices),
     ]
     return [need for need in needed if not any(_covers(grant, need) for grant in granted)]
+
+
+def is_program_name(name: str) -> bool:
+    """Whether it can follow `docker-credential-`."""
+    return bool(re.fullmatch("[A-Za-z0-9][A-Za-z0-9_.-]{0,63}", name))
+
+
+def program_grant(name: str) -> str:
+    """The grant that lets a manager run `docker-credential-NAME`."""
+    return _PROGRAM + name
 
 
 def allow_flags(grants: Iterable[str]) -> str:

@@ -166,13 +166,27 @@ _REFUSED = re.compile(
 )
 
 
-def login_advice(error: str, image: str, *, has_login: bool) -> str:
+def is_refused_login(error: str, image: str) -> bool:
+    """Whether another login might get past the error of a pull.  Some registries hide the image."""
+    text = error.replace(image.partition("@")[0], "")
+    return bool(
+        _REFUSED.search(text) or re.search("forbidden|not found|unknown", text, re.IGNORECASE)
+    )
+
+
+def login_advice(error: str, image: str, *, has_login: bool, of_swarm: str = "") -> str:
     """A sentence for an error of a pull or a look-up; empty if a login would not help.
 
-    Many registries answer the same for an image that does not exist.
+    Many registries answer the same for an image that does not exist.  `of_swarm` is the scope of the
+    swarm's login for the image.
     """
     if not _REFUSED.search(error.replace(image.partition("@")[0], "")):
         return ""
+    if of_swarm:
+        return (
+            f"If the image's name is right, the swarm's login for {of_swarm} may be out of date: "
+            "see `swarmd registry ls`, and run `swarmd registry login` again."
+        )
     registry = registry_of(image)
     doubt = "the login may be missing or out of date" if has_login else "it needs a login"
     again = " again" if has_login else ""

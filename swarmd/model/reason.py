@@ -77,12 +77,13 @@ class Cause(StrEnum):
     VOLUME = "volume"
     REFUSAL = "refusal"
     CERTIFICATE = "certificate"
+    LOGIN = "login"
 
     @property
     def is_access(self) -> bool:
         """Whether somebody reached for an object or its data, and changed no record of it."""
         reached = (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP, Cause.VOLUME, Cause.REFUSAL)
-        return self in reached or self is Cause.CERTIFICATE
+        return self in reached or self in (Cause.CERTIFICATE, Cause.LOGIN)
 
 
 class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -8,6 +8,7 @@ signers  external CAs                  meters   CPU, memory and disk in use
 prometheus  queries for the autoscaler   resolver  the sockets of DNS
 volumes  the files of local volumes, and their backups
 task_probes  requests to the servers in tasks
+registries   logins at image registries, and credential programs
 proxy    the HTTP proxy of routes     acme     the CAs of their certificates
 
 A `Daemon` is built from a `bundle` of ports and a config.  Production passes the real ones (`net`,

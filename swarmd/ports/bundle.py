@@ -21,6 +21,7 @@ from swarmd.ports import (
 )
 from swarmd.ports.acme import Acme
 from swarmd.ports.proxy import Proxy
+from swarmd.ports.registries import Registries
 from swarmd.ports.resolver import Listen, Probe, StandbyResolver
 from swarmd.ports.task_probes import TaskProbes
 from swarmd.ports.volumes import Archive, VolumeFiles
@@ -42,6 +43,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     archive: Archive
     prometheus: Prometheus
     signers: Signers
+    registries: Registries
     task_probes: TaskProbes
     proxy: Proxy
     acme: Acme

@@ -8,7 +8,7 @@ from typing import Protocol
 import msgspec
 
 from swarmd.dispatcher.control.loop import PRINCIPAL as CONTROL
-from swarmd.model.cluster import Certificate
+from swarmd.model.cluster import Certificate, Login
 from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.ids import RequestID, Version
 from swarmd.model.payload import Secret
@@ -161,7 +161,7 @@ def _without_key(record: msgspec.Struct) -> msgspec.Struct:
     """A manager that starts again reads a secret that is gone by now without its key."""
     return (
         msgspec.structs.replace(record, key=b"")
-        if isinstance(record, Secret | SavedPlan | Certificate)
+        if isinstance(record, Secret | SavedPlan | Certificate | Login)
         else record
     )
 

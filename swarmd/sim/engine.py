@@ -3,6 +3,8 @@
 import asyncio
 import io
 import tarfile
+import base64
+import json
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 
 import msgspec
@@ -10,6 +12,7 @@ import msgspec
 from swarmd.engine.archive import digest_of, layers_of
 from swarmd.errors import EngineError
 from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.names import registry_of
 from swarmd.ports import (
     Container,
     EngineEvent,
@@ -210,6 +213,9 @@ class SimEngine:
             await asyncio.sleep(0.1)
         if not reference or state.pulling == "refuses":
             raise EngineError(500, f"the registry refuses {reference} ({registry_auth})")
+        if registry_of(reference) in state.registry.passwords:
+            shown = json.loads(base64.urlsafe_b64decode(registry_auth) or "{}")
+            state.registry.admit(registry_of(reference), shown.get("password", ""))
         answered()
         digest = state.registry.digest(reference)
         await self._call(0.1, 4.0)

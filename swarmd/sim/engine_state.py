@@ -14,13 +14,14 @@ from random import Random
 import msgspec
 
 from swarmd.engine.archive import digest_of
-from swarmd.errors import EngineError
+from swarmd.errors import EngineError, ProgramError
 from swarmd.ports import (
     Container,
     EngineEvent,
     EngineNetwork,
     Volume,
 )
+from swarmd.ports.registries import Account
 from swarmd.sim.chance import SimClock
 from swarmd.sim.kernel import KernelState
 from swarmd.sim.memory_files import MemoryState
@@ -64,6 +65,27 @@ class Registry:
 
     def __init__(self) -> None:
         self.pushes = 0
+        #: host → the one password that it takes now; the others want none
+        self.passwords: dict[str, str] = {}
+        #: credential programs answer with that password, unless they are broken
+        self.has_broken_programs = False
+
+    def admit(self, host: str, password: str) -> None:
+        """Raises EngineError if the registry wants another password."""
+        if self.passwords.get(host, password) != password:
+            raise EngineError(500, "unauthorized: authentication required")
+
+    async def verify(self, account: Account) -> None:
+        """As `Registries.verify`."""
+        self.admit(account.serveraddress, account.password)
+
+    async def ask_program(self, name: str, server: str) -> Account:
+        """As `Registries.ask_program`."""
+        if self.has_broken_programs:
+            raise ProgramError(f"docker-credential-{name} ended with 1")
+        return Account(
+            serveraddress=server, username=name, password=self.passwords.get(server, "x")
+        )
 
     def digest(self, reference: str) -> str:
         """The digest that `reference` resolves to now."""

@@ -22,7 +22,9 @@ from swarmd.errors import (
     NotAuthenticatedError,
     NotFoundError,
     NotPermittedError,
+    PreconditionError,
     SwarmError,
+    UnavailableError,
 )
 from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL
@@ -57,6 +59,7 @@ class Tenant:
     def __init__(self, world: World, client: Client) -> None:
         self._world, self._client = world, client
         self._chance = Random(f"tenant {world.seed}")
+        self._logging_in = Random(f"logins {world.seed}")
         self._tokens = 0
         self._caller = _caller(0)
         self._secret_id = ""
@@ -91,6 +94,8 @@ class Tenant:
     async def once(self) -> None:
         """Change the load, or one service."""
         chance = self._chance
+        if self._logging_in.random() < 0.05:
+            await self._log_in()
         if chance.random() < 0.2:
             self._world.prometheus.results[_QUERY] = chance.choice((1, 3, 50))
             return
@@ -112,6 +117,12 @@ class Tenant:
             is_revoked = isinstance(error, NotAuthenticatedError)  # by another client meanwhile
             if isinstance(error, InvalidArgumentError | NotPermittedError) and not is_revoked:
                 self._world.violate(f"a valid spec was refused: {error}")
+
+    async def _log_in(self) -> None:
+        """The password must reach no disk in plain text, like the secret."""
+        body = {"Registry": "docker.io", "Username": STACK, "Password": MARK.decode()}
+        with contextlib.suppress(UnansweredError, UnavailableError, PreconditionError):
+            await self._client.write("login_create", "POST", "", json.dumps(body).encode())
 
     async def _change(self, name: str) -> None:
         write, roll = partial(self._client.write_as, self._caller), self._chance.random()

@@ -94,6 +94,8 @@ class World:
         self.prometheus = SimPrometheus()
         self.fabric = Fabric(loop, Random(f"net {seed}"), self.trace)
         self.registry = Registry()
+        #: `--allow` of the daemons that start
+        self.grants: tuple[str, ...] = ()
         self.storage = Storage()
         self.machines = [self._machine(number) for number in range(1, count + 1)]
         #: called with each new life
@@ -156,6 +158,7 @@ class World:
             volume_files=SimVolumeFiles(machine.engine, lambda: process.is_alive),
             archive=SimArchive(machine.engine, lambda: process.is_alive, self.storage),
             signers=self.signers,
+            registries=self.registry,
             task_probes=SimTaskProbes(self.servers, machine.engine),
             prometheus=self.prometheus,
             proxy=SimProxy(host.proxy, lambda: process.is_alive),
@@ -163,7 +166,7 @@ class World:
             resolver_sockets=kernel.listen,
             probe=self.probe_from(host),
         )
-        settings = NodeSettings(facts=NodeFacts(hostname=host.name), raft=RAFT)
+        settings = NodeSettings(facts=NodeFacts(hostname=host.name, grants=self.grants), raft=RAFT)
         machine.daemon = Daemon(ports, settings)
         machine.is_up = machine.is_leaving = False
         machine.undisturbed_since = machine.started_at = self.loop.now

@@ -14,7 +14,7 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.errors import WireError
-from swarmd.model.cluster import Certificate, Cluster
+from swarmd.model.cluster import Certificate, Cluster, Login
 from swarmd.model.ids import RequestID, TaskID, Version
 from swarmd.model.network import Network
 from swarmd.model.node import Node
@@ -55,6 +55,7 @@ class Kind(StrEnum):
     PLAN = "plan"
     OPERATION = "operation"
     CERTIFICATE = "certificate"
+    LOGIN = "login"
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
@@ -156,6 +157,14 @@ class PutCertificate(_Change, frozen=True, kw_only=True, tag="r"):
     reason: Reason | None = None
 
 
+class PutLogin(_Change, frozen=True, kw_only=True, tag="l"):
+    """A login at a registry.  From `model.features.LOGINS_LEVEL` on."""
+
+    record: Login
+    #: with a reason, it is an event of the swarm
+    reason: Reason | None = None
+
+
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     """About 100 bytes: a task's new desired state, or what was observed of it."""
 
@@ -188,11 +197,12 @@ Put = (
     | PutPlan
     | PutOperation
     | PutCertificate
+    | PutLogin
 )
 Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)
 #: Changes whose records are sealed with a key of their own.
-_SEALED = (PutSecret, PutPlan, PutCertificate)
+_SEALED = (PutSecret, PutPlan, PutCertificate, PutLogin)
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -318,7 +328,7 @@ def _with_keys(changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:
     )
 
 
-def _with_key(secret: Secret | SavedPlan | Certificate, keys: Keys) -> msgspec.Struct:
+def _with_key(secret: Secret | SavedPlan | Certificate | Login, keys: Keys) -> msgspec.Struct:
     key = keys.get(secret.id, NO_KEY)
     return msgspec.structs.replace(secret, key=b"" if key == NO_KEY else key)
 

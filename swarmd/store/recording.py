@@ -82,12 +82,9 @@ def replaced_record(view: View, change: Change) -> Any:
 
 def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: Any) -> None:
     """Append the event, if any, of a change that was just applied to the record `old`."""
-    if isinstance(change, PutOperation):
-        _record_operation(tables, entry, change.record)
-    elif isinstance(change, PutCertificate):
-        _record_certificate(tables, entry, change)
     summarize = SUMMARIES.get(kind)
     if summarize is None:
+        _record_elsewhere(tables, entry, change, kind)
         return
     reason, is_task = reason_of(change), kind is Kind.TASK
     if reason and reason.cause.is_access:
@@ -114,6 +111,16 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
         tables.task_history = tables.task_history.appended(event)
     else:
         tables.object_history = tables.object_history.appended(event)
+
+
+def _record_elsewhere(tables: Tables, entry: Entry, change: Change, kind: Kind) -> None:
+    """Some kinds have no history of their own, but news for a service's or the swarm's."""
+    if isinstance(change, PutOperation):
+        _record_operation(tables, entry, change.record)
+    elif isinstance(change, PutCertificate):
+        _record_certificate(tables, entry, change)
+    elif kind is Kind.LOGIN and (news := reason_of(change)):
+        _record_access(tables, entry, Kind.CLUSTER, tables.cluster, news)
 
 
 def _record_access(tables: Tables, entry: Entry, kind: Kind, record: Any, given: Reason) -> None:

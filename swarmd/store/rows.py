@@ -28,6 +28,7 @@ from swarmd.store.entry import (
     PutCluster,
     PutConfig,
     PutContainer,
+    PutLogin,
     PutNetwork,
     PutNode,
     PutOperation,
@@ -210,6 +211,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.certificates().values(),
         write=Tables.put_certificate,
         delete=Tables.delete_certificate,
+    ),
+    Row(
+        kind=Kind.LOGIN,
+        put=PutLogin,
+        find=lambda view, identity: view.logins().get(identity),
+        each=lambda view: view.logins().values(),
+        write=Tables.put_login,
+        delete=Tables.delete_login,
     ),
 )
 

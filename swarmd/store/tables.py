@@ -10,7 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.lib.layered import fork
-from swarmd.model.cluster import Certificate
+from swarmd.model.cluster import Certificate, Login
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -46,7 +46,7 @@ RESULTS_KEPT = 10_000
 _COPIED_WHOLE = frozenset(
     (
         *("_secrets", "_configs", "_revisions", "_plans", "_certificates", "_stack_objects"),
-        *("_nodes", "_usage"),
+        *("_logins", "_nodes", "_usage"),
     )
 )
 
@@ -287,6 +287,16 @@ class Tables(View):
         """Delete a certificate."""
         self._take("_certificates")
         self._certificates.pop(identity, None)
+
+    def put_login(self, login: Login) -> None:
+        """Add or replace."""
+        self._take("_logins")
+        self._logins[login.id] = login
+
+    def delete_login(self, identity: str) -> None:
+        """Delete a login."""
+        self._take("_logins")
+        self._logins.pop(identity, None)
 
     def put_operation(self, operation: Operation) -> None:
         """Add or replace."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMappin
 from typing import NamedTuple, TypeVar, cast
 
 from swarmd.model.autoscale import scaled
-from swarmd.model.cluster import Certificate, Cluster
+from swarmd.model.cluster import Certificate, Cluster, Login
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -88,6 +88,7 @@ class View:
         self._stack_objects: dict[str, dict[str, StackObject]] = {}
         self._plans: dict[str, SavedPlan] = {}
         self._certificates: dict[str, Certificate] = {}
+        self._logins: dict[str, Login] = {}
         self._operations: MutableMapping[str, Operation] = {}
         self._open_operations: MutableMapping[str, Operation] = {}
         #: service → version → spec
@@ -210,6 +211,12 @@ class View:
     def certificates(self) -> Mapping[str, Certificate]:
         """The certificates from ACME, and the account, by id."""
         return self._certificates
+
+    # ---- registries
+
+    def logins(self) -> Mapping[str, Login]:
+        """The swarm's logins, by id."""
+        return self._logins
 
     # ---- operations on volumes
 

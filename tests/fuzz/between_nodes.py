@@ -37,6 +37,7 @@ from swarmd.store.entry import (
     PutCertificate,
     PutNetwork,
     PutNode,
+    PutLogin,
     PutOperation,
     PutPlan,
     PutSpec,
@@ -74,7 +75,7 @@ PAYLOADS: tuple[Any, ...] = (
     ),
     *(PutPlan, PutStackObject, PutStackRevision, NodeDescription),
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
-    *(PutCertificate, PutOperation, Order, Report, Ask, Answer),
+    *(PutCertificate, PutLogin, PutOperation, Order, Report, Ask, Answer),
     *(Notice, list[Notice], frozenset[Notice]),
     *(Offer, Wanted, Source, Search, list[bytes], _Listing),
     *(

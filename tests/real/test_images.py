@@ -335,3 +335,34 @@ def test_a_built_image_travels_by_layers_and_outlives_its_node(
         finally:
             swarm.lab.poweron(swarm.host(3))
             swarm.start(3)
+def test_the_swarm_pins_and_pulls_with_its_own_login(swarm: RealSwarm, tmp_path: Path) -> None:
+    """No client has a login, and the one that the service has is wrong."""
+    command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[1].url, "registry"]
+
+    def run(*args: str, password: str = "") -> str:
+        ended = subprocess.run(
+            [*command, *args], input=password, check=False, capture_output=True, text=True
+        )
+        return ended.stdout + ended.stderr
+
+    with registry(swarm, tmp_path) as address:
+        image, login = f"{address}/team/app:1", ("login", "-u", USER, "--password-stdin")
+        swarm.docker(1, "login", "-u", USER, "-p", PASSWORD, address)
+        _push(swarm, image, "1")
+        swarm.docker(1, "logout", address)
+        assert "is not stored" in run(*login, address, password="wrong")
+        assert "is logged in" in run(*login, f"{address}/team", password=f"{PASSWORD}\n")
+        try:
+            assert run("ls").splitlines()[1].split()[:2] == [f"{address}/team", USER]
+            with docker.APIClient(swarm.daemons[1].url) as client:
+                digest = client.inspect_distribution(image)["Descriptor"]["digest"]
+                task = docker.types.TaskTemplate(
+                    docker.types.ContainerSpec(f"{image}@{digest}", args=list(SLEEP[1:])),
+                    placement={"Constraints": [f"node.hostname=={swarm.host(2)}"]},
+                )
+                client._auth_configs.add_auth(address, {"username": USER, "password": "expired"})
+                client.create_service(task, name="own")
+            swarm.settled("own", 1)
+            assert _versions(swarm, "own") == ["VERSION=1"]
+        finally:
+            assert "is logged out" in run("logout", f"{address}/team")

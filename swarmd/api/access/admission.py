@@ -9,6 +9,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarmd.api.access import grants
+from swarmd.api.access.images import image_grant
 from swarmd.api.access.known_fields import unknown_fields
 from swarmd.api.access.ownership import Spec, known_stacks, stack_of, stack_of_name
 from swarmd.lib.memo import Memo
@@ -113,6 +114,8 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
         is_named = mount.type == "volume" and mount.source
         if is_named and not _is_own_volume(view, rights, spec, mount.source):
             yield Need(f"{_CONTAINER}.Mounts[{index}].Source", f"volume={mount.source}")
+    if grant := image_grant(view, container.image):
+        yield Need(f"{_CONTAINER}.Image", grant)
     yield from _references(view, rights, spec)
     yield from _routes(view, rights, spec)
     for index, config in enumerate(spec.task_template.networks):

@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.api.access.gate import Records
+from swarmd.api.access.images import usable_login
 from swarmd.api.access.ownership import sees_task
 from swarmd.api.access.roles import shown
 from swarmd.api.access.writes import check_exec
@@ -23,11 +24,13 @@ from swarmd.api.proxy.remote_containers import RemoteContainers
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.read import read_json
 from swarmd.api.routes import BY_NAME, Scope
-from swarmd.errors import BadRequestError, EngineError, NotPermittedError
+from swarmd.dispatcher.swarm_logins import header
+from swarmd.errors import BadRequestError, EngineError, NotPermittedError, SwarmError
 from swarmd.model.ids import NodeID
 from swarmd.model.names import is_image
 from swarmd.model.task import Task
 from swarmd.model.user import Caller
+from swarmd.ports import Crypto
 from swarmd.store.find import find_container
 
 #: The routes whose answers are passed on as they come.
@@ -72,8 +75,14 @@ class CallerContainers:
     """Answers the routes of the scopes `container` and `exec`, and `/distribution`."""
 
     def __init__(
-        self, records: Records, elsewhere: RemoteContainers, front: RequestRouter, trace: Trace
+        self,
+        records: Records,
+        elsewhere: RemoteContainers,
+        front: RequestRouter,
+        trace: Trace,
+        crypto: Crypto,
     ) -> None:
+        self._crypto = crypto
         self._records, self._elsewhere, self._front, self._trace = records, elsewhere, front, trace
         #: caller and exec id → the node, oldest first
         self._commands: dict[tuple[Caller, str], NodeID] = {}
@@ -118,6 +127,24 @@ class CallerContainers:
         login = [(key, value) for key, value in request.headers.items() if key == "x-registry-auth"]
         answer = await there.upstream.ask(request.method, there.path, headers=login)
         return await shown(route, request, answer)
+
+    async def look_up(self, request: Request) -> Response | None:
+        """Answer `/distribution` with the swarm's login, also for root.  None: go on without it."""
+        image = request.params["id"]
+        try:
+            login = usable_login(self._records.view(), request.rights, image)
+        except SwarmError:  # a worker, or a manager without its records
+            return None
+        if login is None or not is_image(image):
+            return None
+        upstream = await self._elsewhere.api_of(None)
+        path = (
+            f"/v{upstream.facts.nearest(request.version)}/distribution/{quote(image, '/:@')}/json"
+        )
+        shown_login = [("x-registry-auth", header(self._crypto, login))]
+        answer = await upstream.ask("GET", path, headers=shown_login)
+        has_own = answer.status != HTTPStatus.OK and request.header("x-registry-auth")
+        return None if has_own else answer
 
     def _is_standalone(self, request: Request) -> bool:
         """A caller that sees all stacks may inspect what `docker ps` lists on this node."""

@@ -17,7 +17,7 @@ _PLAIN = ("discover", "gpus", MANAGERS, "network-options", "privileged", "unconf
 #: A final `*` in their values stands for any text.
 _NAMED = (
     *("alias", "capability", "config", "device", "label", "log-driver", "network", "secret"),
-    *("service", "sysctl", "ulimit", "volume", "volume-driver"),
+    *("image", "service", "sysctl", "ulimit", "volume", "volume-driver"),
 )
 _NAME = re.compile(r"[^\s*,]{1,255}\*?|\*")
 _PORTS = re.compile(r"([1-9][0-9]{0,4})(?:-([1-9][0-9]{0,4}))?")

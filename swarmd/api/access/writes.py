@@ -7,7 +7,6 @@ A stack's services share volumes, secrets and networks, and the leader rolls the
 whoever changes one part of a stack must have the grants for all that runs in it, or may run again.
 """
 
-import re
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NoReturn
@@ -22,8 +21,9 @@ from swarmd.api.access.known_fields import without_empty
 from swarmd.api.access.ownership import Spec, stack_of
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.versions import last_good
+from swarmd.dispatcher.swarm_logins import repository_of
 from swarmd.errors import NotPermittedError
-from swarmd.model.names import NAMESPACE_LABEL, familiar_image, registry_of
+from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.network import Network
 from swarmd.model.node import Node, Role
 from swarmd.model.operation import Action, Operation
@@ -97,16 +97,12 @@ def check_kept_login(view: View, spec: ServiceSpec, caller: Caller) -> None:
     service = view.service_named(spec.name)
     if service is None or not caller.rights.sees(stack_of(view.spec(service))):
         return
-    known = {_repository(one.spec.image) for one in view.specs_of(service.id).values()}
-    if _repository(spec.image) not in known and login_for(view, service, registry_of(spec.image)):
+    known = {repository_of(one.spec.image) for one in view.specs_of(service.id).values()}
+    if repository_of(spec.image) not in known and login_for(view, service, registry_of(spec.image)):
         raise NotPermittedError(
             f"{caller.name} may not use the stored registry login of {service.name} for another "
             "repository: send a login with --with-registry-auth"
         )
-
-
-def _repository(image: str) -> str:
-    return re.sub(r"(:[^/:@]*)?(@.*)?$", "", familiar_image(image), count=1)
 
 
 def _is_routine(old: ServiceSpec, new: ServiceSpec) -> bool:

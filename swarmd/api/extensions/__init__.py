@@ -5,6 +5,7 @@ whatif plan    predict the effect of changes, and of requests
 offline        the same predictions from a backup
 history        past events and past states
 stacks         revisions of stacks, and their rollback
+logins         the swarm's logins at registries
 quotas         what stacks may take, and what they have booked
 saved_plans    saves plans, and applies each in one write
 steering       pauses, resumes, promotes and aborts updates

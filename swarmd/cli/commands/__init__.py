@@ -3,6 +3,7 @@
 service/ stack/ swarm/           the large groups
 node network config secret user  the other groups
 project                          up and down
+registry                         the swarm's logins at registries
 token user_context               credentials of the remote API
 route                            the HTTP routes
 volume volume_operations         lists of volumes and backups; moves, backups and restores

@@ -57,7 +57,8 @@ def _port(text: str) -> int:
     "--allow",
     "grants",
     type=Parsed("list", parse_grant),
-    text='Allow tasks on this node host access ("privileged", "gpus", "runtime=NAME", "devices", "device=/dev/NAME")',
+    text='Allow tasks on this node host access ("privileged", "gpus", "runtime=NAME", "devices", "device=/dev/NAME"), '
+    'or a manager to run a credential program ("credentials=NAME")',
 )
 @switch("--allow-secret-copies", text="Let `docker cp` copy the secrets of tasks on this node")
 @click.option(

@@ -77,6 +77,7 @@ class WorkQueue:
                     | Kind.STACK_OBJECT
                     | Kind.PLAN
                     | Kind.CERTIFICATE
+                    | Kind.LOGIN
                 ):
                     pass  # they concern no service more than others: see `_shared`
                 case _:

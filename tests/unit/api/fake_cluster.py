@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from types import SimpleNamespace
 from typing import TypedDict, Unpack
@@ -50,6 +51,7 @@ from swarmd.model.node import (
 from swarmd.model.spec import SECOND, Platform
 from swarmd.model.task import ContainerStatus, TaskState, TaskStatus
 from swarmd.ports import CertificateFacts, Timestamp
+from swarmd.sim.engine_state import Registry
 from swarmd.store.apply import apply
 from swarmd.store.entry import (
     FEATURE_LEVEL,
@@ -188,6 +190,10 @@ class FakeCluster:
 
     async def join(self, request: JoinRequest) -> None:
         self.requests.append(request)
+
+    @functools.cached_property
+    def registries(self) -> Registry:
+        return Registry()
 
     async def reach_ca(self, url: str, root: str) -> None:
         del root

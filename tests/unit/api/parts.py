@@ -25,6 +25,7 @@ from swarmd.api.proxy.system import Merged
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.server import Guards, Server
 from swarmd.api.socket_activation import Inherited
+from swarmd.ca.crypto import X509Crypto
 from swarmd.doctor.facts import Limits
 from swarmd.errors import NotManagerError
 from swarmd.model.dataplane import PlaneNetwork
@@ -139,7 +140,7 @@ async def serving(
             copies = SecretGuard(upstream, FILES, lambda task_id: task_id not in swarm.secretless)
             trace = Trace(front, swarm.own_id, lambda: swarm.now / 1e9)
             records = SimpleNamespace(view=swarm.view, now=lambda: swarm.now)
-            containers = CallerContainers(records, elsewhere, front, trace)
+            containers = CallerContainers(records, elsewhere, front, trace, X509Crypto())
             gate = Gate(records, front, ())
             guards = Guards(trace, None if swarm.allows_copies else copies, gate, containers)
             async with Server(hosts, front, upstream, elsewhere, guards, held=held):

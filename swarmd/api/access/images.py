@@ -1,0 +1,59 @@
+"""What a limited caller may pull with the swarm's logins: the repositories of its grants.  Pure.
+
+A node pulls with a login for whichever spec names the image.  So no such caller may write that spec
+without the grant, and no login is added while such a spec exists.
+"""
+
+import shlex
+
+from swarmd.api.access.grants import covers
+from swarmd.api.access.ownership import stack_of
+from swarmd.dispatcher.swarm_logins import PUBLIC, is_in_scope, login_of, repository_of
+from swarmd.errors import ConflictError
+from swarmd.model.cluster import Login
+from swarmd.model.user import Rights, UserRole
+from swarmd.store.view import View
+
+_MOST_NAMED = 12
+
+
+def image_grant(view: View, image: str) -> str:
+    """The grant that an image needs; empty if it needs none."""
+    return _grant(image) if login_of(view, image) else ""
+
+
+def _grant(image: str) -> str:
+    repository = repository_of(image)
+    return "" if repository.startswith(PUBLIC) else f"image={repository}"
+
+
+def usable_login(view: View, rights: Rights, image: str) -> Login | None:
+    """The login with which a caller may look an image up."""
+    grant = image_grant(view, image)
+    is_allowed = rights.is_root or not grant or covers(rights.grants, grant)
+    return login_of(view, image) if is_allowed else None
+
+
+def check_deployers(view: View, scope: str) -> None:
+    """Raises ConflictError if a new login would serve a spec whose deployer lacks the grant."""
+    assert view.cluster is not None
+    callers = [
+        *(("user", one.name, one.rights) for one in view.cluster.users),
+        *(("token", one.name, one.rights) for one in view.cluster.tokens),
+    ]
+    specs = (one.spec for one in view.all_specs() if is_in_scope(one.spec.image, scope))
+    needs = sorted({(stack_of(spec), _grant(spec.image)) for spec in specs})
+    lines = [
+        f"\n  swarmd {kind} update --grant-add {shlex.quote(grant)} {name}    # for stack {stack}"
+        for kind, name, rights in callers
+        if rights and rights.role is UserRole.DEPLOY
+        for stack, grant in needs
+        if grant and rights.owns(stack) and not covers(rights.grants, grant)
+    ]
+    if lines:
+        more = f"\n  and {len(lines) - _MOST_NAMED} more" * (len(lines) > _MOST_NAMED)
+        raise ConflictError(
+            f"services of limited callers would pull with a login for {scope}. Give them the images "
+            f"that they may have, or log in for a path such as {scope}/TEAM:"
+            f"{''.join(lines[:_MOST_NAMED])}{more}"
+        )

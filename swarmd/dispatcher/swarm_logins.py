@@ -1,0 +1,96 @@
+"""The logins that belong to the swarm: which one an image gets, and what an engine is shown.
+
+An engine gets one header for a pull.  If the service has a login of its own too, that travels
+inside the swarm's, in a field that engines ignore.  So an older node uses the swarm's alone.
+"""
+
+import base64
+import re
+
+import msgspec
+
+from swarmd.errors import BadRequestError
+from swarmd.lib.decoding import UNREADABLE
+from swarmd.model.cluster import Login
+from swarmd.model.names import familiar_image, is_image, registry_of
+from swarmd.model.payload import NONCE
+from swarmd.ports import Crypto
+from swarmd.ports.registries import Account
+from swarmd.store.view import View
+
+_HUB, _HUB_SERVER = "docker.io", "https://index.docker.io/v1/"
+#: Docker's official images.
+PUBLIC = f"{_HUB}/library/"
+_FALLBACK = "swarmdfallback"
+
+
+def repository_of(image: str) -> str:
+    """The image with its registry, and without tag and digest: `docker.io/library/busybox`."""
+    registry, short = registry_of(image), familiar_image(image)
+    name = re.sub(r"(:[^/:@]*)?(@.*)?$", "", short, count=1)
+    if registry != _HUB:
+        return registry.lower() + name.removeprefix(registry)
+    return f"{_HUB}/{name}" if "/" in name else PUBLIC + name
+
+
+def parse_scope(text: str) -> str:
+    """`REGISTRY[/PATH]` in normal form.  Raises BadRequestError."""
+    bare = re.sub("^https?://", "", text).rstrip("/")
+    host, slash, path = re.sub("/v[12]$", "", bare).partition("/")
+    host = host.lower()
+    host = _HUB if host in ("index.docker.io", "registry-1.docker.io") else host
+    scope = host + slash + path
+    if not is_image(f"{scope}/x") or registry_of(f"{scope}/x") != host:
+        raise BadRequestError(
+            "name a registry such as docker.io or registry.example.com:5000, or a path in it such "
+            "as ghcr.io/team"
+        )
+    return scope
+
+
+def server_of(scope: str) -> str:
+    """The registry, as engines and credential programs name it."""
+    host = scope.partition("/")[0]
+    return _HUB_SERVER if host == _HUB else host
+
+
+def is_in_scope(image: str, scope: str) -> bool:
+    """Whether a login for `scope` is meant for the image."""
+    return not image.startswith("sha256:") and f"{repository_of(image)}/".startswith(f"{scope}/")
+
+
+def login_of(view: View, image: str) -> Login | None:
+    """The login with the longest scope that has the image."""
+    fitting = (one for one in view.logins().values() if is_in_scope(image, one.scope))
+    return max(fitting, key=lambda one: len(one.scope), default=None)
+
+
+def sealed(crypto: Crypto, login: Login, account: Account) -> Login:
+    """The login with this account.  Its `key` must be new."""
+    data = crypto.seal(login.key, NONCE, msgspec.json.encode(account))
+    return msgspec.structs.replace(login, username=account.username, sealed=data)
+
+
+def account_of(crypto: Crypto, login: Login) -> Account | None:
+    """None if its key was destroyed: a manager that replays its log can still hold the record."""
+    if not login.key:
+        return None
+    return msgspec.json.decode(crypto.unseal(login.key, NONCE, login.sealed), type=Account)
+
+
+def header(crypto: Crypto, login: Login | None, own: str = "") -> str:
+    """The value of X-Registry-Auth: the swarm's login, and behind it the service's `own`."""
+    account = account_of(crypto, login) if login else None
+    if account is None:
+        return own
+    fields = msgspec.to_builtins(account) | ({_FALLBACK: own} if own else {})
+    return base64.urlsafe_b64encode(msgspec.json.encode(fields)).decode()
+
+
+def fallback_in(auth: str) -> str:
+    """The service's own login in a `header`; empty if it has none."""
+    try:
+        found = msgspec.json.decode(base64.urlsafe_b64decode(auth), type=dict[str, str])
+    except (*UNREADABLE, ValueError):
+        return ""  # a client's own header may be anything
+    return found.get(_FALLBACK, "")

@@ -1,0 +1,80 @@
+"""The Registries port of production: the engine verifies a login, and programs run on the host."""
+
+import os
+import re
+from collections.abc import Collection
+from pathlib import Path
+
+import msgspec
+
+from swarmd.engine.calls import EngineCalls
+from swarmd.errors import ProgramError
+from swarmd.lib.decoding import UNREADABLE
+from swarmd.lib.printable import one_line
+from swarmd.linux import programs
+from swarmd.model.grants import allow_flags, program_grant
+from swarmd.ports.registries import Account
+
+#: Of swarmd's own variables, those by which the clouds' programs find their settings.
+_PASSED = re.compile(r"(AWS|AZURE|CLOUDSDK|GOOGLE)_\w+|DOCKER_CONFIG")
+#: In place of a user's name, it says that the secret is an identity token.
+_IS_TOKEN = "<token>"  # noqa: S105 - a mark
+_PROBLEM_CHARS = 300
+
+
+class _Answer(msgspec.Struct, frozen=True, rename="pascal"):
+    secret: str
+    username: str = ""
+
+
+class EngineRegistries:
+    """`grants` are the daemon's own flags, which no manager can change."""
+
+    def __init__(self, socket_path: str, grants: Collection[str]) -> None:
+        self._path, self._grants = socket_path, grants
+
+    async def verify(self, account: Account) -> None:
+        """As `Registries.verify`."""
+        calls = EngineCalls(self._path)
+        await calls.open()
+        try:
+            await calls.call("POST", "/auth", body=msgspec.json.encode(account))
+        finally:
+            await calls.close()
+
+    async def ask_program(self, name: str, server: str) -> Account:
+        """As `Registries.ask_program`."""
+        program, lines = f"docker-credential-{name}", list[bytes]()
+        if program_grant(name) not in self._grants:
+            flag = allow_flags([program_grant(name)])
+            raise ProgramError(f"the leader may not run {program}: start its swarmd with {flag}")
+        environment = {key: text for key, text in os.environ.items() if _PASSED.fullmatch(key)}
+        environment["HOME"] = str(Path.home())  # systemd sets none
+        try:
+            with programs.in_memory(server.encode()) as asked:
+                ended = await programs.run(
+                    [program, "get"],
+                    environment=environment,
+                    stdin=asked.fileno(),
+                    stdout=lines.append,
+                )
+        except OSError as error:
+            raise ProgramError(f"{program} could not be started: {error}") from error
+        output = b"\n".join(lines)
+        if ended.status:
+            # The protocol has errors on the standard output.  JSON there may be a secret.
+            said = [
+                *list(ended.errors)[-1:],
+                "" if b"{" in output else output.decode(errors="replace"),
+            ]
+            why = one_line(": ".join(filter(None, [ended.how, *said])))
+            raise ProgramError(f"{program} {why[:_PROBLEM_CHARS]}")
+        try:
+            answer = msgspec.json.decode(output, type=_Answer)
+        except UNREADABLE:
+            answer = _Answer(secret="")
+        if not answer.secret:
+            raise ProgramError(f"{program} did not answer with JSON that has a Secret")
+        if answer.username == _IS_TOKEN:
+            return Account(serveraddress=server, identitytoken=answer.secret)
+        return Account(serveraddress=server, username=answer.username, password=answer.secret)

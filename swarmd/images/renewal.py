@@ -1,0 +1,88 @@
+"""The leader's loop that renews the logins of credential programs.
+
+It stores each token, so that the next leader has it at once, and a program that fails for a while
+stops no pull.
+"""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.swarm_logins import account_of, sealed, server_of
+from swarmd.errors import ProgramError
+from swarmd.lib.bell import Bell
+from swarmd.model.cluster import Login
+from swarmd.model.ids import RequestID, id_of
+from swarmd.model.payload import KEY_BYTES
+from swarmd.model.reason import Cause, Reason
+from swarmd.ports import Seconds, Timestamp
+from swarmd.ports.bundle import Ports
+from swarmd.store.entry import Change, Delete, Kind, PutLogin
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.view import View
+
+log = logging.getLogger(__name__)
+
+#: A program does not say when its token ends.  Google's hands out one with minutes left.
+PERIOD_S: Seconds = 180.0
+_PROGRAM_S: Seconds = 60.0
+
+
+class Renewal:
+    """Runs the programs during one leadership term."""
+
+    def __init__(self, store: Store, ports: Ports) -> None:
+        self._store, self._ports = store, ports
+
+    async def run(self) -> None:
+        """Run until cancelled.  Raises SwarmError if a result cannot be written."""
+        bell = Bell()
+        with self._store.ringing(Kind.LOGIN, bell.ring):
+            while True:
+                if not self._due():
+                    await bell.wait()
+                    continue
+                async with asyncio.TaskGroup() as group:
+                    for login in self._due():
+                        group.create_task(self._renew(login))
+                await asyncio.sleep(PERIOD_S)
+
+    def _due(self) -> list[Login]:
+        return [one for one in self._store.view().logins().values() if one.program]
+
+    async def _renew(self, old: Login) -> None:
+        new = await self._asked(old)
+
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            if view.logins().get(old.id) != old:  # somebody has logged out, or in again
+                return ()
+            how = f"is not renewed: {new.problem}" if new.problem else "is renewed again"
+            is_news = bool(new.problem) != bool(old.problem)
+            reason = Reason(Cause.LOGIN, f"the login for {old.scope} {how}") if is_news else None
+            if new.id == old.id:
+                return [PutLogin(record=new, reason=reason)]
+            put = PutLogin(record=replace(new, updated_at=now), reason=reason)
+            return [put, Delete(kind=Kind.LOGIN, id=old.id)]
+
+        if new != old:
+            await self._store.write(
+                Write(request_id=RequestID(""), principal="logins", decide=decide)
+            )
+
+    async def _asked(self, old: Login) -> Login:
+        """The login with the program's token, or with why there is none."""
+        ports = self._ports
+        try:
+            async with asyncio.timeout(_PROGRAM_S):
+                account = await ports.registries.ask_program(old.program, server_of(old.scope))
+        except (ProgramError, TimeoutError) as error:
+            problem = str(error) or f"docker-credential-{old.program} did not answer in time"
+            log.warning("could not renew a login", extra={"registry": old.scope, "reason": problem})
+            return replace(old, problem=problem)
+        if account == account_of(ports.crypto, old):
+            return replace(old, problem="")
+        identity, key = id_of(ports.random.token(16)), ports.random.token(KEY_BYTES)
+        return sealed(ports.crypto, replace(old, id=identity, key=key, problem=""), account)
