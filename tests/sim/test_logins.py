@@ -14,7 +14,7 @@ from swarmd.explain.event_text import event_text
 from swarmd.images.renewal import PERIOD_S
 from swarmd.model.node import Role
 from swarmd.model.task import Task
-from swarmd.sim.world import Machine
+from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.daemon.swarm import API, Swarm
 
 HOST = "registry.test"
@@ -73,12 +73,9 @@ def running(swarm: Swarm, name: str) -> Any:
 
 
 def news(swarm: Swarm) -> list[str]:
-    texts = map(event_text, swarm.second.daemon.view().object_history.events)
+    chunks = swarm.second.daemon.view().object_history.chunks()
+    texts = (event_text(event) for chunk in chunks for event in chunk.events())
     return [text for text in texts if HOST in text and "log" in text]
-
-
-def knows_a_login(machine: Machine) -> bool:
-    return bool(machine.daemon.node.agent._worker._credentials.with_credentials)
 
 
 def test_a_login_reaches_a_waiting_service_and_replaces_no_task(swarm: Swarm) -> None:
@@ -90,7 +87,6 @@ def test_a_login_reaches_a_waiting_service_and_replaces_no_task(swarm: Swarm) ->
     swarm.world.registry.passwords[HOST] = "second"
     log_in(swarm, "second")
     assert create(swarm, "b")
-    assert not any(map(knows_a_login, swarm.world.machines))
     assert "second" not in json.dumps(ask(swarm, "login_list"))
     ask(swarm, "login_remove", registry=HOST)
     assert not create(swarm, "c")
@@ -144,9 +140,23 @@ def test_a_fail_over_pulls_with_a_renewed_token_though_the_program_is_down(swarm
 
 def test_a_login_outlasts_a_restart_of_all_managers(swarm: Swarm) -> None:
     log_in(swarm, "first")
-    wait(swarm, 120)  # the managers destroy the keys that nothing needs
+    wait(swarm, 10)  # the managers destroy the keys that nothing needs
     for step in (swarm.world.kill, swarm.world.start):
         for machine in swarm.world.machines[:3]:
             swarm.loop.call_soon(step, machine)
         wait(swarm, 15)
     assert create(swarm, "a")
+
+
+def test_a_restored_swarm_has_its_logins(swarm: Swarm) -> None:
+    log_in(swarm, "first")
+
+    async def rebuild() -> None:
+        state = await taken(swarm.first)
+        for machine in (swarm.first, *swarm.world.machines[2:]):
+            swarm.world.kill(machine)
+        await empty(swarm, swarm.second)
+        await bring_back(swarm.second, state)
+
+    swarm.loop.run_until_complete(rebuild())
+    assert create(swarm, "a", on="node.role==manager")

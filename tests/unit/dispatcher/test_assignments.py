@@ -7,11 +7,12 @@ from swarmd.dispatcher.assignments import AssignmentFeed
 from swarmd.dispatcher.statuses import MOST_TEXT_CHARS, accepted, first_images
 from swarmd.errors import NotPermittedError
 from swarmd.model.assignment import FoundImage, StatusUpdate
+from swarmd.model.cluster import Login
 from swarmd.model.features import RUN_TIMES_LEVEL
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version
 from swarmd.model.spec import EndpointSpec, PortConfig
 from swarmd.model.task import ContainerStatus, HostPort, TaskState, TaskStatus
-from swarmd.store.entry import PatchTask, PutService
+from swarmd.store.entry import PatchTask, PutLogin, PutService
 from tests.unit.dispatcher.cluster import Cluster, spec
 
 HOST_PORT = EndpointSpec(ports=(PortConfig(target_port=80, publish_mode="host"),))
@@ -87,6 +88,24 @@ def test_credentials_go_only_to_nodes_with_a_task_to_start(state: TaskState) -> 
     again = AssignmentFeed(N1, term=1).next(cluster.tables.view())
     assert again is not None
     assert (len(again.tasks), again.registry_auth) == (1, {})
+
+
+def test_a_login_of_the_swarm_goes_only_where_one_of_its_images_starts() -> None:
+    cluster = Cluster(nodes=2)
+    cluster.deploy(spec(1))
+    [task] = cluster.tasks()
+
+    def told() -> dict[str, list[str]]:
+        feeds = {i: AssignmentFeed(i, 1, lambda one, _: one.scope if one else "") for i in ("n1", "n2")}
+        sent = {i: feed.next(cluster.tables.view()).registry_auth for i, feed in feeds.items()}
+        return {i: list(auth.values()) for i, auth in sent.items() if auth}
+
+    cluster.commit(PutLogin(record=Login(id="a", scope="docker.io/acme")))
+    assert told() == {}
+    cluster.commit(PutLogin(record=Login(id="b", scope="docker.io")))
+    assert told() == {task.node_id: ["docker.io"]}
+    cluster.set_status(task, TaskState.RUNNING)
+    assert told() == {}
 
 
 def test_reports_of_other_nodes_tasks_are_refused() -> None:
