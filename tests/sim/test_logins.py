@@ -11,17 +11,18 @@ import pytest
 from swarmd.api.message import Request
 from swarmd.errors import BadRequestError, PreconditionError
 from swarmd.explain.event_text import event_text
-from swarmd.images.renewal import PERIOD_S
 from swarmd.model.node import Role
 from swarmd.model.task import Task
 from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.daemon.swarm import API, Swarm
 
 HOST = "registry.test"
+PERIOD_S = 5
 
 
 @pytest.fixture
-def swarm() -> Iterator[Swarm]:
+def swarm(monkeypatch: pytest.MonkeyPatch) -> Iterator[Swarm]:
+    monkeypatch.setattr("swarmd.images.renewal.PERIOD_S", PERIOD_S)
     made = Swarm(hosts=4)
     made.world.grants = ("credentials=cloud",)
     made.world.registry.passwords[HOST] = "first"
@@ -74,7 +75,8 @@ def running(swarm: Swarm, name: str) -> Any:
 
 def news(swarm: Swarm) -> list[str]:
     chunks = swarm.second.daemon.view().object_history.chunks()
-    texts = (event_text(event) for chunk in chunks for event in chunk.events())
+    events = sorted((one for chunk in chunks for one in chunk.events()), key=lambda e: e.number)
+    texts = map(event_text, events)
     return [text for text in texts if HOST in text and "log" in text]
 
 
@@ -125,12 +127,12 @@ def test_a_fail_over_pulls_with_a_renewed_token_though_the_program_is_down(swarm
 
     registry.has_broken_programs = True
     swarm.cut_off(swarm.first)
-    wait(swarm, 60)
+    wait(swarm, 40)
     assert running(swarm, "a").node_id != swarm.first.node_id
     assert ask(swarm, "login_list")[0]["Problem"] == "docker-credential-cloud ended with 1"
 
     registry.has_broken_programs, registry.passwords[HOST] = False, "third"
-    wait(swarm, PERIOD_S)
+    wait(swarm, PERIOD_S + 5)
     assert create(swarm, "b")
     assert [text.removeprefix(f"the login for {HOST} ") for text in news(swarm)[1:]] == [
         "is not renewed: docker-credential-cloud ended with 1",

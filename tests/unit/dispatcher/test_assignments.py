@@ -96,7 +96,9 @@ def test_a_login_of_the_swarm_goes_only_where_one_of_its_images_starts() -> None
     [task] = cluster.tasks()
 
     def told() -> dict[str, list[str]]:
-        feeds = {i: AssignmentFeed(i, 1, lambda one, _: one.scope if one else "") for i in ("n1", "n2")}
+        feeds = {
+            i: AssignmentFeed(i, 1, lambda one, _: one.scope if one else "") for i in ("n1", "n2")
+        }
         sent = {i: feed.next(cluster.tables.view()).registry_auth for i, feed in feeds.items()}
         return {i: list(auth.values()) for i, auth in sent.items() if auth}
 
