@@ -1,10 +1,10 @@
 """The simulated Engine port: a daemon's calls to the `EngineState` of its host."""
 
 import asyncio
-import io
-import tarfile
 import base64
+import io
 import json
+import tarfile
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 
 import msgspec

@@ -35,9 +35,9 @@ from swarmd.raft.membership import Configuration
 from swarmd.store import apply as store
 from swarmd.store.entry import (
     PutCertificate,
+    PutLogin,
     PutNetwork,
     PutNode,
-    PutLogin,
     PutOperation,
     PutPlan,
     PutSpec,

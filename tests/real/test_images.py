@@ -335,6 +335,8 @@ def test_a_built_image_travels_by_layers_and_outlives_its_node(
         finally:
             swarm.lab.poweron(swarm.host(3))
             swarm.start(3)
+
+
 def test_the_swarm_pins_and_pulls_with_its_own_login(swarm: RealSwarm, tmp_path: Path) -> None:
     """No client has a login, and the one that the service has is wrong."""
     command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[1].url, "registry"]
