@@ -37,21 +37,24 @@ class Renewal:
     def __init__(self, store: Store, ports: Ports) -> None:
         self._store, self._ports = store, ports
 
+    @property
+    def is_needed(self) -> bool:
+        """Whether a login has a program."""
+        return any(one.program for one in self._store.glance().logins().values())
+
     async def run(self) -> None:
         """Run until cancelled.  Raises SwarmError if a result cannot be written."""
         bell = Bell()
         with self._store.ringing(Kind.LOGIN, bell.ring):
             while True:
-                if not self._due():
+                if not self.is_needed:
                     await bell.wait()
                     continue
                 async with asyncio.TaskGroup() as group:
-                    for login in self._due():
-                        group.create_task(self._renew(login))
+                    for login in self._store.view().logins().values():
+                        if login.program:
+                            group.create_task(self._renew(login))
                 await asyncio.sleep(PERIOD_S)
-
-    def _due(self) -> list[Login]:
-        return [one for one in self._store.view().logins().values() if one.program]
 
     async def _renew(self, old: Login) -> None:
         new = await self._asked(old)

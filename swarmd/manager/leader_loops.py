@@ -7,6 +7,7 @@ from swarmd.dispatcher.control.loop import ControlLoop
 from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
 from swarmd.images.pre_pull import PrePulls
 from swarmd.images.renewal import Renewal
+from swarmd.lib.bell import Bell
 from swarmd.manager.announce_leader import LeaderAnnouncer
 from swarmd.manager.atomic_deployments import AtomicDeployments
 from swarmd.manager.canary_verdicts import CanaryVerdicts
@@ -19,6 +20,7 @@ from swarmd.ports.bundle import Ports
 from swarmd.raft.member import RaftDriver
 from swarmd.routes.feed import RouteFeed
 from swarmd.routes.ordering import Ordering
+from swarmd.store.entry import Kind
 from swarmd.store.store import Store
 from swarmd.volumes.loop import Operations
 
@@ -47,12 +49,15 @@ class LeaderLoops:
         self._renewal = Renewal(store, ports)
         self.operations = Operations(store, ports.crypto)
         self.routes = RouteFeed(store, ports.crypto)
-        self._ordering = Ordering(store, ports, self.routes.take_certificates)
+        #: rung when a loop that has not started may have work
+        self._need = Bell()
+        self._ordering = Ordering(store, ports, self.routes.take_certificates, self._need.ring)
         self._supervise = ports.supervise
 
     async def run(self) -> None:
         """Run the leader's loops until cancelled, restarting any that fails."""
-        with self.routes.watching(), self._ordering.watching():
+        logins = self._store.ringing(Kind.LOGIN, self._need.ring)
+        with self.routes.watching(), self._ordering.watching(), logins:
             await self._run()
 
     async def _run(self) -> None:
@@ -72,8 +77,18 @@ class LeaderLoops:
                 ("pre-pulls", self.pre_pulls.run),
                 ("built images", lambda: self._keep_built(self._store)),
                 ("operations on volumes", self.operations.run),
-                ("registry logins", self._renewal.run),
             ):
                 group.create_task(self._supervise(name, run))
-            await self._ordering.needed.wait()
-            group.create_task(self._supervise("certificates", self._ordering.run))
+            await self._start_when_needed(group)
+
+    async def _start_when_needed(self, group: asyncio.TaskGroup) -> None:
+        """Most swarms never have work for these loops."""
+        idle: dict[str, Ordering | Renewal] = {
+            "certificates": self._ordering,
+            "registry logins": self._renewal,
+        }
+        self._need.ring()
+        while idle:
+            await self._need.wait()
+            for name in [name for name, loop in idle.items() if loop.is_needed]:
+                group.create_task(self._supervise(name, idle.pop(name).run))

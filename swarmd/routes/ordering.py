@@ -47,12 +47,14 @@ _KINDS = frozenset((Kind.SERVICE, Kind.SPEC, Kind.SECRET, Kind.CLUSTER))
 class Ordering:
     """Orders during one leadership term.  `publish` gives the stored certificates to the proxies."""
 
-    def __init__(self, store: Store, ports: Ports, publish: Callable[[], None]) -> None:
-        self._store, self._publish = store, publish
+    def __init__(
+        self, store: Store, ports: Ports, publish: Callable[[], None], on_need: Callable[[], None]
+    ) -> None:
+        self._store, self._publish, self._on_need = store, publish, on_need
         self._acme, self._crypto, self._random = ports.acme, ports.crypto, ports.random
         self._bell = Bell()
-        #: set once there is work; most swarms never have any
-        self.needed = asyncio.Event()
+        #: true once there is work, which `on_need` announces; most swarms never have any
+        self.is_needed = False
         self._wish: Wish | None = None
         #: host → id of its service
         self._hosts: Mapping[str, str] = {}
@@ -75,7 +77,9 @@ class Ordering:
         view = self._store.glance()
         is_on = view.certificates() or (view.cluster and view.cluster.spec.labels.get(ACME_EMAIL))
         if is_on and (touched is None or any(one.kind in _KINDS for one in touched)):
-            self.needed.set()
+            if not self.is_needed:
+                self.is_needed = True
+                self._on_need()
             self._bell.ring()
 
     async def run(self) -> None:

@@ -43,6 +43,7 @@ from swarmd.sim.world import World
     "--routes", is_flag=True, help="Give the usual services routes, and canaries verdicts"
 )
 @click.option("--tenant", is_flag=True, help="Ask for more than the quota of a stack")
+@click.option("--logins", is_flag=True, help="With --tenant: let the swarm log in to a registry")
 @click.option(
     "--fault",
     "faults",

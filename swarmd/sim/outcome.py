@@ -28,24 +28,16 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
     canaries: bool = False
     #: the usual workload gives most services a route; canaries get one, and verdicts
     routes: bool = False
+    #: the swarm logs in to the registry of the tenant's images, again and again
+    logins: bool = False
     #: names of faults; empty = all of them
     faults: tuple[str, ...] = ()
 
     def command(self, seed: int) -> str:
         """The command line that runs `seed` with these settings."""
         words = [f"python -m swarmd.sim --seed {seed}"]
-        if self.only_managers:
-            words.append("--only-managers")
-        if self.fleet:
-            words.append("--fleet")
-        if self.application:
-            words.append("--application")
-        if self.canaries:
-            words.append("--canaries")
-        if self.routes:
-            words.append("--routes")
-        if self.tenant:
-            words.append("--tenant")
+        switches = (name for name, value in msgspec.structs.asdict(self).items() if value is True)
+        words += (f"--{name.replace('_', '-')}" for name in switches)
         if self.managers != Mix().managers:
             words.append(f"--managers {self.managers}")
         if self.workers != Mix().workers:

@@ -94,7 +94,7 @@ class _Run:
         elif mix.canaries:
             self._workload, checks = Canaries(world, self._client, mix.routes), CanaryChecks
         elif mix.tenant:
-            self._workload, checks = Tenant(world, self._client), TenantChecks
+            self._workload, checks = Tenant(world, self._client, mix.logins), TenantChecks
         else:
             self._workload = Workload(world, self._client, self._wishes, has_routes=mix.routes)
         self._operator = Operator(world, self._client, self._wishes)

@@ -56,10 +56,9 @@ _SECRET = f"{STACK}_key"
 class Tenant:
     """Clients that create, change, roll back and remove the stack's services."""
 
-    def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+    def __init__(self, world: World, client: Client, logs_in: bool) -> None:
+        self._world, self._client, self._logs_in = world, client, logs_in
         self._chance = Random(f"tenant {world.seed}")
-        self._logging_in = Random(f"logins {world.seed}")
         self._tokens = 0
         self._caller = _caller(0)
         self._secret_id = ""
@@ -94,7 +93,7 @@ class Tenant:
     async def once(self) -> None:
         """Change the load, or one service."""
         chance = self._chance
-        if self._logging_in.random() < 0.05:
+        if self._logs_in and chance.random() < 0.05:
             await self._log_in()
         if chance.random() < 0.2:
             self._world.prometheus.results[_QUERY] = chance.choice((1, 3, 50))

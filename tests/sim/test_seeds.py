@@ -19,6 +19,7 @@ RUNS = {
     **{f"application {seed}": partial(run, seed, mix=APPLICATION) for seed in range(6)},
     **{f"routes {seed}": partial(run, seed, mix=Mix(routes=True)) for seed in range(2)},
     **{f"tenant {seed}": partial(run, seed, mix=Mix(tenant=True)) for seed in range(2)},
+    "logins 0": partial(run, 0, mix=Mix(tenant=True, logins=True)),
     **{f"canaries {seed}": partial(run, seed, mix=Mix(canaries=True)) for seed in range(2)},
     **{f"verdicts {n}": partial(run, n, mix=Mix(canaries=True, routes=True)) for n in range(2)},
     **{f"alone {seed}": partial(run, seed, mix=ALONE) for seed in range(3)},

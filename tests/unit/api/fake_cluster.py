@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import functools
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from types import SimpleNamespace
 from typing import TypedDict, Unpack
@@ -104,6 +103,7 @@ class FakeCluster:
         self._tokens = first_token
         #: URL → how it answers
         self.external_cas: dict[str, Callable[[bytes], bytes]] = {}
+        self.registries = Registry()
 
     # ---- Cluster
 
@@ -190,10 +190,6 @@ class FakeCluster:
 
     async def join(self, request: JoinRequest) -> None:
         self.requests.append(request)
-
-    @functools.cached_property
-    def registries(self) -> Registry:
-        return Registry()
 
     async def reach_ca(self, url: str, root: str) -> None:
         del root
