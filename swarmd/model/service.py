@@ -119,6 +119,17 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
             return None
         return msgspec.structs.replace(self, started_at=now, slots=0, failed_tasks=())
 
+    def begun_anew(self, now: Timestamp) -> "UpdateStatus | None":
+        """The status for a next version that keeps the canaries; None unless they await a decision.
+
+        They run already, so without a status a client would take the service for converged.
+        """
+        if self.awaits not in (Awaited.PROMOTION, Awaited.VERDICT):
+            return None
+        return UpdateStatus(
+            state=self.state, started_at=now, message=UPDATE_IN_PROGRESS, slots=self.slots
+        )
+
     def after_pull(self, error: str = "") -> "UpdateStatus":
         """The status once the wait for the pre-pull is over."""
         message = self.message if self.awaits else UPDATE_IN_PROGRESS

@@ -145,12 +145,14 @@ def update(
         stays_paused = (
             is_scaled and spec.replicas > old.replicas and status and status.state.is_paused
         )
-        kept_pause = status.kept_pause(now) if status and is_scaled else None
+        kept = status.kept_pause(now) if status and is_scaled else None
+        if status and not kept and is_same_work(old, chosen.spec):
+            kept = status.begun_anew(now)
         changed = msgspec.structs.replace(
             service,
             spec_version=stored.version,
             previous_spec_version=service.spec_version,
-            update_status=status if stays_paused else kept_pause,
+            update_status=status if stays_paused else kept,
             registry_auth=registry_auth or kept_auth,
             registry="" if registry_auth else kept_registry,
             previous_registry=service.registry,

@@ -57,3 +57,9 @@ def test_an_abort_succeeds_and_is_in_the_history(running: Shop) -> None:
     running.wait(1)
     assert images(running) == [OLD, OLD]
     assert "update aborted" in running.ok("history")
+
+
+def test_a_new_share_never_looks_like_a_converged_service(running: Shop) -> None:
+    running.ok(f"service update --no-resolve-image --image {NEW} shop_web")
+    assert "canary gets 100%" in running.ok("service update --canary 100% shop_web")
+    assert "canary gets 99%" in running.ok("service update --canary 99% shop_web")
