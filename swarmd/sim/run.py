@@ -10,7 +10,6 @@ import msgspec
 from swarmd.ca.tokens import join_token
 from swarmd.model.cluster import ClusterSpec, RaftSettings
 from swarmd.model.node import Role
-from swarmd.model.routes import ACME_DIRECTORY, ACME_EMAIL
 from swarmd.sim.application import APPLICATION_S, Application
 from swarmd.sim.application_checks import ApplicationChecks
 from swarmd.sim.checkers import Checkers
@@ -29,7 +28,7 @@ from swarmd.sim.rivals import Rivals
 from swarmd.sim.sitting import Sitting
 from swarmd.sim.tenant import Tenant, TenantChecks
 from swarmd.sim.wishes import NodeWish, Wishes
-from swarmd.sim.workload import Workload
+from swarmd.sim.workload import ACME, Workload
 from swarmd.sim.world import World
 from swarmd.wire.swarm import InitRequest, JoinRequest
 
@@ -43,8 +42,6 @@ OPERATIONS, FEWER_OPERATIONS = 0.3, 0.08
 FAULTS = 2
 #: Snapshots are taken often enough to matter.
 SPEC = ClusterSpec(name="default", labels={}, raft=RaftSettings(snapshot_interval=200))
-#: With `--routes`.
-ACME = {ACME_EMAIL: "ops@example.com", ACME_DIRECTORY: "https://ca.test/directory"}
 
 
 def run(

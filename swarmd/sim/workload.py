@@ -8,7 +8,7 @@ import msgspec
 
 from swarmd.errors import ConflictError, NotFoundError, SwarmError
 from swarmd.model.container_options import API
-from swarmd.model.routes import ROUTE, TRAEFIK_LABELS
+from swarmd.model.routes import ACME_DIRECTORY, ACME_EMAIL, ROUTE, TRAEFIK_LABELS
 from swarmd.model.settings import EARLY_NAMES, PUBLISH_ON
 from swarmd.sim.client import Client, Found
 from swarmd.sim.history import UnansweredError
@@ -26,6 +26,8 @@ CONSTRAINTS = ("node.role==worker", "node.labels.zone==east", "node.hostname!=h2
 MEMORY_BYTES = (0, 1600 << 20, 3000 << 20)
 NANO_CPUS = (0, 1_000_000_000, 2_000_000_000)
 REPLICAS = (1, 2, 3, 5, 5, None)
+#: The swarm's labels with `--routes`.
+ACME = {ACME_EMAIL: "ops@example.com", ACME_DIRECTORY: "https://ca.test/directory"}
 
 
 class _ContainerSpec(msgspec.Struct, rename="pascal"):
@@ -98,7 +100,7 @@ class Workload:
         self._busy.update(names)
         try:
             version = await self._client.version("swarm_inspect", "")
-            labels = {TRAEFIK_LABELS: self._chance.choice(("yes", "yes", "no"))}
+            labels = ACME | {TRAEFIK_LABELS: self._chance.choice(("yes", "yes", "no"))}
             body = json.dumps({"Name": "default", "Labels": labels}).encode()
             for name in names:
                 self._wishes.previous.pop(name, None)
