@@ -10,8 +10,6 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
-from msgspec.structs import replace
-
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds, size_bytes
 from swarmd.lib.memo import Memo
@@ -291,6 +289,8 @@ def has_traefik_routers(spec: "ServiceSpec") -> bool:
 
 def with_traefik(spec: "ServiceSpec", cluster: "Cluster | None") -> "ServiceSpec":
     """The spec as this swarm stores it; the same object if it is so already."""
+    from msgspec.structs import replace  # noqa: PLC0415 - clients load this module, and start fast
+
     wanted = reads_traefik(cluster) and has_traefik_routers(spec)
     return spec if spec.reads_traefik == wanted else replace(spec, reads_traefik=wanted)
 
