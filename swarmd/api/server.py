@@ -44,7 +44,7 @@ MAX_BODY_BYTES = 16 * 1024 * 1024
 #: A swarm's whole state is as large as a snapshot may be.
 _MOST_BYTES = {"restore": 1 << 30}
 #: Routes whose handlers get an `Upload`.
-_UPLOADS = ("stack_image",)
+UPLOADS = ("stack_image",)
 #: X-Registry-Config and filters are long; Go takes heads of up to 1 MiB.
 _MAX_LINE_BYTES = 1024 * 1024
 _CHUNK_BYTES = 256 * 1024
@@ -256,7 +256,7 @@ class Server:
     ) -> web.StreamResponse:
         """A request that a handler of ours answers."""
         with _counted(self._short):
-            if route in _UPLOADS:
+            if route in UPLOADS:
                 call = Upload(**asdict(call), chunks=_chunks(request))
             elif request.body_exists:
                 body = await _whole_body(request, _MOST_BYTES.get(route, MAX_BODY_BYTES))

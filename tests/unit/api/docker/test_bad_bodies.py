@@ -11,6 +11,7 @@ import pytest
 from swarmd.api import respond
 from swarmd.api.message import Response
 from swarmd.api.routes import ROUTES, Kind
+from swarmd.api.server import UPLOADS
 from swarmd.errors import SwarmError
 from swarmd.model.ids import ClusterID, NetworkID, NodeID
 from swarmd.model.network import Network, NetworkSpec
@@ -141,7 +142,12 @@ async def test_a_spoilt_value_is_refused_or_taken_and_never_trips_anybody(
 
 
 @pytest.mark.parametrize(
-    "name", [r.name for r in ROUTES if r.kind is Kind.OURS and r.method == "POST"]
+    "name",
+    [
+        r.name
+        for r in ROUTES
+        if r.kind is Kind.OURS and r.method == "POST" and r.name not in UPLOADS
+    ],
 )
 @pytest.mark.parametrize("body", NO_OBJECTS, ids=lambda b: repr(b[:8]))
 async def test_what_is_no_json_of_an_object_is_refused_wherever_a_body_is_read(
