@@ -65,7 +65,8 @@ class AcmeClient:
             async with aiohttp.ClientSession(timeout=timeout, headers={"Host": host}) as session:
                 url = f"http://{place}:{self._port}{path}"
                 async with session.get(url, allow_redirects=False) as answer:
-                    if answer.headers.get("Location") != f"https://{host}{path}":
+                    secure = [f"https://{host}{port}{path}" for port in ("", ":443")]
+                    if answer.headers.get("Location") not in secure:
                         return await _says(answer, owed)
                 # The CA does not verify that certificate either.
                 async with session.get(

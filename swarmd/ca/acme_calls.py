@@ -104,7 +104,10 @@ def hint(account: Account, chain: str) -> tuple[Seconds | None, Seconds]:
 
 def _authorize(client: ClientV2, url: str) -> None:
     """Tell the CA to fetch the challenge, unless it has.  Raises AcmeError if that has failed."""
-    body = messages.Authorization.from_json(_read(client, url).json())
+    found = _read(client, url).json()
+    if found["status"] == "expired":  # the library does not know this status
+        raise AcmeError("the order has expired")
+    body = messages.Authorization.from_json(found)
     offered = [one for one in body.challenges if isinstance(one.chall, challenges.HTTP01)]
     if body.status == messages.STATUS_VALID:
         return
@@ -158,7 +161,7 @@ def _failure(account: Account, error: Exception, last: requests.Response | None)
     if not isinstance(error, messages.Error):
         what = "does not answer as an ACME directory" if last.ok else f"answers {last.status_code}"
         return AcmeError(f"{ca} {what}", is_down=True, wait_s=wait_s)
-    if error.code == "rateLimited":
+    if error.code == "rateLimited" and last.status_code < 500:  # with 503 it is only busy
         return AcmeError(f"{ca} limits this swarm: {_words(error)}", wait_s=wait_s or 3600.0)
     is_down = last.status_code >= 500 or error.code in _OF_ACCOUNT
     return AcmeError(f"{ca} refuses: {_words(error)}", is_down=is_down, wait_s=wait_s)

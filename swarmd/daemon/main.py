@@ -59,7 +59,7 @@ from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.core_dumps import dump_no_core
 from swarmd.linux.disk import FileDisk
 from swarmd.linux.kernel import LinuxKernel
-from swarmd.linux.memory_files import MountedFiles, root_for
+from swarmd.linux.memory_files import MountedFiles, proxy_root_for, root_for
 from swarmd.linux.meters import LinuxMeters
 from swarmd.linux.restic import Restic
 from swarmd.linux.task_probes import NamespaceProbes
@@ -151,7 +151,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
     upstream, kernel = Upstream(engine_path), LinuxKernel()
-    proxy = HAProxy(kernel, Path(f"{root_for(config.state_dir)}-proxy"))
+    proxy = HAProxy(kernel, proxy_root_for(config.state_dir))
     await upstream.open()
     try:
         async with DockerEngine(engine_path) as engine:

@@ -17,10 +17,11 @@ from swarmd.dns.packets import ARE_YOU_THERE
 from swarmd.dns.upstreams import ENGINE_CONFIG
 from swarmd.doctor.facts import HostFacts, Room, Taken
 from swarmd.doctor.firewall import active_zones, has_engine_rules
-from swarmd.doctor.host_findings import PACKAGES, ports
+from swarmd.doctor.host_findings import PACKAGES, ROUTE_PORTS, ports
 from swarmd.doctor.limits import limits
 from swarmd.doctor.nftables import read_drops
 from swarmd.errors import EngineError
+from swarmd.linux.memory_files import proxy_root_for
 from swarmd.model.cluster import DEFAULT_ADDR_POOL
 from swarmd.model.devices import BRIDGE_PREFIX, TUNNEL
 from swarmd.overlay.apply import look_at_host
@@ -99,6 +100,8 @@ async def _look(
     kept = await _said(kernel, "timedatectl", "show", "-p", "NTPSynchronized", "--value")
     tunnel_port, silent_tunnels = tunnels(await _said(kernel, "wg", "show", TUNNEL, "dump"))
     needed = (*ports(overlay_port or VXLAN_PORT, node_port), *filter(None, [tunnel_port]))
+    has_proxy = proxy_root_for(state_dir).exists()
+    needed += ROUTE_PORTS if has_proxy else ()
     tunnelled = (overlay_port or VXLAN_PORT) if tunnel_port else 0
     ruleset = await _said(kernel, "nft", "-j", "list", "ruleset")
     return HostFacts(
@@ -111,6 +114,7 @@ async def _look(
         drops=read_drops(ruleset, needed, has_iptables=bool(rules), tunnelled_port=tunnelled),
         firewalld=await _firewalld(kernel),
         has_ufw="ufw-user-input" in rules,
+        has_proxy=has_proxy,
         is_forwarding=info is None or _is_forwarding(),
         taken=() if missing else await _taken(kernel, overlay_port),
         overlay_port=overlay_port or VXLAN_PORT,

@@ -103,6 +103,8 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     #: `firewall-cmd --list-all` of each zone in use; empty where firewalld does not run
     firewalld: str = ""
     has_ufw: bool = False
+    #: its proxy answers routes
+    has_proxy: bool = False
     #: the kernel passes packets on, between containers and other hosts
     is_forwarding: bool = True
     taken: tuple[Taken, ...] = ()

@@ -23,6 +23,8 @@ INWARD = re.compile(r"lo|docker.*|br-.*|swb.*|veth.*|virbr.*|lxc.*|lxd.*")
 #: What firewalld's services open.
 _SERVICES = {
     "docker-swarm": ("2377/tcp", "7946/udp", "4789/udp"),
+    "http": ("80/tcp",),
+    "https": ("443/tcp",),
     "wireguard": ("51820/udp",),
 }
 _RICH_PORT = re.compile(r'port port="([\d-]+)" protocol="(\w+)"')

@@ -8,8 +8,10 @@ from swarmd.defaults import NODE_PORT, VXLAN_PORT
 from swarmd.doctor.facts import Finding, HostFacts, Limit, Limits, Severity
 from swarmd.doctor.firewall import closed, closed_by_firewalld, drops_outgoing
 from swarmd.model.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT, TUNNEL
+from swarmd.model.routes import HTTP_PORT, HTTPS_PORT
 from swarmd.ports import Seconds
 
+ROUTE_PORTS = (f"{HTTP_PORT}/tcp", f"{HTTPS_PORT}/tcp")
 _OTHER_OVERLAY_PORT = (
     ", or create the swarm with another port for its networks: `swarm init --data-path-port`"
 )
@@ -125,6 +127,7 @@ def _ports(facts: HostFacts) -> Iterator[Finding]:
             f"{_ELSEWHERE.get(taken.port, _OTHER_OVERLAY_PORT)}.",
         )
     needed = (*ports(facts.overlay_port, facts.node_port), *filter(None, [facts.tunnel_port]))
+    needed += ROUTE_PORTS if facts.has_proxy else ()
     try:
         if facts.firewalld:
             shut = closed_by_firewalld(facts.firewalld, needed)
@@ -136,9 +139,12 @@ def _ports(facts: HostFacts) -> Iterator[Finding]:
         )
         return
     if shut:
-        yield _problem(
-            f"The firewall blocks other nodes on {', '.join(shut)}.", _opening(facts, shut)
-        )
+        yield _problem(f"The firewall blocks {_blocked(shut)}.", _opening(facts, shut))
+
+
+def _blocked(shut: list[str]) -> str:
+    who = dict.fromkeys("clients of routes" if p in ROUTE_PORTS else "other nodes" for p in shut)
+    return f"{' and '.join(who)} on {', '.join(shut)}"
 
 
 def _kernel(facts: HostFacts) -> Iterator[Finding]:
@@ -158,7 +164,7 @@ def _kernel(facts: HostFacts) -> Iterator[Finding]:
     for chain in dict.fromkeys(drops.ports.values()):
         shut = [port for port, by in drops.ports.items() if by == chain]
         yield _problem(
-            f"The chain `{chain}` of nftables blocks other nodes on {', '.join(shut)}. {_LASTING}",
+            f"The chain `{chain}` of nftables blocks {_blocked(shut)}. {_LASTING}",
             _insert(
                 chain, *(f"{kind} dport {n}" for n, kind in (port.split("/") for port in shut))
             ),

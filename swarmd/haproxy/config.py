@@ -14,7 +14,7 @@ from swarmd.lib.sites import BEGINS, path_key, stem
 from swarmd.ports.acme import CHALLENGE_PATH
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Servers, Tasks
 
-CONFIG, WORKER_SOCKET = "haproxy.cfg", "worker.sock"
+CONFIG, WORKER_SOCKET, FRONTEND = "haproxy.cfg", "worker.sock", "routes"
 #: How long a request waits for a service at zero.
 WAKE_S = 60
 _HTTPS_PORT = 443
@@ -104,7 +104,7 @@ def files(
     client_s = max((route.timeout_s for route in table.routes), default=0)
     lines = [
         _START.format(folder=folder, socket=WORKER_SOCKET, client_s=max(60, client_s)),
-        "frontend routes",
+        f"frontend {FRONTEND}",
         *_indented(_binds(ports, folder, has_ipv6=has_ipv6)),
         *_indented(_challenges(table, folder)),
         *_indented(_client(table.trusted, folder)),

@@ -2,7 +2,8 @@
 
 Each table gets a *generation*: a folder in memory, a master process, and a worker without rights.
 A new worker takes over the listening sockets of the last one, which then finishes its connections.
-Its master still passes commands to it, so it never sends a request to a task that has stopped.
+Meanwhile it must follow the tasks.  After HAProxy's own soft stop it would refuse that, so only
+its frontend is shut down.
 """
 
 import asyncio
@@ -34,6 +35,8 @@ _AGAIN_S: Seconds = 0.02
 _BATCH = 50
 #: Long connections keep old generations alive.  Beyond this number, the oldest is ended.
 _MOST_GENERATIONS = 16
+_LEAVING_S: Seconds = 3600.0
+_OPEN = re.compile(rf"(?m)^{config.FRONTEND},FRONTEND,.*,(OPEN|FULL),")
 #: What `set server` answers if it succeeds.
 _SUCCESS = re.compile(r"|IP changed from .*|no need to change .*|nothing changed.*")
 
@@ -45,7 +48,11 @@ class _Generation:
         self.slots: Slots | None = None
         #: as last read, by backend
         self.counts: dict[str, Counts] = {}
-        self.is_leaving = False
+        #: since when it accepts no connections
+        self.left_at: Seconds | None = None
+        #: it was told to end, so it takes no commands
+        self.is_ending = False
+        self._pid = ""
 
     async def ask(self, commands: Sequence[str]) -> str:
         """The worker's answers.  Raises OSError; ConnectionRefusedError if it has ended."""
@@ -66,20 +73,33 @@ class _Generation:
         async with asyncio.timeout(_ANSWER_S):
             while True:
                 try:
-                    found = dict(re.findall(r"(?m)^(\w+): (.*)$", await self.ask(["show info"])))
+                    answer = await self.ask([f"show stat {config.FRONTEND} 1 -1", "show info"])
                 except ConnectionRefusedError:
                     return None
                 except ConnectionError:
-                    found = {}
+                    answer = ""
+                found = dict(re.findall(r"(?m)^(\w+): (.*)$", answer))
                 if "Pid" in found:
+                    if self._pid != found["Pid"]:  # needrestart starts it again from its old files
+                        self._pid, self.slots, self.counts = found["Pid"], None, {}
+                    if self.left_at is None and not _OPEN.search(answer):
+                        self.left_at = asyncio.get_running_loop().time()
+                    self.is_ending = self.is_ending or found.get("Stopping") == "1"
                     return found
                 await asyncio.sleep(_AGAIN_S)  # the master is starting, or ending
 
     async def leave(self) -> None:
-        """Have the worker accept no more connections, and end after its last."""
-        if not self.is_leaving and (about := await self.about()):
-            _signal(about, signal.SIGUSR1)
-        self.is_leaving = True
+        """Have the worker accept no more connections, and close each after its next answer."""
+        if self.left_at is None:
+            with contextlib.suppress(ConnectionError):
+                await self.ask([f"shutdown frontend {config.FRONTEND}"])
+            await self.about()
+
+    def end(self, how: signal.Signals) -> None:
+        """SIGUSR1 waits for the last connection.  Call `about` just before."""
+        self.is_ending = True
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(int(self._pid), how)
 
     async def follow(self, servers: Servers) -> bool:
         """As `Proxy.set_servers`."""
@@ -130,16 +150,22 @@ class HAProxy:
         """See `Proxy`."""
         known, newest = await self._generations(), None
         for name, one in reversed(list(known.items())):
-            about = await one.about()
+            about, now = await one.about(), asyncio.get_running_loop().time()
             if about is None:
                 del known[name]
                 await self._files.remove(name)
-            elif newest is None and about.get("Stopping") != "1" and not one.is_leaving:
+            elif one.left_at is None and newest is None:
                 newest = one
-            elif len(known) > _MOST_GENERATIONS and name == next(iter(known)):
-                _signal(about, signal.SIGTERM)
-            else:
+            elif one.left_at is None:
                 await one.leave()
+            elif (
+                newest is None  # its successor has crashed, and it still holds the ports
+                or now > one.left_at + _LEAVING_S
+                or (len(known) > _MOST_GENERATIONS and name == next(iter(known)))
+            ):
+                one.end(signal.SIGTERM)
+            elif about.get("CurrConns") == "0":
+                one.end(signal.SIGUSR1)
         return newest.serving if newest else None
 
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
@@ -183,6 +209,8 @@ class HAProxy:
         """See `Proxy`."""
         has_room, newest = True, self._newest()
         for one in reversed(list((await self._generations()).values())):
+            if one.is_ending:
+                continue
             try:
                 has_room = (await one.follow(servers) or one is not newest) and has_room
             except (OSError, ProgramError):
@@ -215,13 +243,14 @@ class HAProxy:
     async def stop(self) -> None:
         """See `Proxy`."""
         for one in (await self._generations()).values():
-            await one.leave()
+            if await one.about():
+                one.end(signal.SIGUSR1)
         self._known, self._totals = {}, {}
         await self._files.clear()
 
     def _newest(self) -> _Generation | None:
         known = reversed((self._known or {}).values())
-        return next((one for one in known if not one.is_leaving), None)
+        return next((one for one in known if one.left_at is None), None)
 
     async def _generations(self) -> dict[str, _Generation]:
         if self._known is None:
@@ -259,12 +288,8 @@ class HAProxy:
         return found
 
 
-def _signal(about: Mapping[str, str], number: signal.Signals) -> None:
-    with contextlib.suppress(ProcessLookupError):
-        os.kill(int(about["Pid"]), number)
-
-
 def _cause(errors: str) -> str:
-    """The first alert, without the place in the file."""
+    """The first alert, without the place in the file.  HAProxy 3 continues it in the next line."""
+    errors = re.sub(r": *\n *", ": ", errors)
     alert = re.search(r"\[ALERT\][^:]*: (?:config : )?(?:parsing \[.*?\] ?: )?([^\n[]*.*)", errors)
     return one_line((alert[1] if alert else errors).strip()[:300])

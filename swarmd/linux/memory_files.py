@@ -36,6 +36,11 @@ def root_for(state_dir: str) -> Path:
     return Path(f"/run/swarmd-{digest[:12]}")
 
 
+def proxy_root_for(state_dir: str) -> Path:
+    """The same for its proxy of routes.  It exists while that may run."""
+    return Path(f"{root_for(state_dir)}-proxy")
+
+
 class MountedFiles:
     """In-memory folders under `root`, which holds nothing else."""
 

@@ -3,7 +3,7 @@
 import json
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -73,6 +73,34 @@ def shop_site(swarm: RealSwarm, ca: Path, replicas: int) -> Client:
     client.awaits(200, "https://shop.test/")
     client.awaits(200, "https://shop.test/api")
     return client
+
+
+_IDLE = """
+import http.client, socket, ssl, sys
+connection, tls = http.client.HTTPConnection("shop.test"), ssl.create_default_context(cafile=sys.argv[1])
+connection.sock = tls.wrap_socket(socket.create_connection((sys.argv[2], 443), 30), server_hostname="shop.test")
+for _ in sys.stdin:
+    connection.request("GET", "/")
+    answer = connection.getresponse()
+    answer.read()
+    print(answer.status, "closed" if answer.will_close else "kept", flush=True)
+"""
+
+
+@contextmanager
+def idle_connection(client: Client) -> Iterator[Callable[[], str]]:
+    """Each call asks `shop_site` on the same connection, as a browser does after a pause."""
+    swarm = client.swarm
+    argv = [sys.executable, "-S", "-c", _IDLE, str(client.ca), swarm.ip(1)]
+    command = swarm.lab.command(swarm.host(OUTSIDE), argv)
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as one:
+
+        def ask() -> str:
+            print(file=one.stdin, flush=True)
+            assert one.stdout is not None
+            return one.stdout.readline().strip()
+
+        yield ask
 
 
 class Seen(msgspec.Struct):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.routed import OUTSIDE, Client, asking, create, shop_site, swarmd
+from tests.real.routed import OUTSIDE, Client, asking, create, idle_connection, shop_site, swarmd
 from tests.real.swarm import RealSwarm
 
 pytestmark = pytest.mark.real
@@ -67,7 +67,8 @@ print(dict(struct.iter_unpack("!HI", settings))[4])  # SETTINGS_INITIAL_WINDOW_S
 
 def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: Client):
     swarm = client.swarm
-    with asking(client) as seen:
+    with asking(client) as seen, idle_connection(client) as ask:
+        assert ask() == "200 kept"
         update = ("service", "update", "-d", "--update-order=start-first", "--update-parallelism=0")
         for number in range(5):
             before = set(swarm.running("web"))
@@ -82,6 +83,7 @@ def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: 
             if number == 2:
                 swarm.daemons[3].end()
                 swarm.start(3)
+        assert ask() == "200 closed", "the old process has followed the tasks"
     assert seen.lost == []
     assert min(seen.answered[kind] for kind in ("HTTP/1.1", "HTTP/2", "WebSocket")) > 100
     assert seen.answered["reconnection"] >= 5

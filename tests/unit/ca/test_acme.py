@@ -4,7 +4,9 @@ import json
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
+from urllib.parse import urlsplit
 
+import aiohttp
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
@@ -19,6 +21,8 @@ LIMITED = json.dumps({"type": "urn:ietf:params:acme:error:rateLimited", "detail"
 class Server:
     def __init__(self) -> None:
         self.status, self.text, self.headers = 200, "", {}
+        #: by path, instead of `text`
+        self.texts: dict[str, str] = {}
         self.port = 0
 
     async def answer(self, request: web.BaseRequest) -> web.Response:
@@ -29,7 +33,9 @@ class Server:
             )
         if request.method == "HEAD":
             return web.Response(headers={"Replay-Nonce": "AAAA"})
-        text = self.text.replace("TOKEN", request.path.rpartition("/")[2])
+        text = self.texts.get(request.path, self.text).replace(
+            "TOKEN", request.path.rpartition("/")[2]
+        )
         return web.Response(status=self.status, text=text, headers=self.headers)
 
     async def account(self) -> Account:
@@ -56,6 +62,7 @@ def from_now(**time: int) -> datetime:
     [
         ((429, LIMITED, "7200"), r"limits this swarm: too\\nmany$", False, 7200),
         ((429, LIMITED, "soon"), "limits this swarm", False, 3600),
+        ((503, LIMITED, "11"), "too", True, 11),
         ((503, "<html>", "date"), "answers 503", True, 86_400),
         ((200, "<html>", ""), "does not answer as an ACME directory", True, 0),
         ((400, '{"detail": "bad name"}', ""), "refuses: bad name", False, 0),
@@ -71,6 +78,16 @@ async def test_a_refusal_is_a_clause_with_the_time_to_wait(
     with pytest.raises(AcmeError, match=words) as caught:
         await AcmeClient().order(account, "shop.test", account.key)
     assert (caught.value.is_down, caught.value.wait_s) == (is_down, pytest.approx(wait_s, rel=0.01))
+
+
+async def test_an_order_whose_authorization_has_expired_is_given_up(server: Server):
+    url, account = f"http://127.0.0.1:{server.port}/", await server.account()
+    order = {"status": "invalid", "authorizations": [f"{url}authorization"]}
+    server.texts = {"/order": json.dumps(order), "/authorization": '{"status": "expired"}'}
+    server.headers = {"Replay-Nonce": "AAAA"}
+    with pytest.raises(AcmeError, match="has expired") as caught:
+        await AcmeClient().finish(account, "shop.test", account.key, f"{url}order")
+    assert not caught.value.is_down
 
 
 async def test_the_hint_is_a_time_in_the_cas_window(server: Server):
@@ -91,3 +108,23 @@ async def test_only_the_accounts_answer_shows_that_a_name_leads_here(server, sta
     server.status, server.text = status, text
     problem = await AcmeClient(server.port).check("shop.test", "print", "127.0.0.1")
     assert problem == ("" if is_ours else "another server answers at an address of its name")
+
+
+@pytest.mark.parametrize("port", ["", ":443"])
+async def test_a_load_balancers_redirect_to_https_is_followed(port: str, monkeypatch):
+    asked, get = [], aiohttp.ClientSession.get
+
+    async def answer(request: web.BaseRequest) -> web.Response:
+        if len(asked) == 1:
+            place = f"https://shop.test{port}{request.path}"
+            return web.Response(status=301, headers={"Location": place})
+        return web.Response(text=f"{request.path.rpartition('/')[2]}.print")
+
+    def without_tls(session: aiohttp.ClientSession, url: str, **_: object):
+        asked.append(url.partition(":")[0])
+        return get(session, running.make_url(urlsplit(url).path), allow_redirects=False)
+
+    monkeypatch.setattr(aiohttp.ClientSession, "get", without_tls)
+    async with RawTestServer(answer) as running:
+        assert await AcmeClient(running.port).check("shop.test", "print", "127.0.0.1") == ""
+    assert asked == ["http", "https"]
