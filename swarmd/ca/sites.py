@@ -20,7 +20,10 @@ from swarmd.ca.own_root import MALFORMED, extension
 from swarmd.errors import InvalidArgumentError
 from swarmd.ports.crypto import SiteFacts
 
-_LEAST_RSA_BITS = 2048
+_LEAST_RSA_BITS, _MOST_RSA_BITS = 2048, 8192
+#: A chain with its key has about 6 KiB, and the largest key 6.3 KiB.
+_MOST_KIB, _MOST_KEY_KIB = 64, 8
+_OTHER_KEY = f"use an ECDSA key, or an RSA key of {_LEAST_RSA_BITS} to {_MOST_RSA_BITS} bits"
 _BLOCK = re.compile(r"-----BEGIN ([A-Z ]{1,40})-----[^-]*-----END \1-----")
 
 
@@ -55,37 +58,66 @@ def _root(root: tuple[str, str]) -> tuple[x509.Certificate, ec.EllipticCurvePriv
     return x509.load_pem_x509_certificate(root[0].encode()), key
 
 
-# Checking an RSA key takes 50 ms and more, and each change of a service asks for all of them.
-@functools.lru_cache(maxsize=2048)
 def facts(text: str) -> SiteFacts:
     """As `Crypto.site_facts`."""
+    if len(text) > _MOST_KIB << 10:
+        raise InvalidArgumentError(
+            f"it has over {_MOST_KIB} KiB: keep only the certificate, its chain and its key"
+        )
+    if isinstance(found := _facts_or_fault(text), str):
+        raise InvalidArgumentError(found)
+    return found
+
+
+# Checking an RSA key takes 50 ms and more, and each change of a service asks for all of them.
+@functools.lru_cache(maxsize=2048)
+def _facts_or_fault(text: str) -> SiteFacts | str:
+    try:
+        return _read(text)
+    except InvalidArgumentError as error:
+        return str(error)
+
+
+def _read(text: str) -> SiteFacts:
     blocks = [(found[1], found[0].encode()) for found in _BLOCK.finditer(text)]
     keys = [block for kind, block in blocks if kind.endswith("PRIVATE KEY")]
     if len(keys) != 1 or not any(kind == "CERTIFICATE" for kind, _ in blocks):
         raise InvalidArgumentError("put a certificate and one private key into the secret, as PEM")
     try:
         chain = [x509.load_pem_x509_certificate(b) for kind, b in blocks if kind == "CERTIFICATE"]
-        key = load_pem_private_key(keys[0], None)
+        key = _key_of(chain[0], keys[0])
         names = extension(chain[0], x509.SubjectAlternativeName)
-        public = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-        is_pair = chain[0].public_key().public_bytes(*public) == key.public_key().public_bytes(
-            *public
-        )
-    except (*MALFORMED, TypeError):
+    except MALFORMED:
         raise InvalidArgumentError(
             "the certificate or its key is damaged, or the key has a password: replace them"
         ) from None
-    if not is_pair:
-        raise InvalidArgumentError("the key is not that of the first certificate: replace it")
-    if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) or (
-        isinstance(key, rsa.RSAPrivateKey) and key.key_size < _LEAST_RSA_BITS
-    ):
-        raise InvalidArgumentError("use an ECDSA key, or an RSA key of 2048 bits or more")
     return SiteFacts(
         pem=_bundle(chain, key),
         names=tuple(map(str.lower, names.get_values_for_type(x509.DNSName) if names else ())),
         not_after=int(chain[0].not_valid_after_utc.timestamp()) * 10**9,
     )
+
+
+def _key_of(
+    certificate: x509.Certificate, pem: bytes
+) -> ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey:
+    """The test of an RSA key's primes comes last, because its cost grows steeply with their size."""
+    if len(pem) > _MOST_KEY_KIB << 10:
+        raise InvalidArgumentError(_OTHER_KEY)
+    key = load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=True)
+    public = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    if certificate.public_key().public_bytes(*public) != key.public_key().public_bytes(*public):
+        raise InvalidArgumentError("the key is not that of the first certificate: replace it")
+    if isinstance(key, ec.EllipticCurvePrivateKey):
+        return key
+    if not (
+        isinstance(key, rsa.RSAPrivateKey) and _LEAST_RSA_BITS <= key.key_size <= _MOST_RSA_BITS
+    ):
+        raise InvalidArgumentError(_OTHER_KEY)
+    numbers = key.private_numbers()
+    if numbers.p * numbers.q != numbers.public_numbers.n:  # the size says nothing of other primes
+        raise ValueError("the primes are not those of the key")
+    return numbers.private_key()
 
 
 def _bundle(

@@ -4,13 +4,18 @@ No error quotes a secret's data.
 """
 
 import re
+from collections.abc import Iterator
 
 from swarmd.errors import InvalidArgumentError, WireError
+from swarmd.model import routes
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.payload import Secret, unseal
+from swarmd.model.spec import ServiceSpec
 from swarmd.ports import Crypto
 from swarmd.store.view import View
 
+#: Over 1,000 users.  The table of routes has them once for each route.
+_MOST_KIB = 128
 _USER = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
 #: The proxy computes the hash for each request, and serves nobody else meanwhile.  So costs are low.
 #: That of SHA-2 grows tenfold with a long password, which any client can send.
@@ -18,6 +23,12 @@ _HASH = re.compile(
     r"\$2[aby]\$(0[4-9]|10)\$[./A-Za-z0-9]{53}"
     r"|\$[56]\$(rounds=[0-9]{4}\$)?[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]{43,86}"
 )
+
+
+def named_secrets(spec: ServiceSpec) -> Iterator[tuple[str, str]]:
+    """(label, name) of each secret that a spec's routes name, also in a label that is invalid."""
+    for label in (routes.AUTH, routes.CERTIFICATE):
+        yield from ((label, name) for name in spec.labels.get(label, "").replace(",", " ").split())
 
 
 def find_secret(view: View, stack: str, name: str) -> Secret | None:
@@ -41,6 +52,8 @@ def secret_text(view: View, crypto: Crypto, stack: str, name: str) -> str:
 
 def users_in(text: str, source: str) -> tuple[tuple[str, str], ...]:
     """(user, hash) of each line of an htpasswd file.  Raises InvalidArgumentError."""
+    if len(text) > _MOST_KIB << 10:
+        raise InvalidArgumentError(f"{source} has over {_MOST_KIB} KiB: remove some users")
     found = {}
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
         if not line or line.startswith("#"):

@@ -5,6 +5,7 @@ certificate cannot be used gets one from the swarm's CA.
 """
 
 import contextlib
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
@@ -23,10 +24,11 @@ from swarmd.model.traefik.routers import Router, Section, traefik_labels
 from swarmd.ports import Crypto
 from swarmd.ports.crypto import SiteFacts
 from swarmd.ports.proxy import ProxyRoute
-from swarmd.routes import traefik
+from swarmd.routes import room, traefik
 from swarmd.routes.secrets import secret_text, users_in
 from swarmd.routes.traefik import Shadow
 from swarmd.store.view import View
+from swarmd.wire.packed import pack
 
 #: Stands for the host of a router of Traefik that names none.
 _ANY_HOST = "*"
@@ -34,6 +36,12 @@ _ANY_HOST = "*"
 _Shadows = Mapping[tuple[str, str], Sequence[tuple[Service, Shadow]]]
 #: Beyond this, a canary may need a new start of the proxy.
 _MOST_ROOM = 512
+#: A certificate of the swarm's CA has less, with its key.
+_ISSUED_BYTES = 1500
+_NO_ROOM = (
+    "its host is left out, because the table of routes is full and its stack has over its share: "
+    "use fewer routes, fewer users or a shorter certificate"
+)
 
 
 class OwnCertificate(msgspec.Struct, frozen=True):
@@ -49,7 +57,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     service: str
     stack: str
     route: ProxyRoute
-    #: False if an older service has its host or address
+    #: False if an older service has its host or address, or the table has no room
     is_served: bool = True
     problem: str = ""
     #: if it comes from Traefik's labels
@@ -99,7 +107,28 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
     if shadows:
         entries += _for_any_host(stacks, owners, shadows)
         entries = [_in_shadow(entry, shadows) for entry in entries]
-    return Routes(tuple(entries), certificates)
+    return _fitted(view, Routes(tuple(entries), certificates))
+
+
+def _fitted(view: View, found: Routes) -> Routes:
+    """Without the hosts for which the table has no room."""
+    ordered = {one.host: len(one.sealed) for one in view.certificates().values()}
+    sizes: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for entry in (one for one in found.entries if one.is_served):
+        hosts, host = sizes[entry.stack], entry.route.host
+        if host not in hosts:
+            own = found.certificates.get(host)
+            pem = len(own.facts.pem) if own else max(ordered.get(host, 0), _ISSUED_BYTES)
+            hosts[host] = pem + 2 * len(host)  # its certificate and its challenge name it
+        hosts[host] += len(pack(entry.route))
+    out = set(room.left_out(sizes))
+    entries = (
+        replace(one, is_served=False, problem=_NO_ROOM)
+        if one.is_served and one.route.host in out
+        else one
+        for one in found.entries
+    )
+    return Routes(tuple(entries), {h: one for h, one in found.certificates.items() if h not in out})
 
 
 def addresses(view: View, service: Service) -> tuple[str, ...]:

@@ -31,7 +31,7 @@ from swarmd.model.spec import (
 )
 from swarmd.model.user import Rights
 from swarmd.model.volumes import SHARED_HOME
-from swarmd.routes.secrets import find_secret
+from swarmd.routes.secrets import find_secret, named_secrets
 from swarmd.stacks.content import live
 from swarmd.store.entry import Kind
 from swarmd.store.usage import reservations
@@ -179,14 +179,11 @@ def _routes(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
 
 def route_secret_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
     """What the secrets need that a spec's routes name.  They are found by name, at each use."""
-    for label in (routes.AUTH, routes.CERTIFICATE):
-        for name in spec.labels.get(label, "").replace(",", " ").split():
-            # One that does not exist yet could become another stack's.
-            found = find_secret(view, stack_of(spec), name)
-            if not (found and rights.owns(stack_of(found.spec))):
-                yield Need(
-                    f"Labels.{label}", f"secret={found.spec.name if found else name}", not found
-                )
+    for label, name in named_secrets(spec):
+        # One that does not exist yet could become another stack's.
+        found = find_secret(view, stack_of(spec), name)
+        if not (found and rights.owns(stack_of(found.spec))):
+            yield Need(f"Labels.{label}", f"secret={found.spec.name if found else name}", not found)
 
 
 def _options(spec: ServiceSpec) -> Iterator[Need]:

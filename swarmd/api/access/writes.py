@@ -35,6 +35,7 @@ from swarmd.model.spec import EndpointSpec, Replicated, ServiceMode, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.model.user import Caller, UserRole
 from swarmd.ports import Timestamp
+from swarmd.routes.secrets import find_secret, named_secrets
 from swarmd.stacks.content import KINDS, by_id, forked, live, members
 from swarmd.store import entry
 from swarmd.store.entry import Change, Kind
@@ -146,6 +147,7 @@ class _Check:
                 ):
                     self._deploys(change.kind, old.spec)
                     self._gives_up(change.kind, old.spec)
+                    self._routes_with(change.kind, old.spec)
             elif change.kind not in (Kind.SPEC, Kind.PLAN):  # these only follow from other changes
                 self._refuse(f"remove a {change.kind}", UserRole.ADMINISTER)
 
@@ -283,8 +285,22 @@ class _Check:
         users = {key[0] for identity in view.revisions(payload) for key in view.users(identity)}
         for service in filter(None, map(view.service, sorted(users))):
             self._deploys(Kind.SERVICE, view.spec(service))
+        self._routes_with(kind, spec)
         needs = [*self._new_object(kind, spec), *admission.payload_needs(spec)]
         self._require(f"{kind} {spec.name}", needs)
+
+    def _routes_with(self, kind: Kind, spec: Spec) -> None:
+        """A secret decides who passes the routes that find it, before the write or after it."""
+        after = self._after
+        for service in after.services().values() if kind is Kind.SECRET else ():
+            found = (
+                find_secret(view, stack_of(stored.spec), name)
+                for stored in after.specs_of(service.id).values()
+                for _, name in named_secrets(stored.spec)
+                for view in (self._before, after)
+            )
+            if any(one and one.spec.name == spec.name for one in found):
+                self._deploys(Kind.SERVICE, after.spec(service))
 
     def _gives_up(self, kind: Kind, spec: Spec) -> None:
         """Without the secret `shop_tls`, the routes of `shop` would get anybody's secret `tls`."""

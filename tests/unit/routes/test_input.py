@@ -1,8 +1,12 @@
 """What users write for routes gives a clean value, or a message that names the cause."""
 
 import time
+from datetime import UTC, datetime
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import InvalidArgumentError
@@ -72,7 +76,44 @@ def test_a_certificate_needs_its_own_key_in_any_order():
     for text, said in (
         (certificate, "one private key"),
         (certificate + root[1], "not that of the first certificate"),
+        (pem + " " * 65536, "over 64 KiB"),
         (pem.replace("MI", "AA", 1), "damaged"),
     ):
         with pytest.raises(InvalidArgumentError, match=said):
             crypto.site_facts(text)
+
+
+def test_a_file_of_passwords_has_room_for_a_thousand_users_but_not_for_any_number():
+    lines = [f"user{number}@example.com:$2y$05${'a' * 53}\n" for number in range(2000)]
+    assert len(users_in("".join(lines[:1000]), "users")) == 1000
+    with pytest.raises(InvalidArgumentError, match="over 128 KiB"):
+        users_in("".join(lines), "users")
+
+
+def _with_certificate(key: rsa.RSAPrivateKey, public: rsa.RSAPublicKey) -> str:
+    name, now, pem = x509.Name([]), datetime(2026, 1, 1, tzinfo=UTC), serialization.Encoding.PEM
+    builder = x509.CertificateBuilder(name, name, public, 1, now, now)
+    certificate = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
+    private = key.private_bytes(
+        pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return (certificate.public_bytes(pem) + private).decode()
+
+
+def _without_primes(bits: int) -> rsa.RSAPrivateKey:
+    """Its validation would call it damaged."""
+    p, q = (1 << bits // 2) - 1, (1 << bits // 2) - 7
+    numbers = rsa.RSAPrivateNumbers(p, q, 3, 3, 3, 3, rsa.RSAPublicNumbers(65537, p * q))
+    return numbers.private_key(unsafe_skip_rsa_key_validation=True)
+
+
+def test_an_rsa_key_is_validated_only_if_it_has_a_usual_size_and_is_the_certificates():
+    crypto, good = X509Crypto(), rsa.generate_private_key(65537, 2048)
+    text = _with_certificate(good, good.public_key())
+    assert crypto.site_facts(text).pem == text
+    with pytest.raises(InvalidArgumentError, match="not that of the first certificate"):
+        crypto.site_facts(_with_certificate(_without_primes(2048), good.public_key()))
+    for bits, said in ((1024, "2048 to"), (8200, "to 8192 bits"), (2048, "damaged")):
+        key = _without_primes(bits)
+        with pytest.raises(InvalidArgumentError, match=said):
+            crypto.site_facts(_with_certificate(key, key.public_key()))

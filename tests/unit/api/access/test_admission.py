@@ -209,6 +209,23 @@ async def test_removing_its_own_secret_gives_a_route_no_other_of_that_name(root:
     await ci.ok(remove)
 
 
+@pytest.mark.parametrize("label", ["swarmd.route-auth", "swarmd.route-certificate"])
+async def test_a_secret_of_another_stacks_route_is_not_the_callers_to_change(
+    root: Client, label: str
+) -> None:
+    ci, create, said = root.of(), "POST /secrets/create", "service bank_web is not in it"
+    await root.ok(CREATE, spec("bank_web", labels={label: "shop_users"}))
+    body = owned("shop_users", Data="eA==")
+    assert said in await ci.refused(create, body)
+    await root.ok(create, body)
+    update, new = "POST /secrets/shop_users/update", body | {"Data": "eQ=="}
+    assert said in await ci.refused(update, new, version=ci.version)
+    assert said in await ci.refused("DELETE /secrets/shop_users")
+    await ci.ok(create, owned("shop_other", Data="eA=="))
+    await root.ok("DELETE /services/bank_web")
+    await ci.ok("DELETE /secrets/shop_users")
+
+
 async def test_a_swarm_without_workers_says_so_at_once(root: Client) -> None:
     await root.api.cluster.commit(Delete(kind=Kind.NODE, id="n2"))
     assert "has no workers) needs the grant managers" in await root.of().refused(CREATE, spec())
