@@ -10,8 +10,10 @@ import sys
 from typing import NoReturn
 
 import click
+from click.core import ParameterSource
 
 from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, Session, UsageError
+from swarmd.client.remembered import default_host
 from swarmd.defaults import API_HOST
 from swarmd.errors import SwarmError
 from swarmd.lib.printable import in_lines
@@ -92,6 +94,7 @@ swarm = LazyGroup(
 node = LazyGroup(
     "node",
     {
+        "add": ("swarmd.cli.commands.hosts.add:add", "Install swarmd on hosts, and join them"),
         "demote": (
             "swarmd.cli.commands.node:demote",
             "Demote one or more nodes from manager in the swarm",
@@ -111,9 +114,11 @@ node = LazyGroup(
             "swarmd.cli.commands.node:ps",
             "List tasks running on one or more nodes, defaults to current node",
         ),
+        "reboot": ("swarmd.cli.commands.hosts.rolling:reboot", "Reboot nodes, one at a time"),
         "remove": ("swarmd.cli.commands.node:rm", ""),
         "rm": ("swarmd.cli.commands.node:rm", "Remove one or more nodes from the swarm"),
         "update": ("swarmd.cli.commands.node:update", "Update a node"),
+        "upgrade": ("swarmd.cli.commands.hosts.rolling:upgrade", "Upgrade nodes, one at a time"),
         "vacate": (
             "swarmd.cli.commands.node:vacate",
             "Stop this node's tasks before its host stops",
@@ -362,7 +367,8 @@ front = LazyGroup(
 
 @click.pass_context
 def _start(ctx: click.Context, host: str) -> None:
-    ctx.obj = Session(host)
+    is_given = ctx.get_parameter_source("host") is not ParameterSource.DEFAULT
+    ctx.obj = Session(host if is_given else default_host())
 
 
 def _show_version(ctx: click.Context, _: click.Parameter, is_wanted: bool) -> None:

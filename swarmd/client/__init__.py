@@ -2,6 +2,7 @@
 
     http          HTTP/1.1 over a unix or TCP socket; blocking, plain JSON in and out
     ssh           forwards a daemon's socket from another host
+    remembered    the swarm that commands go to, and the logins of its hosts
     https         verifies a manager's remote API by a token
     planned       a client that only plans its writes
     digests       pins an image to its digest

@@ -34,12 +34,8 @@ _FITTING_FOLDER = re.compile(r"[\w./+-]{1,80}", re.ASCII)
 _UNINTERRUPTED = ("sh", "-c", "trap '' INT; exec \"$@\"", "sh")
 
 
-@functools.cache
-def forwarded(host: str) -> str:
-    """The path of a local socket that leads to the daemon.  Raises SwarmError.
-
-    What ssh has to say, it prints itself.
-    """
+def destination(host: str) -> tuple[str, ...]:
+    """The last arguments of ssh before its command; the very last is USER@HOST.  Raises SwarmError."""
     found = _ADDRESS.fullmatch(host)
     if found is None:
         raise InvalidArgumentError(
@@ -48,15 +44,26 @@ def forwarded(host: str) -> str:
     if shutil.which("ssh") is None:
         raise UnavailableError(f"{host} needs the ssh command: install openssh-client")
     target = (found["user"] or "") + (found["name"] or found["ipv6"])
-    remote = (found["socket"] or "").rstrip("/") or API_HOST.removeprefix("unix://")
+    return (*(("-p", found["port"]) if found["port"] else ()), "--", target)
+
+
+@functools.cache
+def forwarded(host: str) -> str:
+    """The path of a local socket that leads to the daemon.  Raises SwarmError.
+
+    What ssh has to say, it prints itself.
+    """
+    *where, target = destination(host)
+    remote = "".join(host.removeprefix("ssh://").partition("/")[1:]).rstrip(
+        "/"
+    ) or API_HOST.removeprefix("unix://")
     fits = _FITTING_FOLDER.fullmatch(tempfile.gettempdir())
     folder = tempfile.mkdtemp(prefix="swarmd-", dir=None if fits else "/tmp")  # noqa: S108 - the new folder is private
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     script = f"if test -w {remote}; then echo {_READY}; exec cat; else echo {_CLOSED}; fi"
     argv = (
         *("ssh", "-T", *_OPTIONS),
-        *(("-p", found["port"]) if found["port"] else ()),
-        *("-L", f"{folder}/api:{remote}", "--", target, shlex.join(("sh", "-c", script))),
+        *("-L", f"{folder}/api:{remote}", *where, target, shlex.join(("sh", "-c", script))),
     )
     process = subprocess.Popen(
         [*_UNINTERRUPTED, *argv], stdin=subprocess.PIPE, stdout=subprocess.PIPE

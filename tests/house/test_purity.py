@@ -40,11 +40,12 @@ IO = {
         "background backup completion console_run docker_cli doctor front importing pipe project rebuild "
         "stats token user user_context volume_operations"
     ),
+    "cli.commands.hosts": "remote rolling",
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files manage wait",
     "cli.commands.swarm": "ca flags manage",
     "cli.plan": "backup_client run",
-    "client": "files http https operations planned ssh",
+    "client": "files http https operations planned remembered ssh",
     "console": "access assets client feed main planner server stacks terminal volumes",
     "daemon": "daemon main metrics_server node_runner preflight systemd task_api",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",

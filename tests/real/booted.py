@@ -112,7 +112,7 @@ class Booted:
         """A cable between the two, until one of them fails.  The other host gets `NEIGHBOUR`."""
         for host in (self, other):
             host.tried("ip", "link", "del", "up0")
-        ends = f"up0 netns {self._init()} type veth peer name up0 netns {other._init()}"
+        ends = f"up0 netns {self.init()} type veth peer name up0 netns {other.init()}"
         subprocess.run(["ip", "link", "add", *ends.split()], check=True)
         for host, address in ((self, ADDRESS), (other, NEIGHBOUR)):
             host.run("ip", "addr", "add", f"{address}/24", "dev", "up0")
@@ -122,7 +122,7 @@ class Booted:
         """As without power; it may boot again."""
         if self._process is not None:
             with contextlib.suppress(ProcessLookupError):
-                os.kill(self._init(), signal.SIGKILL)
+                os.kill(self.init(), signal.SIGKILL)
             self._process.kill()
             self._process.wait()
         cgroups.remove(self._cgroup)
@@ -139,7 +139,7 @@ class Booted:
         self.fail()
         shutil.rmtree(self._folder)
 
-    def _init(self) -> int:
+    def init(self) -> int:
         """Its process 1, as seen from this machine.  Raises ProcessLookupError."""
         assert self._process is not None
         pid = self._process.pid
@@ -151,7 +151,7 @@ class Booted:
     def tried(self, *argv: str, data: bytes = b"") -> tuple[int, str]:
         """Exit status, and all that a command on the host wrote."""
         try:
-            enter = ["nsenter", "--all", "--target", str(self._init()), "env", "-i", "--chdir=/"]
+            enter = ["nsenter", "--all", "--target", str(self.init()), "env", "-i", "--chdir=/"]
         except ProcessLookupError:
             return 255, f"the host is off\n{self._console()}"
         enter += [f"PATH={_PATH}", "HOME=/root", "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C.UTF-8"]

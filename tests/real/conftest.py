@@ -23,6 +23,7 @@ _OLDEST = 26
 #: Modules that take minutes.  They go first, so that parallel runs end at about the same time.
 _LONG = (
     "test_firewalls",
+    "test_hosts",
     "test_package",
     "test_planned_moves",
     "test_shop",

@@ -10,14 +10,14 @@ import pytest
 from tests.real.swarm import RealSwarm
 from tools.lab.shell import sh
 
-_ROOT = Path(__file__).parents[2] / ".sshd" / "root"
+ROOT = Path(__file__).parents[2] / ".sshd" / "root"
 
 
 @contextlib.contextmanager
 def sshd(swarm: RealSwarm, number: int, folder: Path, users: Mapping[str, str]) -> Iterator[str]:
     """`users` has each one's `UID:GID`.  Yields the PATH with an ssh that may log in as them."""
-    if not (_ROOT / "usr/sbin/sshd").exists():
-        pytest.fail(f"no sshd in {_ROOT}: run `make .sshd/fetched`")
+    if not (ROOT / "usr/sbin/sshd").exists():
+        pytest.fail(f"no sshd in {ROOT}: run `make .sshd/fetched`")
     for name in ("host", "user"):
         sh("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(folder / name))
     (folder / "known").write_text(f"{swarm.ip(number)} {(folder / 'host.pub').read_text()}")
@@ -36,7 +36,7 @@ def sshd(swarm: RealSwarm, number: int, folder: Path, users: Mapping[str, str]) 
     paths = {
         key: path
         for key, name in helpers.items()
-        if (path := _ROOT / "usr/lib/openssh" / name).exists()
+        if (path := ROOT / "usr/lib/openssh" / name).exists()
     }
     settings = {
         "HostKey": folder / "host",
@@ -47,7 +47,7 @@ def sshd(swarm: RealSwarm, number: int, folder: Path, users: Mapping[str, str]) 
     }
     # A remote docker command runs another one here.
     settings["SetEnv"] = "PATH=/run/bin:/usr/bin:/bin"
-    libraries = ":".join(map(str, _ROOT.glob("**/lib/*-linux-gnu")))
+    libraries = ":".join(map(str, ROOT.glob("**/lib/*-linux-gnu")))
     host, etc = swarm.host(number), f"{folder}/passwd.before"
     prepare = f"mkdir -p /run/sshd; install -m 644 {folder}/user.pub /run/authorized; cp /etc/passwd {etc}"
     prepare += f"; install -D {swarm.docker_command(number)[0]} /run/bin/docker"
@@ -55,7 +55,7 @@ def sshd(swarm: RealSwarm, number: int, folder: Path, users: Mapping[str, str]) 
     argv = [
         "env",
         f"LD_LIBRARY_PATH={libraries}",
-        str(_ROOT / "usr/sbin/sshd"),
+        str(ROOT / "usr/sbin/sshd"),
         "-De",
         "-f/dev/null",
     ]

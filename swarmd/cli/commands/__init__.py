@@ -1,6 +1,7 @@
 """A module or folder for each command of `swarmd`; `cli.main` has their table.
 
 service/ stack/ swarm/           the large groups
+hosts/                           `node add`, `upgrade` and `reboot`, by ssh
 node network config secret user  the other groups
 project                          up and down
 registry                         the swarm's logins at registries

@@ -14,7 +14,7 @@ from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, Session, UsageErr
 from swarmd.cli.completer import Expected, expected, read
 from swarmd.cli.format.tables import Json
 from swarmd.client.http import Client
-from swarmd.defaults import API_HOST
+from swarmd.client.remembered import default_host
 from swarmd.errors import SwarmError
 from swarmd.model.names import NAMESPACE_LABEL
 
@@ -77,7 +77,7 @@ def items(root: LazyGroup, words: list[str], incomplete: str) -> "Iterable[Compl
     wanted = expected(typed, incomplete)
     if wanted.is_file:
         yield CompletionItem(incomplete, type="file")
-    host = typed.host or os.environ.get("SWARMD_HOST") or API_HOST
+    host = typed.host or os.environ.get("SWARMD_HOST") or default_host()
     found = {**wanted.words, **dict.fromkeys(_names(wanted, host), "")}
     for word, text in found.items():
         if word.startswith(incomplete) and word not in typed.arguments:

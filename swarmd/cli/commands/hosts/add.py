@@ -1,0 +1,195 @@
+"""`swarmd node add`: makes nodes of hosts, by ssh.
+
+Each step first looks whether it is done, so the command can run again after any interruption.  The
+join token travels only in the API's bodies, inside ssh.
+"""
+
+from collections.abc import Mapping, Sequence
+from ipaddress import IPv4Network, IPv6Network, ip_network
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Parsed, Session, command, repeated, switch
+from swarmd.cli.commands.doctor import PROBLEM, told
+from swarmd.cli.commands.hosts import joining, remote, turns
+from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
+from swarmd.client import remembered
+from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.defaults import API_HOST, LISTEN_ADDRESS
+from swarmd.errors import InvalidArgumentError, PreconditionError
+
+_PATIENCE_S = 120.0
+
+
+def _subnet(text: str) -> IPv4Network | IPv6Network:
+    try:
+        return ip_network(text, strict=False)
+    except ValueError as error:
+        raise InvalidArgumentError("write a subnet, such as 10.0.0.0/24") from error
+
+
+@command("add", "[USER@]HOST[:PORT]...", count=(1, None))
+@repeated("--package", text=remote.PACKAGE_HELP)
+@switch("--install-engine", text="Install the distribution's docker.io where there is no engine")
+@click.option("--subnet", type=Parsed("subnet", _subnet), help="Join by addresses in this subnet")
+@click.option(
+    "--managers",
+    type=click.IntRange(1),
+    help="Number of managers that the swarm should have (default 3, or 1 with fewer hosts)",
+)
+@switch("--dry-run", text="Check the hosts, without changing them")
+def add(session: Session, args: list[str], /, **flags: Any) -> int:
+    """Install swarmd on hosts by ssh, and form a swarm of them or join them to this one.
+
+    All hosts are checked before anything changes.  After an interruption, run it again.
+    """
+    manager = _current_manager(session)
+    names = list(dict.fromkeys(arg.removeprefix("ssh://") for arg in args))
+    hosts, packages = _checked(names, manager, flags)
+    members = _members(manager, hosts)
+    new = [host for host in hosts if host.node_id not in members]
+    first = next((host for host in hosts if host.members), hosts[0])
+    swarm = manager or Client(remote.url(first.name))
+    chosen = _addresses(hosts, new, swarm.list("/nodes") if members else [], flags["subnet"])
+    for host in hosts:
+        goal = "forms a new swarm" if host == first and not members else f"joins {swarm.host}"
+        step = f"{goal}, at {chosen[host.name]}" if host in new else "is in the swarm already"
+        remote.say(f"{host.name}: {step}")
+    if flags["dry_run"]:
+        click.echo(remote.UNCHANGED)
+        return 0
+    for host in hosts:
+        _prepare(host, package_for(host, packages) if host in new else None)
+    for host in new:
+        _enter(host.name, chosen[host.name], None if host == first and not members else swarm)
+    ids = {Client(remote.url(name)).get("/info")["Swarm"]["NodeID"]: name for name in names}
+    remembered.keep("logins", remembered.read("logins") | ids)
+    _settle(swarm, ids, flags["managers"])
+    if manager is None:
+        _remember(swarm.host)
+    report = swarm.get("/swarmd/doctor")
+    click.echo(told(report), nl=False)
+    return int(any(finding["Severity"] == PROBLEM for finding in report["Findings"]))
+
+
+def _current_manager(session: Session) -> Client | None:
+    """The manager that commands go to; None if they go to no swarm."""
+    if session.host == API_HOST and not remembered.has_own_daemon():
+        return None
+    info = session.client.get("/info")["Swarm"]
+    if info["LocalNodeState"] == "inactive":
+        return None
+    if not info.get("ControlAvailable"):
+        raise PreconditionError(f"{session.host} is no working manager: name one with --host")
+    return session.client
+
+
+def _members(manager: Client | None, hosts: Sequence[Facts]) -> Sequence[str]:
+    if manager is not None:
+        return [node["ID"] for node in manager.list("/nodes")]
+    return next((host.members for host in hosts if host.members), ())
+
+
+def _checked(
+    names: Sequence[str], manager: Client | None, flags: Json
+) -> tuple[list[Facts], list[Package]]:
+    hosts, problems = remote.survey_all(names)
+    packages = remote.packages(flags["package"], hosts)
+    members, seen = _members(manager, hosts), dict[str, str]()
+    for host in hosts:
+        if (other := seen.setdefault(host.boot, host.name)) != host.name:
+            problems.append(f"{other} and {host.name} are the same host: name it once.")
+        problems.append(
+            joining.refusal(host, members, packages, installs_engine=flags["install_engine"])
+        )
+    remote.refuse(problems)
+    return hosts, packages
+
+
+def _manager_addresses(nodes: Sequence[Json]) -> list[str]:
+    return [
+        one["ManagerStatus"]["Addr"]
+        for one in nodes
+        if one.get("ManagerStatus") and turns.is_well(one)
+    ]
+
+
+def _addresses(
+    hosts: Sequence[Facts],
+    new: Sequence[Facts],
+    nodes: Sequence[Json],
+    subnet: IPv4Network | IPv6Network | None,
+) -> dict[str, str]:
+    known = [one.rpartition(":")[0].strip("[]") for one in _manager_addresses(nodes)]
+    ranked = joining.candidates(hosts, known, subnet)
+    offered = {host.name: ranked[host.name] for host in new}
+    reached = {}
+    for host in hosts:
+        asked = [one for name, own in offered.items() if name != host.name for one in own]
+        reached[host.name] = remote.reached(host.name, asked + (known if host in new else []))
+    return joining.addresses(offered, reached, known)
+
+
+def _prepare(host: Facts, package: Package | None) -> None:
+    if not host.engine:
+        remote.install_engine(host.name)
+    if package is not None and package.version != host.version:
+        remote.install(host.name, package)
+    remote.start(host.name)
+    client = Client(remote.url(host.name))
+    silent = f"swarmd does not answer on {host.name}: see `journalctl -u swarmd` there"
+    remote.wait(lambda: "" if client.get("/info") else silent, _PATIENCE_S)
+
+
+def _enter(name: str, address: str, swarm: Client | None) -> None:
+    """Form a swarm, or join as a worker: a host that fails half way then costs no quorum."""
+    client = Client(remote.url(name))
+    listen = LISTEN_ADDRESS.replace("0.0.0.0", "[::]") if ":" in address else LISTEN_ADDRESS  # noqa: S104
+    request = {"ListenAddr": listen, "AdvertiseAddr": address}
+    try:
+        if swarm is None:
+            client.post("/swarm/init", request)
+        else:
+            token = swarm.get("/swarm")["JoinTokens"]["Worker"]
+            managers = _manager_addresses(swarm.list("/nodes"))
+            client.post("/swarm/join", request | {"JoinToken": token, "RemoteAddrs": managers})
+    except ApiError as error:
+        raise PreconditionError(
+            f"{name} is not in the swarm: {error.message}\nSee `swarmd -H {client.host} doctor`, "
+            "then run this command again."
+        ) from error
+    remote.say(f"{name}: is in the swarm")
+
+
+def _settle(swarm: Client, ids: Mapping[str, str], wanted: int | None) -> None:
+    """Wait for the nodes, and promote some, one at a time."""
+
+    def trouble() -> str:
+        well = {node["ID"] for node in swarm.list("/nodes") if turns.is_well(node)}
+        ill = [name for node_id, name in ids.items() if node_id not in well]
+        return f"{ill[0]} is not ready: see `swarmd -H {swarm.host} doctor`" if ill else ""
+
+    remote.wait(trouble, _PATIENCE_S)
+    for node_id in joining.promoted(swarm.list("/nodes"), list(ids), wanted):
+        node = swarm.get(path("nodes", node_id))
+        version = {"version": str(node["Version"]["Index"])}
+        swarm.post(path("nodes", node_id, "update"), node["Spec"] | {"Role": "manager"}, version)
+        remote.wait(trouble, _PATIENCE_S)
+        remote.say(f"{ids[node_id]}: is a manager")
+    nodes = swarm.list("/nodes")
+    managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
+    remote.say(f"Nodes: {len(nodes)}. Managers among them: {managers}.")
+    if managers < (wanted or (3 if len(nodes) >= 3 else 1)):
+        remote.say("For more managers, name more hosts, or use `swarmd node promote`.")
+
+
+def _remember(host: str) -> None:
+    if remembered.has_own_daemon():
+        remote.say(f"Commands still go to this machine's swarmd. For that swarm, add -H {host}.")
+        return
+    remembered.keep("swarm", {"Host": host})
+    remote.say(
+        f"Commands without -H or SWARMD_HOST go to {host} from now on. To undo that, delete "
+        f"{remembered.file('swarm')}."
+    )

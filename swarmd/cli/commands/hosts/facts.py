@@ -1,0 +1,105 @@
+"""What a host says of itself, and what a package is for."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from swarmd.errors import InvalidArgumentError
+
+_ARCHIVE = b"!<arch>\n"
+#: Prints a line for each fact, and changes nothing.  A login script may print other lines.
+SURVEY = r"""
+say() { key=$1; shift; echo "swarmd.$key=$*"; }
+info() { timeout 60 docker -H "unix://$1" info --format "$2" 2>/dev/null; }
+say system "$(. /etc/os-release && echo "$ID $VERSION_ID")"
+say architecture $(dpkg --print-architecture 2>/dev/null)
+say boot $(cat /proc/sys/kernel/random/boot_id)
+[ -d /run/systemd/system ] && say systemd yes
+{ command -v dockerd || command -v docker; } >/dev/null && say docker yes
+say engine $(info /var/run/docker.sock '{{if .ServerVersion}}{{.Swarm.LocalNodeState}}{{end}}')
+say version $(dpkg-query -Wf '${db:Status-Status} ${Version}' swarmd 2>/dev/null | sed -n 's/^installed //p')
+[ -e /var/lib/swarmd/node.json ] && say stored yes
+say swarm $(info /run/swarmd.sock '{{.Swarm.LocalNodeState}} {{.Swarm.NodeID}}')
+say members $(timeout 60 swarmd -H unix:///run/swarmd.sock node ls --quiet 2>/dev/null)
+say addresses $(ip -o addr show up scope global | awk '$2 !~ /^(docker|br-|virbr|veth)/ && !/temporary/ {print $4}')
+"""
+
+
+@dataclass(frozen=True)
+class Facts:
+    """One host's answer to `SURVEY`."""
+
+    #: as the user wrote it: USER@HOST
+    name: str
+    system: str = ""
+    architecture: str = ""
+    #: differs between hosts, and changes with each boot
+    boot: str = ""
+    has_systemd: bool = False
+    has_docker: bool = False
+    #: the state of the engine's own swarm mode; empty if the engine does not answer
+    engine: str = ""
+    #: of the package, if it is installed completely
+    version: str = ""
+    has_stored_node: bool = False
+    #: swarmd's `LocalNodeState`; empty if it does not answer
+    state: str = ""
+    node_id: str = ""
+    #: the ids of its swarm's nodes, if it is a manager with a leader
+    members: tuple[str, ...] = ()
+    #: each with its prefix length
+    addresses: tuple[str, ...] = ()
+
+
+def facts_of(name: str, output: str) -> Facts:
+    """Read what `SURVEY` printed."""
+    lines = (line.partition("swarmd.")[2].partition("=") for line in output.splitlines())
+    said = {key: value.strip() for key, _, value in lines}
+    state, _, node_id = said.get("swarm", "").partition(" ")
+    return Facts(
+        name=name,
+        system=said.get("system", ""),
+        architecture=said.get("architecture", ""),
+        boot=said.get("boot", ""),
+        has_systemd="systemd" in said,
+        has_docker="docker" in said,
+        engine=said.get("engine", ""),
+        version=said.get("version", ""),
+        has_stored_node="stored" in said,
+        state=state,
+        node_id=node_id,
+        members=tuple(said.get("members", "").split()),
+        addresses=tuple(said.get("addresses", "").split()),
+    )
+
+
+@dataclass(frozen=True)
+class Package:
+    """A .deb of swarmd."""
+
+    version: str
+    architecture: str
+    data: bytes = b""
+
+
+def head_of(data: bytes) -> bytes:
+    """The part of a .deb that describes it; empty if the file is none, or is cut short."""
+    ends = [len(_ARCHIVE)]
+    while len(ends) < 4 and (size := data[ends[-1] + 48 : ends[-1] + 58].strip()).isdigit():
+        ends.append(ends[-1] + 60 + int(size) + int(size) % 2)
+    is_whole = data.startswith(_ARCHIVE) and len(ends) == 4 and ends[3] <= len(data)
+    return data[: ends[2] + 60] if is_whole else b""
+
+
+def package_of(file: str, data: bytes, control: str) -> Package:
+    """`control` is what dpkg read in the file's head.  Raises InvalidArgumentError."""
+    fields = dict(line.partition(": ")[::2] for line in control.splitlines())
+    if fields.get("Package") != "swarmd":
+        raise InvalidArgumentError(
+            f"{file} is not a complete package of swarmd: give the .deb of `make package`"
+        )
+    return Package(fields["Version"], fields["Architecture"], data)
+
+
+def package_for(host: Facts, packages: Sequence[Package]) -> Package | None:
+    """The package of the host's architecture."""
+    return next((one for one in packages if one.architecture == host.architecture), None)

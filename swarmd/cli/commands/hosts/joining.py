@@ -1,0 +1,137 @@
+"""Decides which hosts can join a swarm, by which address, and which become managers."""
+
+from collections.abc import Collection, Mapping, Sequence
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface
+
+from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
+from swarmd.client.http import Json
+from swarmd.errors import PreconditionError
+
+_OLDEST = {"debian": "12", "ubuntu": "22.04"}
+_ARCHITECTURES = ("amd64", "arm64")
+
+
+def refusal(
+    host: Facts, members: Collection[str], packages: Sequence[Package], *, installs_engine: bool
+) -> str:
+    """Why the host cannot be a node of the swarm of `members`, and the remedy; empty if it can."""
+    if host.node_id in members:
+        return ""
+    system, _, release = host.system.partition(" ")
+    is_supported = system in _OLDEST and (not release or release >= _OLDEST[system])
+    is_missing = not host.state and not host.version
+    checks = (
+        (host.state == "locked", "is a locked manager: run `swarmd swarm unlock` there"),
+        (
+            host.state not in ("", "inactive"),
+            (
+                "is in another swarm, or its join has not ended: see `swarmd doctor` there. To take "
+                "it out, run `swarmd swarm leave --force` there"
+            ),
+        ),
+        (
+            not host.state and host.has_stored_node,
+            (
+                "has the state of a swarm, but swarmd does not answer: run `systemctl start swarmd` "
+                "there, or move /var/lib/swarmd away"
+            ),
+        ),
+        (
+            not (is_supported and host.has_systemd) and (not host.state or packages),
+            (
+                f"runs {host.system or 'an unknown system'}, and the package needs Debian 12 or Ubuntu "
+                "22.04 or newer, with systemd: install swarmd's archive there, and omit --package"
+            ),
+        ),
+        (
+            is_missing and host.architecture not in _ARCHITECTURES,
+            f"is an {host.architecture} machine: use one with amd64 or arm64",
+        ),
+        (
+            not host.has_docker and not installs_engine,
+            "has no Docker Engine: add --install-engine, or install one there",
+        ),
+        (
+            host.has_docker and not host.engine and not installs_engine,
+            (
+                "has a Docker Engine that does not answer `docker info`: run `systemctl start docker` "
+                "there"
+            ),
+        ),
+        (
+            not host.state and host.engine not in ("", "inactive"),
+            (
+                "is in a Docker swarm: run `docker swarm leave` there, after `swarmd import` if you "
+                "need its services"
+            ),
+        ),
+        (
+            (is_missing or packages) and package_for(host, packages) is None,
+            (
+                f"needs swarmd's package: give --package swarmd_VERSION_{host.architecture}.deb, "
+                "which `make package` builds"
+            ),
+        ),
+    )
+    return next((f"{host.name} {text}." for applies, text in checks if applies), "")
+
+
+def candidates(
+    hosts: Sequence[Facts], known: Collection[str], subnet: IPv4Network | IPv6Network | None
+) -> dict[str, list[str]]:
+    """Each host's addresses, the best first.  `known` are those of the swarm's managers.
+
+    The best is in a subnet with the managers, then with most other hosts, and then private:
+    overlay networks are not encrypted.  An address that two hosts have leads to neither.
+    """
+    found = {}
+    for host in hosts:
+        others = [ip_interface(one).ip for peer in hosts if peer != host for one in peer.addresses]
+        own = [one for one in map(ip_interface, host.addresses) if one.ip not in others]
+        own.sort(
+            key=lambda one: (
+                not any(ip_address(address) in one.network for address in known),
+                one.version,
+                not one.ip.is_private,
+                -sum(address in one.network for address in others),
+            )
+        )
+        found[host.name] = [str(one.ip) for one in own if subnet is None or one.ip in subnet]
+    return found
+
+
+def addresses(
+    offered: Mapping[str, Sequence[str]],
+    reached: Mapping[str, Collection[str]],
+    known: Collection[str],
+) -> dict[str, str]:
+    """For each new host, its best address that all others reach.  Raises PreconditionError."""
+    chosen, problems = {}, []
+    remedy = "open 2377/tcp, 7946/udp and 4789/udp between the hosts"
+    for name, own in offered.items():
+        others = [other for other in reached if other != name]
+        good = [one for one in own if all(one in reached[other] for other in others)]
+        if missed := sorted(set(known) - set(reached[name])):
+            problems.append(f"{name} does not reach the manager at {missed[0]}: {remedy}.")
+        elif not own:
+            problems.append(f"{name} has no address to join by: check `ip addr` and --subnet.")
+        elif not good:
+            other = next(other for other in others if own[0] not in reached[other])
+            problems.append(f"{other} does not reach {name} at {own[0]}: {remedy}.")
+        else:
+            chosen[name] = good[0]
+    if problems:
+        raise PreconditionError("\n".join([*problems, "Nothing was changed."]))
+    return chosen
+
+
+def promoted(nodes: Sequence[Json], named: Sequence[str], wanted: int | None) -> list[str]:
+    """The ids among `named` that become managers.
+
+    By default three nodes or more have three managers.  Two managers are worse than one, so nobody
+    is promoted if too few are named.
+    """
+    managers = {node["ID"] for node in nodes if node["Spec"]["Role"] == "manager"}
+    workers = [one for one in named if one not in managers]
+    missing = max(0, (wanted or 3) - len(managers))
+    return workers[:missing] if len(workers) >= missing else []

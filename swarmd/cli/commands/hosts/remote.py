@@ -1,0 +1,149 @@
+"""Runs scripts on a host as root, through the system's ssh, and waits for their effects."""
+
+import shlex
+import subprocess
+import time
+from collections.abc import Callable, Collection, Sequence
+from pathlib import Path
+
+import click
+
+from swarmd.cli.command import SeveralError
+from swarmd.cli.commands.hosts.facts import SURVEY, Facts, Package, facts_of, head_of, package_of
+from swarmd.client import ssh
+from swarmd.errors import ProgramError, SwarmError, UnavailableError
+from swarmd.lib.printable import one_line
+
+UNCHANGED = "Nothing was changed."
+PACKAGE_HELP = "swarmd's .deb on this machine; give one for each architecture"
+_NO_ROOT = "swarmd-no-root"
+_AS_ROOT = (
+    'export PATH="$PATH:/usr/sbin:/sbin"; [ "$(id -u)" != 0 ] || exec sh -c "$0"; '
+    f'sudo -n true || {{ echo {_NO_ROOT} >&2; exit 1; }}; exec sudo -n sh -c "$0"'
+)
+#: It first completes what an interruption has left.  Lists of packages are fetched only if needed.
+_APT = """set -e
+export DEBIAN_FRONTEND=noninteractive
+get() { apt-get --yes -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold "$@"; }
+add() { dpkg --force-confold --configure -a || true; get install "$@" || { get update; get install "$@"; }; }
+"""
+_ENGINE = "command -v dockerd || add docker.io; systemctl enable --now docker"
+_PACKAGE = """folder=$(mktemp -d); trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
+cat >"$folder/swarmd.deb"; add --reinstall "$folder/swarmd.deb" """
+#: sshd opens swarmd's socket as the user who has logged in.
+_START = """set -e; systemctl start swarmd 2>&1 || [ -S /run/swarmd.sock ]
+[ "${SUDO_USER:-root}" = root ] || id -nG "$SUDO_USER" | grep -qw docker ||
+  { usermod -aG docker "$SUDO_USER"; echo swarmd-group; }"""
+#: A refusal comes from the host too: nothing listens there before it has joined.
+_KNOCK = """for to in {}; do
+  (said=$(LC_ALL=C timeout 10 bash -c ': </dev/tcp/$0/2377' "$to" 2>&1) ||
+    echo "$said" | grep -q refused && echo "$to") &
+done; wait"""
+_REMEDIES = {
+    "Host key verification failed": "its host key is unknown or has changed: run `ssh {}` once",
+    "Permission denied": "it refuses your key: run `ssh-copy-id {}`",
+}
+_SSH_FAILED, _POLL_S = 255, 0.5
+
+
+def url(name: str) -> str:
+    """USER@HOST as `--host` takes it."""
+    return f"ssh://{name}"
+
+
+def run(name: str, script: str, data: bytes = b"") -> str:
+    """What the script printed.  Raises UnavailableError if ssh fails, ProgramError if the script does."""
+    *destination, target = ssh.destination(url(name))
+    options = ("-T", "-oRemoteCommand=none", "-oClearAllForwardings=yes")
+    patience = ("-oConnectTimeout=20", "-oServerAliveInterval=15")
+    words = shlex.join(("sh", "-c", _AS_ROOT, script))
+    argv = ("ssh", *options, *patience, *destination, target, words)
+    done = subprocess.run(argv, input=data, capture_output=True, check=False)
+    said = done.stderr.decode(errors="replace").strip()
+    if done.returncode == _SSH_FAILED:
+        last = said.rpartition("\n")[2]
+        remedies = (text for words, text in _REMEDIES.items() if words in last)
+        remedy = next(remedies, "check that `ssh {}` works").format(target)
+        raise UnavailableError(f"cannot log in to {name} ({last.rstrip('.')}): {remedy}.")
+    if _NO_ROOT in said:
+        raise ProgramError(f"{name} is not root: log in as root, or allow sudo without a password.")
+    if done.returncode:
+        lines = (f"    {line}" for line in said.splitlines()[-10:])
+        raise ProgramError("\n".join([f"a command failed on {name}:", *lines]))
+    return done.stdout.decode(errors="replace")
+
+
+def survey(name: str) -> Facts:
+    """Ask a host about itself."""
+    return facts_of(name, run(name, SURVEY))
+
+
+def survey_all(names: Sequence[str]) -> tuple[list[Facts], list[str]]:
+    """The hosts that answer, and why the others do not.  One at a time, since ssh may ask the user."""
+    found, problems = [], []
+    for name in names:
+        try:
+            found.append(survey(name))
+        except SwarmError as error:
+            problems.append(str(error))
+    return found, problems
+
+
+def refuse(problems: Sequence[str]) -> None:
+    """Raises SeveralError if any text is not empty."""
+    if any(problems):
+        raise SeveralError([*dict.fromkeys(filter(None, problems)), UNCHANGED])
+
+
+def reached(name: str, addresses: Collection[str]) -> list[str]:
+    """The addresses at which the host reaches the port of the swarm's control traffic."""
+    return run(name, _KNOCK.format(shlex.join(addresses))).split() if addresses else []
+
+
+def packages(files: Sequence[str], hosts: Sequence[Facts]) -> list[Package]:
+    """Read the files of `--package`.  A host's dpkg does that, since this machine may have none."""
+    found = []
+    for reader in [host.name for host in hosts if host.architecture][:1]:
+        for file in files:
+            data = Path(file).read_bytes()
+            control = run(reader, "dpkg-deb --field /dev/stdin || true", head_of(data))
+            found.append(package_of(file, data, control))
+    return found
+
+
+def install_engine(name: str) -> None:
+    """Install the distribution's engine if there is none, and start it."""
+    say(f"{name}: installing the engine")
+    run(name, _APT + _ENGINE)
+
+
+def install(name: str, package: Package) -> None:
+    """Copy the package to the host, and install it.  That restarts swarmd."""
+    say(f"{name}: installing swarmd {package.version}")
+    run(name, _APT + _PACKAGE, package.data)
+
+
+def start(name: str) -> None:
+    """Start swarmd, and let the user of ssh reach its socket."""
+    if "swarmd-group" in run(name, _START):
+        say(f"{name}: the user is in the group docker now, which may use swarmd's socket")
+
+
+def wait(trouble: Callable[[], str], patience_s: float) -> None:
+    """Wait until `trouble()` is empty.  Raises UnavailableError with its last text."""
+    deadline = time.monotonic() + patience_s  # noqa: TID251 - a command has no Clock
+    while True:
+        try:
+            text = trouble()
+        except (SwarmError, TimeoutError) as error:  # a daemon or a host is starting
+            text = str(error)
+        if not text:
+            return
+        if time.monotonic() > deadline:  # noqa: TID251
+            raise UnavailableError(f"after {patience_s:g} seconds, {text}")
+        time.sleep(_POLL_S)
+
+
+def say(text: str) -> None:
+    """Print a step.  Hosts say part of it."""
+    click.echo(one_line(text))

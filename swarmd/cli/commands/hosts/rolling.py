@@ -1,0 +1,258 @@
+"""`swarmd node upgrade` and `node reboot`: one host after the other, by ssh.
+
+An upgrade sees on each host whether it is done.  A reboot keeps notes on this machine: which hosts
+are done, and which node it has drained.
+"""
+
+import contextlib
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Session, command, repeated, switch
+from swarmd.cli.commands.hosts import remote, turns
+from swarmd.cli.commands.hosts.facts import Facts, package_for
+from swarmd.client import remembered, ssh
+from swarmd.client.http import Client, Json, filters, path
+from swarmd.client.operations import OPERATIONS
+from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
+
+_OWN_BOOT = Path("/proc/sys/kernel/random/boot_id")
+_ANSWER_S = 60.0
+
+
+def _rolling(function: Callable[..., Any]) -> Callable[..., Any]:
+    for flag in (
+        switch("--dry-run", text="Check the hosts and show their order, without changing them"),
+        click.option(
+            "--timeout",
+            type=click.IntRange(1),
+            default=600,
+            show_default=True,
+            help="Seconds to wait for a host, or for the services",
+        ),
+        repeated("--ignore", text="Go on although this service lacks tasks (SERVICE)"),
+        switch("--allow-outage", text="Go on although nothing can stand in for a host"),
+        switch("--all", text="All nodes of the swarm"),
+    ):
+        function = flag(function)
+    return function
+
+
+@command("upgrade", "[NODE...]", count=(0, None))
+@repeated("--package", text=remote.PACKAGE_HELP)
+@_rolling
+def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Install another version of swarmd on nodes by ssh, one after the other.
+
+    Containers keep running.  It stops at the first trouble.  Run it again to go on.
+    """
+    if not flags["package"]:
+        raise InvalidArgumentError("give the new version with --package: `make package` builds it")
+    fleet = _Fleet(session, args, flags)
+    hosts = fleet.hosts()
+    packages = remote.packages(flags["package"], [host for _, host in hosts])
+    due, problems = [], []
+    for node, host in hosts:
+        if (package := package_for(host, packages)) is None:
+            problems.append(f"{host.name} needs a --package for {host.architecture or 'dpkg'}.")
+        elif package.version == host.version:
+            with _stopping_at(host):  # an earlier run may not have seen it come back
+                fleet.wait_for_node(node, host)
+            remote.say(f"{host.name}: has swarmd {host.version} already")
+        else:
+            due.append((node, host, package))
+            problems.append(fleet.quorum_trouble(node))
+    remote.refuse(problems)
+    for node, host, package in due:
+        if flags["dry_run"]:
+            remote.say(f"{host.name}: would get swarmd {package.version}")
+            continue
+        with _stopping_at(host):
+            fleet.wait_to_spare(node)
+            remote.install(host.name, package)
+            fleet.wait_for_node(node, host)
+            fleet.wait_for_services()
+        remote.say(f"{host.name}: runs swarmd {package.version}")
+
+
+@command("reboot", "[NODE...]", count=(0, None))
+@_rolling
+def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Drain nodes and reboot them by ssh, one after the other.
+
+    It stops at the first trouble.  Run it again to go on.
+    """
+    fleet, notes = _Fleet(session, args, flags), remembered.read("reboots")
+    hosts = fleet.hosts(begun=list(notes))
+    own_boot = _OWN_BOOT.read_text(encoding="ascii").strip() if _OWN_BOOT.exists() else None
+    problems = []
+    for node, host in hosts:
+        if host.boot == own_boot:
+            problems.append(f"{host.name} is this machine: run the command on another one.")
+        if node["ID"] not in notes:
+            problems.append(fleet.quorum_trouble(node))
+            problems += [] if flags["allow_outage"] else fleet.stranded(node).values()
+    remote.refuse(problems)
+    for node, host in hosts:
+        if notes.get(node["ID"], {}).get("IsDone"):
+            remote.say(f"{host.name}: was rebooted by the run that did not end")
+        elif flags["dry_run"]:
+            remote.say(f"{host.name}: would be drained and rebooted")
+        else:
+            with _stopping_at(host):
+                _reboot(fleet, node, host, notes)
+    if not flags["dry_run"]:
+        done = {node["ID"] for node, _ in hosts}
+        remembered.keep("reboots", {key: notes[key] for key in notes.keys() - done})
+        remote.say("Tasks do not move back by themselves: `swarmd rebalance` spreads them.")
+
+
+def _reboot(fleet: "_Fleet", node: Json, host: Facts, notes: Json) -> None:
+    if node["ID"] not in notes:
+        fleet.wait_to_spare(node)
+        stranded = fleet.stranded(node)
+        if stranded and not fleet.allows_outage:
+            raise PreconditionError("\n".join(stranded.values()))
+        before = {"Availability": node["Spec"]["Availability"], "Stranded": list(stranded)}
+        remembered.keep("reboots", notes | {node["ID"]: before | {"Boot": host.boot}})
+        notes.update(remembered.read("reboots"))
+    note = notes[node["ID"]]
+    if host.boot == note["Boot"]:
+        remote.say(f"{host.name}: draining")
+        fleet.drain(node)
+        fleet.wait_to_spare(node, note["Stranded"])
+        remote.say(f"{host.name}: rebooting")
+        with contextlib.suppress(UnavailableError):  # sshd may end before it has answered
+            remote.run(host.name, "systemctl reboot")
+        still = f"{host.name} has not rebooted: look at its console"
+        fleet.wait(lambda: still if remote.survey(host.name).boot == host.boot else "")
+        ssh.forwarded.cache_clear()  # a connection to this host has ended
+    fleet.wait_for_node(node, host)
+    fleet.set_availability(node, note["Availability"])
+    fleet.wait_for_services()
+    note["IsDone"] = True
+    remembered.keep("reboots", notes)
+    remote.say(f"{host.name}: is back")
+
+
+@contextlib.contextmanager
+def _stopping_at(host: Facts) -> Iterator[None]:
+    try:
+        yield
+    except SwarmError as error:
+        raise PreconditionError(
+            f"Stopped at {host.name}: {error}\nThen run this command again: it goes on there."
+        ) from error
+
+
+class _Fleet:
+    """The nodes that a command names, and the waits between its steps."""
+
+    def __init__(self, session: Session, names: Sequence[str], flags: Json) -> None:
+        if bool(names) == flags["all"]:
+            raise InvalidArgumentError("name some nodes, or give --all")
+        self._client = Client(session.host, _ANSWER_S)
+        self._names, self._flags = names, flags
+        self.allows_outage: bool = flags["allow_outage"]
+
+    def hosts(self, begun: Sequence[str] = ()) -> list[tuple[Json, Facts]]:
+        """The nodes in order, each with its host.  Raises SwarmError unless ssh leads to all."""
+        named = {
+            one["ID"]: one for one in (self._client.get(path("nodes", n)) for n in self._names)
+        }
+        nodes = turns.in_order(list(named.values()) or self._client.list("/nodes"), begun)
+        known = remembered.read("logins")
+        logins = [known.get(node["ID"], turns.name_of(node)) for node in nodes]
+        hosts, problems = remote.survey_all(logins)
+        hint = "`swarmd node add USER@HOST` tells this machine how to log in to a node."
+        remote.refuse([*problems, hint] if problems else [])
+        found = list(zip(nodes, hosts, strict=True))
+        remote.refuse(
+            [
+                f"swarmd on {host.name} does not answer as node {turns.name_of(node)}: see "
+                f"`swarmd doctor` there. {hint}"
+                for node, host in found
+                if host.node_id != node["ID"]
+            ]
+        )
+        return found
+
+    def wait(self, trouble: Callable[[], str]) -> None:
+        """Wait until `trouble()` is empty, as long as `--timeout` allows."""
+        remote.wait(trouble, self._flags["timeout"])
+
+    def quorum_trouble(self, node: Json) -> str:
+        """Why the managers cannot spare the node now."""
+        nodes = self._client.list("/nodes")
+        return turns.quorum_trouble(node, nodes, allows_outage=self.allows_outage)
+
+    def stranded(self, node: Json) -> dict[str, str]:
+        """The services that would wait for the node, each with the trouble."""
+        forecast = self._client.get("/swarmd/whatif", {"drain": node["ID"]})
+        found = turns.stranded(node, forecast, self._client.get(OPERATIONS)["Homes"])
+        return {name: text for name, text in found.items() if name not in self._flags["ignore"]}
+
+    def wait_for_services(self, excused: Sequence[str] = ()) -> None:
+        """Wait until all services have their tasks."""
+
+        def trouble() -> str:
+            services = self._client.list("/services", {"status": "true"})
+            return turns.service_trouble(services, [*excused, *self._flags["ignore"]])
+
+        with contextlib.suppress(SwarmError):  # the wait reports what lasts
+            if text := trouble():
+                remote.say(f"Waiting, since {text}")
+        self.wait(trouble)
+
+    def wait_to_spare(self, node: Json, excused: Sequence[str] = ()) -> None:
+        """Wait until the services and the managers can do without the node."""
+        self.wait_for_services(excused)
+        self.wait(lambda: self.quorum_trouble(node))
+
+    def wait_for_node(self, node: Json, host: Facts) -> None:
+        """Wait until the host's daemon and the managers both say that the node works."""
+        states = []
+
+        def own_trouble() -> str:
+            now = remote.survey(host.name)
+            states.append(now.state)
+            is_led = node["Spec"]["Role"] == "worker" or bool(now.members)
+            is_up = now.state == "locked" or (now.state == "active" and is_led)
+            return "" if is_up else "its swarmd does not work: see `journalctl -u swarmd` there"
+
+        self.wait(own_trouble)
+        if states[-1] == "locked":
+            raise PreconditionError(f"it is locked: run `swarmd -H ssh://{host.name} swarm unlock`")
+        ill, at = "it is not ready: see `swarmd doctor`", path("nodes", node["ID"])
+        self.wait(lambda: "" if turns.is_well(self._client.get(at)) else ill)
+
+    def set_availability(self, node: Json, availability: str) -> None:
+        """Change it, also while the managers elect a leader."""
+
+        def change() -> str:
+            now = self._client.get(path("nodes", node["ID"]))
+            spec = now["Spec"] | {"Availability": availability}
+            version = {"version": str(now["Version"]["Index"])}
+            self._client.post(path("nodes", node["ID"], "update"), spec, version)
+            return ""
+
+        self.wait(change)
+
+    def drain(self, node: Json) -> None:
+        """Drain the node, and wait until its tasks have left.  The leader keeps their budgets."""
+        self.set_availability(node, "drain")
+        name = turns.name_of(node)
+        held = (
+            f"tasks still run on it, and `--min-running` may hold them: see `swarmd node ps {name}`. "
+            "It stays drained"
+        )
+
+        def trouble() -> str:
+            tasks = self._client.list("/tasks", filters({"node": [node["ID"]]}))
+            running = (one for one in tasks if one["Status"]["State"] == "running")
+            return held if any(one.get("ServiceID") for one in running) else ""
+
+        self.wait(trouble)

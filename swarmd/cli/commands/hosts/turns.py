@@ -1,0 +1,87 @@
+"""Decides in which order hosts are upgraded or rebooted, and whether the swarm can spare one."""
+
+from collections.abc import Collection, Sequence
+
+from swarmd.client.http import Json
+from swarmd.model.settings import ONE_SHOT
+
+_ACCEPT = "add --allow-outage"
+
+
+def name_of(node: Json) -> str:
+    """Its host name, or its id until it has told one."""
+    return str(node.get("Description", {}).get("Hostname") or node["ID"])
+
+
+def in_order(nodes: Sequence[Json], begun: Collection[str] = ()) -> list[Json]:
+    """What an interrupted run has begun, then workers, then managers.
+
+    The leader comes last, so the swarm elects only once.
+    """
+
+    def rank(node: Json) -> tuple[bool, bool, bool, str]:
+        manager = node.get("ManagerStatus") or {}
+        return node["ID"] not in begun, bool(manager), bool(manager.get("Leader")), name_of(node)
+
+    return sorted(nodes, key=rank)
+
+
+def is_well(node: Json) -> bool:
+    """Whether it is ready, and reachable if it is a manager."""
+    reachability = (node.get("ManagerStatus") or {}).get("Reachability")
+    is_worker = node["Spec"]["Role"] == "worker"
+    return node["Status"]["State"] == "ready" and (is_worker or reachability == "reachable")
+
+
+def quorum_trouble(node: Json, nodes: Sequence[Json], *, allows_outage: bool) -> str:
+    """Why the managers cannot spare the node; empty if they can.
+
+    An outage can be allowed only where no waiting helps: with one or two managers, all of them well.
+    """
+    managers = [one for one in nodes if one["Spec"]["Role"] == "manager"]
+    others = [one for one in managers if one["ID"] != node["ID"]]
+    if len(others) == len(managers) or 2 * sum(map(is_well, others)) > len(managers):
+        return ""
+    trouble = f"without {name_of(node)} the managers have no quorum"
+    if ill := [name_of(one) for one in others if not is_well(one)]:
+        return f"{trouble}: first bring back {', '.join(ill)}"
+    if allows_outage:
+        return ""
+    return (
+        f"{trouble}, and nothing is started or changed meanwhile: use three managers, or {_ACCEPT}"
+    )
+
+
+def service_trouble(services: Sequence[Json], excused: Collection[str]) -> str:
+    """Names a service that lacks tasks or is being updated; empty if there is none."""
+    for service in services:
+        name, status = service["Spec"]["Name"], service.get("ServiceStatus") or {}
+        is_job = {"ReplicatedJob", "GlobalJob"} & set(service["Spec"]["Mode"])
+        is_one_shot = (service["Spec"].get("Labels") or {}).get(ONE_SHOT) == "yes"
+        if name in excused or is_job or is_one_shot:
+            continue
+        have = status.get("RunningTasks", 0)
+        remedy = f"see `swarmd service explain {name}`, or add --ignore {name}"
+        if have < (desired := status.get("DesiredTasks", 0)):
+            return f"{name} runs {have} of {desired} tasks: {remedy}"
+        if (service.get("UpdateStatus") or {}).get("State") in ("updating", "rollback_started"):
+            return f"{name} is being updated: {remedy}"
+    return ""
+
+
+def stranded(node: Json, forecast: Json, homes: Sequence[Json]) -> dict[str, str]:
+    """The services whose tasks would wait for the node, each with the trouble and its remedy."""
+    name = name_of(node)
+    found = {
+        one["Service"]: f"no other node can take the tasks of {one['Service']} from {name}: see "
+        f"`swarmd whatif --drain {name}`, or {_ACCEPT}"
+        for one in forecast["Services"] or ()
+        if one["Waiting"]
+    }
+    for home in homes:
+        if home["NodeID"] == node["ID"] and home["IsWanted"]:
+            found[home["Slot"].rpartition(".")[0]] = (
+                f"{home['Slot']} has its data on {name}, and would stop until that is back: "
+                f"{_ACCEPT}, or first run `swarmd volume move {home['Slot']}`"
+            )
+    return found

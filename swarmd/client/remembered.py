@@ -1,0 +1,53 @@
+"""What this user's commands remember between runs: JSON files in `~/.config/swarmd`.
+
+swarm    the manager that commands go to after `node add`
+logins   how ssh reaches each node, by its id
+reboots  how far `node reboot` has come
+"""
+
+import json
+import os
+from typing import Any
+
+from swarmd.defaults import API_HOST
+from swarmd.errors import StateError
+
+#: A daemon that is stopped has no socket, but its state.
+_OWN_DAEMON = (API_HOST.removeprefix("unix://"), "/var/lib/swarmd")
+
+
+def file(name: str) -> str:
+    """The path of one of these files."""
+    folder = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")  # noqa: PTH111 - pathlib is slow to import
+    return f"{folder}/swarmd/{name}.json"
+
+
+def read(name: str) -> dict[str, Any]:
+    """Its content; empty if it is not there.  Raises StateError."""
+    try:
+        with open(file(name), encoding="utf-8") as opened:  # noqa: PTH123
+            return dict(json.load(opened))
+    except (FileNotFoundError, NotADirectoryError, PermissionError):  # sudo may keep another's home
+        return {}
+    except (ValueError, TypeError) as error:
+        raise StateError(f"{file(name)} is damaged: delete it") from error
+
+
+def keep(name: str, content: dict[str, Any]) -> None:
+    """Replace its content at once."""
+    from pathlib import Path  # noqa: PLC0415 - slow to import
+
+    new = Path(f"{file(name)}.{os.getpid()}")
+    new.parent.mkdir(parents=True, exist_ok=True)
+    new.write_text(json.dumps(content, indent=4) + "\n", encoding="utf-8")
+    new.replace(file(name))
+
+
+def has_own_daemon() -> bool:
+    """Whether swarmd runs on this machine, or has run here."""
+    return any(map(os.path.exists, _OWN_DAEMON))
+
+
+def default_host() -> str:
+    """Where commands go without `--host` and SWARMD_HOST.  This machine's daemon comes first."""
+    return API_HOST if has_own_daemon() else str(read("swarm").get("Host", API_HOST))

@@ -1,0 +1,217 @@
+"""What `node add`, `upgrade` and `reboot` decide, and what a machine without a daemon needs."""
+
+import subprocess
+import sys
+from dataclasses import replace
+from ipaddress import ip_network
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from swarmd.cli.commands.hosts import joining, turns
+from swarmd.cli.commands.hosts.facts import Facts, Package, facts_of, head_of
+from swarmd.cli.main import run
+from swarmd.client import remembered
+from swarmd.client.http import Json
+from swarmd.errors import PreconditionError
+from tests.unit.cli.conftest import Cli
+
+BARE = Facts("h", "debian 12", "amd64", has_systemd=True, has_docker=True, engine="inactive")
+DEB = [Package("1", "amd64")]
+
+
+def node(name: str, role: str = "manager", *, up: bool = True, leads: bool = False) -> Json:
+    standing = {"Leader": leads, "Reachability": "reachable" if up else "unreachable"}
+    return {
+        "ID": name,
+        "Spec": {"Role": role},
+        "Status": {"State": "ready" if up else "down"},
+        "ManagerStatus": standing if role == "manager" else None,
+    }
+
+
+def test_a_survey_is_read_past_a_login_scripts_words() -> None:
+    said = "Welcome\nhiswarmd.system=debian 12\nswarmd.swarm=active n1\nswarmd.members=n1 n2\n"
+    assert facts_of("h", said) == Facts(
+        "h", "debian 12", state="active", node_id="n1", members=("n1", "n2")
+    )
+
+
+@pytest.mark.parametrize(
+    ("differs", "packages", "words"),
+    [
+        ({}, DEB, ""),
+        ({"system": "ubuntu 24.04"}, DEB, ""),
+        ({"version": "1"}, [], ""),
+        ({"system": "fedora 42", "state": "inactive"}, [], ""),
+        ({"state": "active", "node_id": "ours"}, [], ""),
+        ({"state": "active", "node_id": "theirs"}, DEB, "another swarm"),
+        ({"state": "locked"}, DEB, "swarm unlock"),
+        ({"has_stored_node": True}, DEB, "systemctl start swarmd"),
+        ({"system": "debian 11"}, DEB, "runs debian 11"),
+        ({"system": "fedora 42"}, DEB, "archive"),
+        ({"has_systemd": False}, DEB, "with systemd"),
+        ({"architecture": "armhf"}, DEB, "amd64 or arm64"),
+        ({"architecture": "arm64"}, DEB, "swarmd_VERSION_arm64.deb"),
+        ({}, [], "--package"),
+        ({"has_docker": False, "engine": ""}, DEB, "--install-engine"),
+        ({"engine": ""}, DEB, "systemctl start docker"),
+        ({"engine": "active"}, DEB, "docker swarm leave"),
+    ],
+)
+def test_a_host_is_refused_with_the_remedy(
+    differs: dict[str, Any], packages: list[Package], words: str
+) -> None:
+    said = joining.refusal(replace(BARE, **differs), ["ours"], packages, installs_engine=False)
+    assert words in said if words else not said
+
+
+def test_a_host_without_an_engine_is_taken_if_it_may_get_one() -> None:
+    host = replace(BARE, has_docker=False, engine="")
+    assert not joining.refusal(host, [], DEB, installs_engine=True)
+
+
+@pytest.mark.parametrize("data", [b"", b"text" * 50, b"!<arch>\n" + b" " * 48 + b"999         "])
+def test_what_is_no_whole_package_has_no_head(data: bytes) -> None:
+    assert head_of(data) == b""
+
+
+@pytest.mark.parametrize(
+    ("own", "known", "subnet", "ranked"),
+    [
+        ("11.0.0.1/24 10.0.0.1/24", [], "", "10.0.0.1 11.0.0.1"),
+        ("10.9.0.1/24 10.0.0.1/24", [], "", "10.0.0.1 10.9.0.1"),
+        ("10.0.0.1/24 11.0.0.1/24", ["11.0.0.7"], "", "11.0.0.1 10.0.0.1"),
+        ("fd00::1/64 10.0.0.1/24", [], "", "10.0.0.1 fd00::1"),
+        ("10.0.2.15/24 10.0.0.1/24", [], "", "10.0.0.1"),
+        ("10.0.0.1/24 11.0.0.1/24", [], "11.0.0.0/8", "11.0.0.1"),
+    ],
+)
+def test_addresses_are_ranked(own: str, known: list[str], subnet: str, ranked: str) -> None:
+    other = Facts("b", addresses=("10.0.0.2/24", "11.0.0.2/24", "10.0.2.15/24"))
+    hosts = [Facts("a", addresses=tuple(own.split())), other]
+    found = joining.candidates(hosts, known, ip_network(subnet) if subnet else None)
+    assert found["a"] == ranked.split()
+
+
+def test_a_host_joins_by_an_address_that_all_others_reach() -> None:
+    offered = {"a": ["1", "2"]}
+    assert joining.addresses(offered, {"a": [], "b": ["1", "2"], "c": ["2"]}, []) == {"a": "2"}
+    with pytest.raises(PreconditionError, match="c does not reach a at 1"):
+        joining.addresses(offered, {"a": [], "b": ["1"], "c": ["2"]}, [])
+    with pytest.raises(PreconditionError, match="a does not reach the manager at 9"):
+        joining.addresses(offered, {"a": []}, ["9"])
+
+
+@pytest.mark.parametrize(
+    ("managers", "named", "wanted", "promoted"),
+    [
+        ("a", "ab", None, ""),
+        ("a", "abc", None, "bc"),
+        ("a", "abcde", None, "bc"),
+        ("ab", "abc", None, "c"),
+        ("abc", "de", None, ""),
+        ("a", "c", None, ""),
+        ("a", "abc", 1, ""),
+        ("abc", "de", 5, "de"),
+    ],
+)
+def test_managers_are_three(managers: str, named: str, wanted: int | None, promoted: str) -> None:
+    nodes = [node(one, "manager" if one in managers else "worker") for one in "abcde"]
+    assert joining.promoted(nodes, list(named), wanted) == list(promoted)
+
+
+def test_the_leader_comes_last_and_a_host_that_was_begun_first() -> None:
+    nodes = [node("a", leads=True), node("b"), node("c", "worker")]
+    assert [one["ID"] for one in turns.in_order(nodes)] == ["c", "b", "a"]
+    assert [one["ID"] for one in turns.in_order(nodes, ["b"])] == ["b", "c", "a"]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "allows", "words"),
+    [
+        ([node("a"), node("b"), node("c")], False, ""),
+        ([node("a", up=False), node("b"), node("c")], False, ""),
+        ([node("a", "worker"), node("b")], False, ""),
+        ([node("a"), node("b"), node("c", up=False)], True, "bring back c"),
+        ([node("a"), node("b")], False, "--allow-outage"),
+        ([node("a")], True, ""),
+    ],
+)
+def test_the_quorum_is_kept(nodes: list[Json], *, allows: bool, words: str) -> None:
+    said = turns.quorum_trouble(nodes[0], nodes, allows_outage=allows)
+    assert words in said if words else not said
+
+
+@pytest.mark.parametrize(
+    ("mode", "running", "update", "words"),
+    [
+        ("Replicated", 2, "completed", ""),
+        ("Replicated", 1, "", "web runs 1 of 2"),
+        ("Global", 2, "updating", "being updated"),
+        ("ReplicatedJob", 0, "", ""),
+    ],
+)
+def test_services_must_be_complete(mode: str, running: int, update: str, words: str) -> None:
+    service = {
+        "Spec": {"Name": "web", "Mode": {mode: {}}},
+        "ServiceStatus": {"RunningTasks": running, "DesiredTasks": 2},
+        "UpdateStatus": {"State": update},
+    }
+    said = turns.service_trouble([service], [])
+    assert words in said if words else not said
+    assert not turns.service_trouble([service], ["web"])
+    one_shot = {"Name": "web", "Mode": {mode: {}}, "Labels": {"swarmd.one-shot": "yes"}}
+    assert not turns.service_trouble([service | {"Spec": one_shot}], [])
+
+
+def test_sticky_slots_and_pinned_tasks_would_wait_for_their_host() -> None:
+    forecast = {"Services": [{"Service": "pinned", "Waiting": 1}, {"Service": "web", "Waiting": 0}]}
+    homes = [{"Slot": f"db-{on}.1", "NodeID": on, "IsWanted": True} for on in "ab"]
+    found = turns.stranded(node("a"), forecast, homes)
+    assert list(found) == ["pinned", "db-a"]
+    assert "volume move db-a.1" in found["db-a"]
+
+
+def test_the_remembered_swarm_comes_after_all_others(
+    cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.delenv("SWARMD_HOST", raising=False)
+    monkeypatch.setattr(remembered, "_OWN_DAEMON", (str(tmp_path / "state"),))
+    remembered.keep("swarm", {"Host": cli.canned.host})
+    cli.answers({"GET /nodes": []})
+    nowhere = f"unix://{tmp_path}/none"
+    assert run(["node", "ls"]) == 0
+    assert run(["-H", nowhere, "node", "ls"]) == 1
+    monkeypatch.setenv("SWARMD_HOST", nowhere)
+    assert run(["node", "ls"]) == 1
+    (tmp_path / "state").mkdir()
+    assert remembered.default_host() == "unix:///run/swarmd.sock"
+
+
+#: Imports every command as on a Mac, and prints the modules that have come.
+ELSEWHERE = """
+import ctypes, importlib, os, pkgutil, select, socket, sys
+for module, names in (
+    (os, "memfd_create setns unshare pidfd_open O_PATH O_TMPFILE sched_getaffinity getxattr"),
+    (socket, "AF_NETLINK AF_PACKET SO_PEERCRED SO_MARK SO_BINDTODEVICE SOCK_CLOEXEC"),
+    (select, "epoll"),
+):
+    for name in names.split():
+        vars(module).pop(name, None)
+for top in ("swarmd.cli", "swarmd.client", "swarmd.deploy"):
+    for found in pkgutil.walk_packages(importlib.import_module(top).__path__, top + "."):
+        importlib.import_module(found.name)
+print(*sys.modules)
+"""
+KERNEL = {"conntrack", "kernel", "mounts", "netlink", "nft_sockets", "nftables", "rtnetlink"}
+
+
+def test_client_commands_import_nothing_that_only_linux_has() -> None:
+    modules = subprocess.check_output([sys.executable, "-c", ELSEWHERE], text=True).split()
+    assert "swarmd.cli.commands.hosts.add" in modules
+    linux = {name.split(".")[2] for name in modules if name.startswith("swarmd.linux.")}
+    assert not linux & KERNEL
+    assert not {"pyroute2", "swarmd.daemon"} & set(modules)
