@@ -4,6 +4,7 @@ Each step first looks whether it is done, so the command can run again after any
 join token travels only in the API's bodies, inside ssh.
 """
 
+import time
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any
@@ -19,7 +20,7 @@ from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.defaults import API_HOST, LISTEN_ADDRESS
 from swarmd.errors import InvalidArgumentError, PreconditionError
 
-_PATIENCE_S = 120.0
+_PATIENCE_S, _SETTLING_S = 120.0, 30.0
 
 
 def _subnet(text: str) -> IPv4Network | IPv6Network:
@@ -68,9 +69,19 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     _settle(swarm, ids, flags["managers"])
     if manager is None:
         _remember(swarm.host)
-    report = swarm.get("/swarmd/doctor")
-    click.echo(told(report), nl=False)
-    return int(any(finding["Severity"] == PROBLEM for finding in report["Findings"]))
+    return _examine(swarm, _SETTLING_S if new else 0)
+
+
+def _examine(swarm: Client, patience_s: float) -> int:
+    """Print the doctor's report, and return its exit status.  A new node's networks take a moment."""
+    until = time.monotonic() + patience_s  # noqa: TID251 - a command has no Clock
+    while True:
+        report = swarm.get("/swarmd/doctor")
+        is_ill = any(finding["Severity"] == PROBLEM for finding in report["Findings"])
+        if not is_ill or time.monotonic() >= until:  # noqa: TID251
+            click.echo(told(report), nl=False)
+            return int(is_ill)
+        time.sleep(1)
 
 
 def _current_manager(session: Session) -> Client | None:
