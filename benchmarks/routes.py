@@ -1,0 +1,200 @@
+"""Requests per second through a route, and how soon a change among 1,000 routes takes effect.
+
+    python -m benchmarks.routes [--seconds 3] [--rounds 7] [--changes 5]
+
+One host runs two tasks that answer at once, and three proxies before them: swarmd's, an HAProxy that
+is configured by hand, and Traefik (`tools/get-traefik .traefik`).  `wrk` takes turns between them,
+with 32 kept connections.  Ratios are the medians of the rounds' ratios of swarmd's rate to the other's.
+
+Then there are 1,000 routes: on 10 hosts, and each on a host with a certificate of its own.
+"""
+
+import contextlib
+import re
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from statistics import median
+
+import yaml
+
+from benchmarks.peers import Api, arguments, form, hosts, median_ratio, sleeper, swarmd_on, until
+from swarmd.model.routes import HTTP, ROUTE
+from tools.lab.lab import Lab
+
+HOST, SITE, PORT = "bench1", "shop.test", 8000
+TRAEFIK = Path(__file__).parents[1] / ".traefik/bin/traefik"
+#: Of HTTP and HTTPS.
+PORTS = {"swarmd": (80, 443), "by hand": (81, 444), "Traefik": (82, 445)}
+SERVICES, ROUTES = 100, 1000
+
+_DEFAULTS = """\
+defaults
+    mode http
+    timeout connect 2s
+    timeout client 60s
+    timeout server 60s
+"""
+_TASK = f"""\
+global
+    nbthread 1
+{_DEFAULTS}
+frontend task
+    bind :{PORT}
+    http-request return status 200 content-type text/plain lf-string %H
+"""
+_BY_HAND = """\
+frontend routes
+    bind :81
+    bind :444 ssl crt {pem} alpn h2,http/1.1
+    option forwardfor
+    http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]
+    use_backend web if {{ req.hdr(host) -i {site} }}
+backend web
+    balance roundrobin
+"""
+
+
+def web(folder: Path) -> dict[str, object]:
+    """The service: this machine's HAProxy as a web server that tells its host name."""
+    (folder / "task.cfg").write_text(_TASK)
+    trees = ("/usr", "/lib", "/lib64", str(folder))
+    container = {
+        "Image": "busybox",
+        "Command": ["/usr/sbin/haproxy", "-f", str(folder / "task.cfg")],
+        "StopSignal": "SIGKILL",
+        "Mounts": [{"Type": "bind", "Source": t, "Target": t, "ReadOnly": True} for t in trees],
+    }
+    return {
+        **sleeper("web", 2),
+        "Labels": {ROUTE: f"{SITE}:{PORT}", HTTP: "serve"},
+        "TaskTemplate": {"ContainerSpec": container},
+    }
+
+
+def answer(lab: Lab, site: str, path: str = "", port: int = 443) -> str:
+    """The task that answers; empty if none does."""
+    argv = ["curl", "-qfsk", "--noproxy", "*", "-m1", "--connect-to", f"::127.0.0.1:{port}"]
+    return lab.run(HOST, [*argv, f"https://{site}{path}"], is_checked=False)
+
+
+@contextlib.contextmanager
+def other_proxies(lab: Lab, folder: Path, tasks: Sequence[str]) -> Iterator[None]:
+    """HAProxy and Traefik run meanwhile, with a key of the type that swarmd's CA uses."""
+    pem = str(folder / "site.pem")
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+    lab.run(HOST, [*request.split(), "-subj", f"/CN={SITE}", "-keyout", pem, "-out", pem])
+    servers = "".join(f"    server t{n} {one}:{PORT}\n" for n, one in enumerate(tasks))
+    (folder / "hand.cfg").write_text(_DEFAULTS + _BY_HAND.format(pem=pem, site=SITE) + servers)
+    router = {"rule": f"Host(`{SITE}`)", "service": "web"}
+    urls = [{"url": f"http://{one}:{PORT}"} for one in tasks]
+    http = {
+        "routers": {"plain": router, "secure": {**router, "tls": {}}},
+        "services": {"web": {"loadBalancer": {"servers": urls}}},
+    }
+    tls = {"certificates": [{"certFile": pem, "keyFile": pem}]}
+    (folder / "traefik.yml").write_text(yaml.safe_dump({"http": http, "tls": tls}))
+    traefik = [str(TRAEFIK), f"--providers.file.filename={folder}/traefik.yml"]
+    traefik += ["--entrypoints.plain.address=:82", "--entrypoints.secure.address=:445"]
+    commands = (
+        ["/usr/sbin/haproxy", "-f", str(folder / "hand.cfg")],
+        [*traefik, "--global.checknewversion=false"],
+    )
+    processes = [lab.popen(HOST, argv, output=subprocess.DEVNULL) for argv in commands]
+    try:
+        until(lambda: all(answer(lab, SITE, port=port) for _, port in PORTS.values()))
+        yield
+    finally:
+        for process in processes:
+            process.kill()
+            process.wait()
+
+
+def rate(lab: Lab, url: str, seconds: int) -> float:
+    """Requests per second."""
+    argv = ["wrk", "-t1", "-c32", f"-d{seconds}s", "-H", f"Host: {SITE}", url]
+    said = lab.run(HOST, argv)
+    found = re.search(r"Requests/sec:\s*([\d.]+)", said)
+    if found is None or "Non-2xx" in said or "Socket errors" in said:
+        raise SystemExit(f"requests to {url} failed:\n{said}")
+    return float(found[1])
+
+
+def compare(lab: Lab, seconds: int, rounds: int) -> None:
+    """Print the rates."""
+    lab.run(HOST, ["sh", "-c", f"echo 127.0.0.1 {SITE} >>/etc/hosts"])  # for wrk's SNI
+    for at, scheme in enumerate(("http", "https")):
+        urls = [f"{scheme}://{SITE}:{ports[at]}/" for ports in PORTS.values()]
+        runs = [rate(lab, url, seconds) for url in urls * rounds]
+        print(f"{scheme}: {median(runs[::3]):.0f} requests a second")
+        for other, name in list(enumerate(PORTS))[1:]:
+            print(f"  against {name}: {median_ratio(runs[::3], runs[other::3])}", flush=True)
+
+
+def update(api: Api, name: str, spec: dict[str, object]) -> None:
+    """Write a service's spec."""
+    version = api.record("GET", f"/services/{name}")["Version"]
+    assert isinstance(version, dict)
+    api.ask("POST", f"/services/{name}/update?version={version['Index']}", spec)
+
+
+def set_routes(api: Api, sites: int) -> None:
+    """Give the idle services their routes."""
+    for service in range(SERVICES):
+        numbers = range(service, ROUTES, SERVICES)
+        routes = " ".join(f"s{number % sites}.test/p{number}:{PORT}" for number in numbers)
+        name = f"idle{service}"
+        update(api, name, {**sleeper(name, 0), "Labels": {ROUTE: routes}})
+
+
+def new_route_s(lab: Lab, api: Api, spec: dict[str, object], site: str) -> float:
+    """From the write of a route until it answers."""
+    began = time.perf_counter()
+    update(api, "web", {**spec, "Labels": {ROUTE: f"{SITE}:{PORT} {site}:{PORT}"}})
+    until(lambda: bool(answer(lab, site)), poll_s=0.05)
+    return time.perf_counter() - began
+
+
+def listener(lab: Lab) -> str:
+    """The process that has port 443."""
+    return lab.run(HOST, ["ss", "-Htlnp", "sport = :443"])
+
+
+def main() -> None:
+    """Run and print."""
+    options = arguments(__doc__, seconds=3, rounds=7, changes=5)
+    if not (shutil.which("wrk") and TRAEFIK.exists()):
+        raise SystemExit("install the package wrk, and run `tools/get-traefik .traefik`")
+    with hosts(1) as lab, tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
+        member = swarmd_on(lab, 1)
+        form([member], managers=1)
+        api, spec = member.api(), web(Path(folder))
+        api.ask("POST", "/services/create", spec)
+        until(lambda: len({answer(lab, SITE) for _ in range(4)} - {""}) == 2)
+        tasks = re.findall(r"'Addresses': \['([\d.]+)/", str(api.rows("/tasks")))
+        with other_proxies(lab, Path(folder), tasks):
+            compare(lab, options.seconds, options.rounds)
+        for service in range(SERVICES):
+            api.ask("POST", "/services/create", sleeper(f"idle{service}", 0))
+        for sites in (10, ROUTES):
+            set_routes(api, sites)
+            _, *runs = (
+                new_route_s(lab, api, spec, f"new{sites}-{n}.test")
+                for n in range(options.changes + 1)
+            )
+            print(f"{sites} hosts: a new route after {median(runs):.2f} s, at most {max(runs):.2f}")
+        time.sleep(1)
+        before = listener(lab)
+        inspected = api.record("GET", "/services/web")["Spec"]
+        assert isinstance(inspected, dict)
+        update(api, "web", {**inspected, "Mode": {"Replicated": {"Replicas": 3}}})
+        took_s = until(lambda: len({answer(lab, SITE) for _ in range(6)} - {""}) == 3)
+        how = "without" if listener(lab) == before else "with"
+        print(f"a third task answers {took_s:.2f} s after the scaling, {how} a reload")
+
+
+if __name__ == "__main__":
+    main()
