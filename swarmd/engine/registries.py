@@ -11,6 +11,7 @@ from swarmd.engine.calls import EngineCalls
 from swarmd.errors import ProgramError
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.printable import one_line
+from swarmd.lib.redact import redacted
 from swarmd.linux import programs
 from swarmd.model.grants import allow_flags, program_grant
 from swarmd.ports.registries import Account
@@ -25,6 +26,9 @@ _PROBLEM_CHARS = 300
 class _Answer(msgspec.Struct, frozen=True, rename="pascal"):
     secret: str
     username: str = ""
+
+    def __repr__(self) -> str:
+        return redacted(self, "secret")
 
 
 class EngineRegistries:
