@@ -3,7 +3,7 @@
 import pytest
 
 from swarmd.dispatcher.control import jobs, preempt, rebalance
-from swarmd.dispatcher.scheduler import stateful, topology
+from swarmd.dispatcher.scheduler import filters, topology
 from swarmd.model.autoscale import Policy
 from swarmd.model.service import JobStatus
 from swarmd.sim.outcome import Mix
@@ -40,7 +40,7 @@ def the_gain_of_a_move_overrated(patch: pytest.MonkeyPatch) -> None:
 
 @breaks("a slot meets its volume", Seed(0, SMALL), "away from the volume")
 def homes_not_read(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(stateful, "home_label", lambda _name, _slot: "")
+    patch.setattr(filters, "homes", lambda _view, _task: [])
 
 
 @breaks("topology constraints hold", Seed(0, SMALL), "picky: task .* against")

@@ -30,7 +30,7 @@ def a_rollback_taken_for_an_update(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(UpdateState, "is_under_way", updating)
 
 
-@breaks("a rollback restores the previous spec", Seed(2, CALM), "was rolled back to")
+@breaks("a rollback restores the previous spec", Seed(3, CALM), "was rolled back to")
 def a_rollback_to_what_is_there(patch: pytest.MonkeyPatch) -> None:
     """The user is told that it is done, and the tasks are as they were."""
 
