@@ -34,13 +34,18 @@ _FITTING_FOLDER = re.compile(r"[\w./+-]{1,80}", re.ASCII)
 _UNINTERRUPTED = ("sh", "-c", "trap '' INT; exec \"$@\"", "sh")
 
 
-def destination(host: str) -> tuple[str, ...]:
-    """The last arguments of ssh before its command; the very last is USER@HOST.  Raises SwarmError."""
+def _parsed(host: str) -> re.Match[str]:
     found = _ADDRESS.fullmatch(host)
     if found is None:
         raise InvalidArgumentError(
             f"cannot read the host {host}: write ssh://USER@HOST or ssh://USER@HOST:PORT"
         )
+    return found
+
+
+def destination(host: str) -> tuple[str, ...]:
+    """The last arguments of ssh before its command; the very last is USER@HOST.  Raises SwarmError."""
+    found = _parsed(host)
     if shutil.which("ssh") is None:
         raise UnavailableError(f"{host} needs the ssh command: install openssh-client")
     target = (found["user"] or "") + (found["name"] or found["ipv6"])
@@ -54,9 +59,7 @@ def forwarded(host: str) -> str:
     What ssh has to say, it prints itself.
     """
     *where, target = destination(host)
-    remote = "".join(host.removeprefix("ssh://").partition("/")[1:]).rstrip(
-        "/"
-    ) or API_HOST.removeprefix("unix://")
+    remote = (_parsed(host)["socket"] or "").rstrip("/") or API_HOST.removeprefix("unix://")
     fits = _FITTING_FOLDER.fullmatch(tempfile.gettempdir())
     folder = tempfile.mkdtemp(prefix="swarmd-", dir=None if fits else "/tmp")  # noqa: S108 - the new folder is private
     atexit.register(shutil.rmtree, folder, ignore_errors=True)

@@ -4,7 +4,7 @@ Each step first looks whether it is done, so the command can run again after any
 join token travels only in the API's bodies, inside ssh.
 """
 
-import time
+import contextlib
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any
@@ -18,8 +18,9 @@ from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 from swarmd.client import remembered
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.defaults import API_HOST, LISTEN_ADDRESS
-from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
 
+_DOCTOR = "/swarmd/doctor"
 _PATIENCE_S, _SETTLING_S = 120.0, 30.0
 
 
@@ -74,14 +75,15 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
 
 def _examine(swarm: Client, patience_s: float) -> int:
     """Print the doctor's report, and return its exit status.  A new node's networks take a moment."""
-    until = time.monotonic() + patience_s  # noqa: TID251 - a command has no Clock
-    while True:
-        report = swarm.get("/swarmd/doctor")
-        is_ill = any(finding["Severity"] == PROBLEM for finding in report["Findings"])
-        if not is_ill or time.monotonic() >= until:  # noqa: TID251
-            click.echo(told(report), nl=False)
-            return int(is_ill)
-        time.sleep(1)
+    with contextlib.suppress(UnavailableError):  # the report names what lasts
+        remote.wait(lambda: "a problem" if _is_ill(swarm.get(_DOCTOR)) else "", patience_s)
+    report = swarm.get(_DOCTOR)
+    click.echo(told(report), nl=False)
+    return int(_is_ill(report))
+
+
+def _is_ill(report: Json) -> bool:
+    return any(finding["Severity"] == PROBLEM for finding in report["Findings"])
 
 
 def _current_manager(session: Session) -> Client | None:
