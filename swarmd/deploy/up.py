@@ -3,6 +3,7 @@
 import functools
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from http import HTTPStatus
 
 from swarmd import compose
 from swarmd.client.files import payload_data
@@ -82,12 +83,26 @@ class DataPlan:
             yield f"Volumes on {node['Hostname'] or node['NodeID']} are not considered: {node['Error']}"
 
     def set_homes(self, client: Client) -> None:
-        """Make the node of each group's data its only home."""
+        """Make the node of each group's data its only home.
+
+        Raises PreconditionError if a home has to change, and the caller may not label nodes.
+        """
         for group in self.groups:
-            label, homes = home_label(group.owner, 1), self.swarm.homes(group.owner)
             if group.node_id and len(self.swarm.nodes) > 1:
-                for node_id in sorted(homes ^ {group.node_id}, key=homes.__contains__):
-                    relabel(client, node_id, add=[label] * (node_id not in homes), remove=[label])
+                self._set_home(client, group)
+
+    def _set_home(self, client: Client, group: Group) -> None:
+        label, homes = home_label(group.owner, 1), self.swarm.homes(group.owner)
+        try:
+            for node_id in sorted(homes ^ {group.node_id}, key=homes.__contains__):
+                relabel(client, node_id, add=[label] * (node_id not in homes), remove=[label])
+        except ApiError as error:
+            if error.status != HTTPStatus.FORBIDDEN:
+                raise
+            raise PreconditionError(
+                f"{group.owner} has its data on {self.swarm.names({group.node_id})}, and you may not "
+                f"label nodes: ask an administrator to give the label {label}=yes to that node alone"
+            ) from error
 
 
 def relabel(

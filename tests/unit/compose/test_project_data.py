@@ -7,11 +7,13 @@ from typing import Any
 import pytest
 
 from swarmd.api.writes.rehearsal import rehearse
+from swarmd.client.http import ApiError, Client
 from swarmd.compose import ComposeError
 from swarmd.compose.project_data import Swarm
 from swarmd.deploy.down import own_volumes
 from swarmd.deploy.project import Project
 from swarmd.deploy.up import DataPlan, plan_data
+from swarmd.errors import PreconditionError
 
 TOP = """
 volumes:
@@ -184,3 +186,19 @@ def test_down_takes_no_volume_of_others_for_the_projects(tmp_path: Path) -> None
     is_own = own_volumes("s", swarm(services=specs_of(plan)), plan.files.loaded)
     names = ["s_one", "s_two", "s_at.a.f", "old", "s_one2", "s_eu_one", "s_one-before-1"]
     assert list(filter(is_own, names)) == names[:3]
+
+
+def test_who_may_not_label_nodes_is_stopped_only_if_a_home_has_to_change(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_args: object) -> None:
+        raise ApiError(403, "it concerns the whole swarm")
+
+    client = Client(f"unix://{tmp_path}/socket")
+    monkeypatch.setattr(client, "get", lambda _: {"Spec": {"Labels": {}}, "Version": {"Index": 1}})
+    monkeypatch.setattr(client, "post", refuse)
+    for there in (swarm(), swarm("s_one@n2", "a@n2")):
+        planned(tmp_path, there, a="volumes: [one:/d]").set_homes(client)
+    renamed = planned(tmp_path, swarm("s_one@n2", "a@n2"), b="volumes: [one:/d]")
+    with pytest.raises(PreconditionError, match=r"on n2.*administrator.*swarmd.home.s_b.1=yes"):
+        renamed.set_homes(client)
