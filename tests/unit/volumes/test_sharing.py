@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.errors import SwarmError
 from swarmd.model import settings
-from swarmd.model.operation import Phase
+from swarmd.model.operation import Operation, Phase
 from swarmd.model.volumes import SHARED_HOME
 from tests.unit.volumes.scene import Scene
 
@@ -57,6 +57,34 @@ def test_all_tasks_run_on_one_node_and_move_and_are_saved_together(seed: int) ->
         assert second != first
         assert volumes == ["media", "queue"]
         assert await ended("backup") == (second, volumes)
+
+    scene.play(story)
+
+
+def test_a_restore_brings_back_the_volumes_of_all_that_share_a_lost_home() -> None:
+    scene = Scene()
+
+    async def done(action: str, **more: object) -> Operation:
+        await scene.ask(action, slot="worker.2", **more)
+        await scene.until(lambda: (one := scene.last(action, "app")) and one.has_ended)
+        found = scene.last(action, "app")
+        assert found is not None
+        assert found.phase is Phase.DONE, found.problem
+        await scene.until(lambda: nodes(scene) == [found.node_id] * 3)
+        return found
+
+    async def story() -> None:
+        await scene.set_node(scene.other, Labels={settings.home_label("app", 1): "yes"})
+        await create(scene, "app", 1, SHARING, "media")
+        await create(scene, "worker", 2, SHARING, "media", "queue")
+        await scene.until(lambda: len(nodes(scene)) == 3)
+        backup = (await done("backup")).backup
+        assert backup is not None
+        scene.world.kill(scene.other, power=True)
+        await asyncio.sleep(30)
+        restore = await done("restore", Backup=backup.id, Mode=backup.mode)
+        assert restore.node_id != scene.other.node_id
+        assert [one.name for one in restore.volumes] == ["media", "queue"]
 
     scene.play(story)
 
