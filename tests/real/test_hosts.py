@@ -116,6 +116,10 @@ def test_bare_hosts_become_a_swarm_and_are_upgraded_and_rebooted(
     upgrade = ("node", "upgrade", "--package", str(first.given / "later.deb"))
     assert "no quorum" in swarmd(*upgrade, "--all", status=1)
     assert "runs swarmd 1:" in swarmd(*upgrade, worker.strip())
+    said = swarmd("node", "upgrade", *package, "--all", status=1)
+    assert f"{LOGINS[1]} has swarmd 1:" in said
+    assert "the package is the older" in said
+    assert "Nothing was changed." in said
     said = swarmd(*upgrade, "--all", "--allow-outage")
     assert f"{LOGINS[1]}: has swarmd 1:" in said
     assert f"{LOGINS[0]}: runs swarmd 1:" in said

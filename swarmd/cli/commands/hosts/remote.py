@@ -111,6 +111,12 @@ def packages(files: Sequence[str], hosts: Sequence[Facts]) -> list[Package]:
     return found
 
 
+def is_older(package: Package, host: Facts) -> bool:
+    """Whether the host has a later version.  Its dpkg compares them, as it would to install."""
+    compare = shlex.join(("dpkg", "--compare-versions", package.version, "lt", host.version))
+    return "swarmd-older" in run(host.name, f"if {compare}; then echo swarmd-older; fi")
+
+
 def install_engine(name: str) -> None:
     """Install the distribution's engine if there is none, and start it."""
     say(f"{name}: installing the engine")

@@ -62,6 +62,11 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
             with _stopping_at(host):  # an earlier run may not have seen it come back
                 fleet.wait_for_node(node, host)
             remote.say(f"{host.name}: has swarmd {host.version} already")
+        elif remote.is_older(package, host):
+            problems.append(
+                f"{host.name} has swarmd {host.version}, and the package is the older "
+                f"{package.version}: give a newer one, or see 'Going back' in docs/upgrading.md."
+            )
         else:
             due.append((node, host, package))
             problems.append(fleet.quorum_trouble(node))

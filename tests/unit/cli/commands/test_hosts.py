@@ -1,5 +1,6 @@
 """What `node add`, `upgrade` and `reboot` decide, and what a machine without a daemon needs."""
 
+import shutil
 import subprocess
 import sys
 from dataclasses import replace
@@ -9,13 +10,14 @@ from typing import Any
 
 import pytest
 
-from swarmd.cli.commands.hosts import joining, turns
+from swarmd.cli.commands.hosts import joining, remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, Package, facts_of, head_of
 from swarmd.cli.main import run
 from swarmd.client import remembered
 from swarmd.client.http import Json
 from swarmd.errors import PreconditionError
 from tests.unit.cli.conftest import Cli
+from tools.lab.shell import sh
 
 BARE = Facts("h", "debian 12", "amd64", has_systemd=True, has_docker=True, engine="inactive")
 DEB = [Package("1", "amd64")]
@@ -172,6 +174,25 @@ def test_sticky_slots_and_pinned_tasks_would_wait_for_their_host() -> None:
     found = turns.stranded(node("a"), forecast, homes)
     assert list(found) == ["pinned", "db-a"]
     assert "volume move db-a.1" in found["db-a"]
+
+
+@pytest.mark.skipif(not shutil.which("dpkg"), reason="this machine's dpkg stands in for a host's")
+@pytest.mark.parametrize(
+    ("offered", "installed", "is_older"),
+    [
+        ("0.9.0", "0.10.0", True),
+        ("0.10.0", "0.9.0", False),
+        ("1.0~rc1", "1.0", True),
+        ("2.0", "1:1.0", True),
+        ("1.0", "", False),
+    ],
+)
+def test_versions_have_the_order_that_dpkg_gives_them(
+    offered: str, installed: str, monkeypatch: pytest.MonkeyPatch, *, is_older: bool
+) -> None:
+    monkeypatch.setattr(remote, "run", lambda _, script: sh("sh", "-c", script))
+    host = replace(BARE, version=installed)
+    assert remote.is_older(Package(offered, "amd64"), host) == is_older
 
 
 def test_the_remembered_swarm_comes_after_all_others(
