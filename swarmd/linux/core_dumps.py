@@ -1,7 +1,6 @@
 """Disables core dumps, which would write keys and secrets to disk."""
 
 import contextlib
-import resource
 from pathlib import Path
 
 
@@ -11,6 +10,10 @@ def dump_no_core() -> None:
     One byte, not none: where the kernel hands dumps to a program it ignores a limit of 0, and so does
     Debian's systemd-coredump.  A limit of 1 means "no dump" in both cases (Linux, fs/coredump.c).
     """
+    try:
+        import resource  # noqa: PLC0415 - client commands start without it
+    except ModuleNotFoundError:  # not Unix: there is no such limit
+        return
     try:
         resource.setrlimit(resource.RLIMIT_CORE, (1, 1))
     except ValueError:

@@ -236,3 +236,18 @@ def test_client_commands_import_nothing_that_only_linux_has() -> None:
     linux = {name.split(".")[2] for name in modules if name.startswith("swarmd.linux.")}
     assert not linux & KERNEL
     assert not {"pyroute2", "swarmd.daemon"} & set(modules)
+
+
+#: Starts `swarmd` where Python has none of its modules for Unix.
+WITHOUT_UNIX = """
+import sys
+sys.modules.update(dict.fromkeys("fcntl grp pty pwd resource syslog termios tty uvloop".split()))
+from swarmd.cli.main import main
+main()
+"""
+
+
+@pytest.mark.parametrize("words", ["node add", "node upgrade", "up", "stack deploy", "service ls"])
+def test_a_client_command_starts_without_the_modules_for_unix(words: str) -> None:
+    argv = [sys.executable, "-c", WITHOUT_UNIX, *words.split(), "--help"]
+    assert f"swarmd {words}" in subprocess.check_output(argv, text=True)
