@@ -25,12 +25,12 @@ def swarmd(swarm: RealSwarm, *argv: str, text: str = "") -> str:
     return done.stdout + done.stderr
 
 
-def create(swarm: RealSwarm, name: str, *options: str) -> None:
+def create(swarm: RealSwarm, name: str, *options: str, server: str = "route_server.py") -> None:
     trees = dict.fromkeys(("/usr", "/lib", "/lib64", sys.base_prefix, str(_HERE)))
     mounts = [f"--mount=type=bind,src={tree},dst={tree},ro" for tree in trees]
     check = ("--health-cmd", "test -e /ready", "--health-interval", "1m")
     start = ("--health-start-period", "1m", "--health-start-interval", "300ms")
-    program = (str(Path(sys.executable).resolve()), "-S", str(_HERE / "route_server.py"), name)
+    program = (str(Path(sys.executable).resolve()), "-S", str(_HERE / server), name)
     argv = ("service", "create", "-d", "--name", name, *mounts, *check, *start, *options)
     swarmd(swarm, *argv, "busybox", *program)
 
