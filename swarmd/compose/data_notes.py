@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.notes import Note, Severity
-from swarmd.model.container_options import NETWORK_OF, VOLUMES_FROM
+from swarmd.model.container_options import PARTNER_LABELS
 from swarmd.model.settings import STICKY, is_sticky
 from swarmd.model.volumes import Spec, two_writers, volumes
 
@@ -91,7 +91,7 @@ def _follows(spec: Spec) -> bool:
     labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
     return (
         any(mode.startswith("Global") for mode in spec["Mode"])
-        or bool(labels.get(NETWORK_OF) or labels.get(VOLUMES_FROM))
+        or any(map(labels.get, PARTNER_LABELS))
         or any(map(_NEAR.match, _constraints(spec)))
     )
 

@@ -6,10 +6,10 @@ from collections.abc import Callable, Mapping
 from swarmd.compose import model, shapes
 from swarmd.compose.document import Json, Place
 from swarmd.compose.notes import Severity
-from swarmd.compose.relations import Services, network_owner
+from swarmd.compose.relations import SHARED_MEMORY, Services, network_owner
 from swarmd.compose.translation import Translation
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.container_options import CPU_SHARES, CPUSET, MEMORY_SWAP
+from swarmd.model.container_options import CPU_SHARES, CPUSET, MEMORY_SWAP, SHM_SIZE
 
 #: The kernel's default, in microseconds.
 _CPU_PERIOD = 100_000
@@ -19,6 +19,10 @@ _NODE_KEYS = {"node": "node.hostname", "ostype": "node.platform.os"}
 _UNKNOWN_KEYS = ("storagedriver", "executiondriver", "kernelversion", "operatingsystem")
 _LINKS = "its aliases do not resolve: add them to the networks of those services"
 _NETWORK_MODE = "name the network in `networks` (`host` as an external one)"
+_WITHOUT_PORTS = {
+    "host": "the container uses the host's ports directly",
+    "none": "the container has no network",
+}
 
 
 def translate_limits(one: Translation) -> None:
@@ -76,7 +80,7 @@ def _why_not(rule: str) -> str:
 
 
 def translate_single_host(services: Services, *, is_honoured: bool) -> None:
-    """Translate `links`, `tmpfs`, `shm_size` and `network_mode: host` for Compose, or version 2.
+    """Translate `links`, `tmpfs`, `shm_size` and `network_mode` for Compose, or version 2.
 
     In other files they are left out as by Docker, or the two commands would replace each other's tasks.
     """
@@ -100,18 +104,19 @@ def translate_single_host(services: Services, *, is_honoured: bool) -> None:
                     at.note(severity, advice)
 
 
-def _network_mode(one: Translation, mode: Json, at: Place) -> str:
+def _network_mode(one: Translation, value: Json, at: Place) -> str:
+    mode = str(value)
     if at.is_compose and mode in ("bridge", "default"):
         at.note(Severity.DIFFERENT, "the service joins the project's default network")
         return "networks (default)"
-    if mode == "none":
-        raise InvalidArgumentError("a task needs a network: give it one with `internal: true`")
-    if mode != "host":
+    if mode == "none" and not at.is_compose:
+        raise InvalidArgumentError("use `swarmd up`, or a network with `internal: true`")
+    if mode not in _WITHOUT_PORTS:
         raise InvalidArgumentError(_NETWORK_MODE)
-    one.service["is_on_host_network"] = True
+    one.service["sole_network"] = mode
     if one.service.pop("ports", None):
-        one.leave_out("ports", "the container uses the host's ports directly")
-    return "networks (host)"
+        one.leave_out("ports", _WITHOUT_PORTS[mode])
+    return f"networks ({mode})"
 
 
 def _links(value: Json, at: Place, services: Services) -> str:
@@ -143,7 +148,11 @@ def _tmpfs(one: Translation, value: Json, at: Place) -> str:
 
 
 def _shm(one: Translation, value: Json, at: Place) -> str:
-    _mount_tmpfs(one, "/dev/shm", {"size": shapes.bytes_count(value, at)})  # noqa: S108 - in the container
+    size = shapes.bytes_count(value, at)
+    if at.is_compose and one.written("ipc") not in (None, "", "private"):
+        one.set_options("shm_size", {SHM_SIZE: str(size)})  # a mount would hide the shared memory
+        return one.moved["shm_size"]
+    _mount_tmpfs(one, SHARED_MEMORY, {"size": size})
     return "volumes"
 
 

@@ -257,7 +257,10 @@ class Service(TypedDict, total=False):
     #: another service waits for it to complete, and it is no job
     is_one_shot: bool
     network_of: str
-    is_on_host_network: bool
+    pid_of: str
+    ipc_of: str
+    #: `host` or `none`, in place of all other networks
+    sole_network: str
 
 
 class Pool(TypedDict, total=False):

@@ -61,8 +61,8 @@ def used_networks(compose: model.Model) -> Sequence[str]:
 def attachments(loaded: Loaded, stack: str, service_name: str) -> list[Json]:
     """The service's network attachments, sorted by target.  Raises ComposeError."""
     compose = loaded.model
-    if compose["services"][service_name].get("is_on_host_network"):
-        return [{"Target": "host"}]
+    if sole := compose["services"][service_name].get("sole_network"):
+        return [{"Target": sole}]
     declared = compose["networks"]
     found: dict[str, Json] = {}
     for name, own in _networks_of(compose["services"][service_name]).items():
@@ -82,7 +82,7 @@ def attachments(loaded: Loaded, stack: str, service_name: str) -> list[Json]:
 
 
 def _networks_of(service: model.Service) -> Mapping[str, model.ServiceNetwork | None]:
-    if "network_of" in service or service.get("is_on_host_network"):
+    if "network_of" in service or "sole_network" in service:
         return {}
     return service.get("networks") or {_DEFAULT_NETWORK: None}
 

@@ -14,7 +14,7 @@ from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.compose.errors import ComposeError
 from swarmd.compose.project_mounts import is_within
-from swarmd.model.container_options import NETWORK_OF, VOLUMES_FROM
+from swarmd.model.container_options import PARTNER_LABELS
 from swarmd.model.settings import BACKUP, MOVE_AFTER, STICKY, home_label, home_service, is_sticky
 from swarmd.model.volumes import SHARED_HOME, Spec, home_slot, volumes
 
@@ -163,7 +163,7 @@ def _overlap(one: _Store, other: _Store) -> bool:
 
 def _partners(spec: Spec) -> list[str]:
     labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
-    entries = f"{labels.get(NETWORK_OF, '')},{labels.get(VOLUMES_FROM, '')}".split(",")
+    entries = ",".join(labels.get(label, "") for label in PARTNER_LABELS).split(",")
     return [entry.partition(":")[0] for entry in entries if entry]
 
 

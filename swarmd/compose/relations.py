@@ -1,4 +1,4 @@
-"""Translates the keys that name other services: `depends_on`, `volumes_from`, `network_mode`."""
+"""Translates the keys that name other services: `depends_on`, `volumes_from`, `network_mode`, `pid`, `ipc`."""
 
 import graphlib
 import itertools
@@ -8,12 +8,14 @@ from swarmd.compose import model, shapes
 from swarmd.compose.document import Json, Place
 from swarmd.compose.notes import Severity
 from swarmd.compose.translation import Translation
-from swarmd.model.container_options import NETWORK_OF, VOLUMES_FROM
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.container_options import IPC_OF, NETWORK_OF, PID_OF, VOLUMES_FROM
 from swarmd.model.dependencies import Condition
 from swarmd.model.settings import DEPENDS_ON, ONE_SHOT
 
 Services = Mapping[str, Translation]
 
+SHARED_MEMORY = "/dev/shm"  # noqa: S108 - in the container
 _CONDITIONS = {
     "service_started": Condition.STARTED,
     "service_healthy": Condition.HEALTHY,
@@ -36,6 +38,8 @@ def translate_relations(services: Services) -> None:
             for name, entry in _entries(one.written("depends_on"), at):
                 _depend(one, name, entry, services)
         _share_network(one, services)
+        if one.locate().is_compose:
+            _share_processes(one, services)
         _share_volumes(one, services)
         _add_implied(one, services)
     _check_cycles(services)
@@ -80,17 +84,23 @@ def service_labels(service: model.Service, stack: str) -> model.Labels:
 
 def container_labels(service: model.Service, stack: str) -> model.Labels:
     """The container labels for what it shares with other services."""
-    labels = {}
-    if "network_of" in service:
-        labels[NETWORK_OF] = name_in(stack, service["network_of"])
+    labels = {label: name_in(stack, name) for label, name in _joined(service).items()}
     if service.get("volumes_from"):
         labels[VOLUMES_FROM] = ",".join(name_in(stack, entry) for entry in service["volumes_from"])
     return labels
 
 
+def _joined(service: model.Service) -> dict[str, str]:
+    """Label → the service whose namespace it names."""
+    names = service.get("network_of"), service.get("pid_of"), service.get("ipc_of")
+    return {
+        label: name for label, name in zip((NETWORK_OF, PID_OF, IPC_OF), names, strict=True) if name
+    }
+
+
 def _shared(service: model.Service) -> list[str]:
     sources = [entry.partition(":")[0] for entry in service.get("volumes_from", [])]
-    return [*sources, *filter(None, [service.get("network_of")])]
+    return [*sources, *_joined(service).values()]
 
 
 def _awaited(service: model.Service) -> list[str]:
@@ -152,15 +162,50 @@ def _runs_once(service: model.Service) -> bool:
     return is_once and not deploy.get("mode", "").endswith("-job")
 
 
+def _partner(one: Translation, key: str, services: Services) -> str:
+    """The NAME of `key: service:NAME`; empty for other values.  Raises InvalidArgumentError."""
+    kind, _, name = str(one.written(key)).partition(":")
+    if kind == "service" and name not in services:
+        raise InvalidArgumentError(
+            f"{name} is not part of this deployment: add that service, or enable its profile"
+        )
+    return name if kind == "service" else ""
+
+
+def _share_processes(one: Translation, services: Services) -> None:
+    with one.leniently("pid"):
+        if name := _partner(one, "pid", services):
+            one.service["pid_of"], one.moved["pid"] = name, f"labels.{PID_OF}"
+    with one.leniently("ipc"):
+        if name := _partner(one, "ipc", services):
+            _check_shareable(services[name])
+            one.service["ipc_of"], one.moved["ipc"] = name, f"labels.{IPC_OF}"
+
+
+def _check_shareable(one: Translation) -> None:
+    """The engine would refuse to start the container that joins it."""
+    mode = one.written("ipc")
+    if mode in (None, "", "private", "none"):
+        raise InvalidArgumentError(
+            f"{one.name} does not share its IPC namespace: give it `ipc: shareable`"
+        )
+    mounts = [mount.get("target") for mount in one.service.get("volumes", [])]
+    mounts += [
+        entry.partition(":")[0]
+        for entry in shapes.texts(one.written("tmpfs") or [], one.at("tmpfs"))
+    ]
+    if mode == "shareable" and SHARED_MEMORY in mounts:
+        raise InvalidArgumentError(
+            f"{one.name} cannot share a mount on {SHARED_MEMORY}: give it `shm_size` instead"
+        )
+
+
 def _share_network(one: Translation, services: Services) -> None:
-    kind, _, name = str(one.written("network_mode")).partition(":")
-    if kind != "service":
-        return
-    if name not in services:
-        one.leave_out("network_mode", f"{name} is not part of this deployment")
-    elif own := [key for key in ("networks", "ports") if one.service.get(key)]:
-        one.leave_out("network_mode", f"move the service's {' and '.join(own)} to {name} first")
-    else:
+    with one.leniently("network_mode"):
+        if not (name := _partner(one, "network_mode", services)):
+            return
+        if own := [key for key in ("networks", "ports") if one.service.get(key)]:
+            raise InvalidArgumentError(f"move the service's {' and '.join(own)} to {name} first")
         one.service["network_of"] = name
         one.moved["network_mode"] = f"labels.{NETWORK_OF}"
         for key in ("hostname", "extra_hosts", "dns", "dns_opt", "dns_search"):

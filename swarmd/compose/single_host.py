@@ -3,8 +3,9 @@
 import base64
 import re
 from collections.abc import Callable
-from typing import Any
+from typing import Any, cast
 
+from swarmd.compose import model
 from swarmd.compose.relations import Services, network_owner
 from swarmd.compose.translation import Translation
 from swarmd.errors import InvalidArgumentError
@@ -16,9 +17,12 @@ _OPTION = re.compile(r"([a-z-]+)(?:[=:](.*))?", re.DOTALL)
 _SELINUX = ("user", "role", "type", "level")
 
 
-def translate(one: Translation) -> None:
+def translate(one: Translation, services: Services) -> None:
     """Give the service's own keys Compose's meaning.  Raises ComposeError."""
     service = one.service
+    _name_services(one, services)
+    if one.written("network_mode") in ("host", "none") and service.get("networks"):
+        raise one.at("network_mode").refusal("it excludes `networks`: remove one of the two")
     if service.get("entrypoint") == []:
         service["entrypoint"] = [""]  # the engine's word for none
     if not one.written("restart") and not one.written("deploy.restart_policy"):
@@ -28,12 +32,38 @@ def translate(one: Translation) -> None:
     variables.update({name: _as_text(value) for name, value in variables.items() if value})
     for key, label, usual in (
         ("pid", PID, ()),
-        ("ipc", IPC, ("private", "shareable")),
+        ("ipc", IPC, ("private",)),
         ("runtime", RUNTIME, ("runc",)),
     ):
         with one.leniently(key):
-            if (value := one.written(key)) and value not in usual:
-                one.set_options(key, {label: str(value)})
+            value = str(one.written(key) or "")
+            if value not in ("", *usual) and (key == "runtime" or not value.startswith("service:")):
+                one.set_options(key, {label: value})
+
+
+def _name_services(one: Translation, services: Services) -> None:
+    """Replace `container:NAME` by the service that has this `container_name`."""
+
+    def named(key: str, value: str) -> str:
+        if not value.startswith("container:"):
+            return value
+        name, colon, mode = value.removeprefix("container:").partition(":")
+        for other in services.values():
+            if other.written("container_name") == name:
+                return f"service:{other.name}{colon}{mode}"
+        raise one.at(key).refusal(
+            f"no service of this deployment has the container_name {name}, and a task cannot join "
+            "other containers: make that one a service, and write service:NAME"
+        )
+
+    changed: dict[str, Any] = {
+        key: named(key, value)
+        for key in ("network_mode", "pid", "ipc")
+        if isinstance(value := one.written(key), str)
+    }
+    if sources := one.service.get("volumes_from"):
+        changed["volumes_from"] = [named("volumes_from", entry) for entry in sources]
+    one.service.update(cast("model.Service", changed))
 
 
 def add_name(one: Translation, services: Services) -> None:

@@ -105,7 +105,7 @@ def _placement(view: View, task: Task) -> Iterator[str]:
         yield f"It met the constraints {', '.join(placement.constraints)}."
     if task.partners:
         for partner in task.partners:
-            yield f"It shares the network or volumes of {partner.container}, which is on this node."
+            yield f"It shares namespaces or volumes of {partner.container}, which is on this node."
         return
     if not task.slot:
         yield "A global service has a task on each eligible node."

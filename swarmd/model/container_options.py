@@ -29,11 +29,16 @@ CPUSET = "swarmd.cpuset"
 MEMORY_SWAP = "swarmd.memory-swap"
 PID = "swarmd.pid"
 IPC = "swarmd.ipc"
+PID_OF = "swarmd.pid-of"
+IPC_OF = "swarmd.ipc-of"
+SHM_SIZE = "swarmd.shm-size"
 RUNTIME = "swarmd.runtime"
 API = "swarmd.api"
 READY = "swarmd.ready"
 LIVE = "swarmd.live"
 
+#: The labels that name the services of a task's partners.
+PARTNER_LABELS = (NETWORK_OF, PID_OF, IPC_OF, VOLUMES_FROM)
 #: The value of `API`, `READY` or `LIVE` that turns it off.
 OFF = "none"
 #: The engine's count for every GPU of the host.
@@ -117,7 +122,12 @@ class ContainerOptions:
     memory_swap: int = 0
     #: `host`, or empty for a namespace of its own
     pid: str = ""
+    #: also `shareable`, so that others can join it, or `none`
     ipc: str = ""
+    pid_of: str = ""
+    ipc_of: str = ""
+    #: bytes.  Unlike a tmpfs on /dev/shm, it holds for those that join the IPC namespace too
+    shm_size: int = 0
     runtime: str = ""
     #: the task has the read-only socket
     api: bool = False
@@ -126,14 +136,18 @@ class ContainerOptions:
 
     @property
     def changes_isolation(self) -> bool:
-        """Whether it has a namespace of the host, or another runtime."""
-        return bool(self.pid or self.ipc or self.runtime)
+        """Whether its process or IPC namespace, or its runtime, is not the usual one."""
+        return any((self.pid, self.ipc, self.pid_of, self.ipc_of, self.shm_size, self.runtime))
+
+    @property
+    def joined(self) -> tuple[str, ...]:
+        """The services whose namespaces it uses.  Unlike volumes, those end with their container."""
+        return tuple(filter(None, (self.network_of, self.pid_of, self.ipc_of)))
 
     @property
     def shared(self) -> tuple[str, ...]:
         """The services that the container shares something with; that of its network first."""
-        names = (self.network_of, *(source.service for source in self.volumes_from))
-        return tuple(dict.fromkeys(filter(None, names)))
+        return tuple(dict.fromkeys((*self.joined, *(one.service for one in self.volumes_from))))
 
 
 NO_OPTIONS = ContainerOptions()
@@ -177,6 +191,9 @@ def check_options(spec: "ServiceSpec") -> None:
         raise InvalidArgumentError(
             f"a task that runs to completion is never waited for to be ready: remove {READY}"
         )
+    for mode, partner in ((PID, PID_OF), (IPC, IPC_OF)):
+        if container.labels.get(mode) and container.labels.get(partner):
+            raise InvalidArgumentError(f"{mode} and {partner} exclude each other: remove one")
     dns = container.dns_config
     own = {
         "networks": spec.task_template.networks,
@@ -291,7 +308,10 @@ PARSERS: Mapping[str, Callable[[str], Any]] = {
     CPUSET: lambda text: _matching(r"\d+(-\d+)?(,\d+(-\d+)?)*", text, "CPUs such as 0-2,4"),
     MEMORY_SWAP: lambda text: int(_matching(r"-1|\d{1,18}", text, "a number of bytes, or -1")),
     PID: lambda text: _matching("host", text, "host"),
-    IPC: lambda text: _matching("host", text, "host"),
+    IPC: lambda text: _matching("host|shareable|none", text, "host, shareable or none"),
+    PID_OF: _name,
+    IPC_OF: _name,
+    SHM_SIZE: lambda text: int(_matching(r"\d{1,18}", text, "a number of bytes")),
     RUNTIME: _name,
     API: lambda text: _matching(f"discover|{OFF}", text, f"discover or {OFF}") != OFF,
     READY: lambda text: _probe(text, _READINESS),

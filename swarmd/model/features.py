@@ -113,5 +113,5 @@ PROBES_LEVEL = 8
 CANARY_LEVEL = 8
 #: Adds HTTP routes, their CA, and certificates by ACME.
 ROUTES_LEVEL = 8
-#: Adds the host's process and IPC namespaces, and other runtimes.
+#: Adds the process and IPC namespaces of the host or a partner, other runtimes, and the network `none`.
 ISOLATION_LEVEL = 8

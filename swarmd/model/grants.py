@@ -35,7 +35,7 @@ def parse_grant(text: str) -> str:
 def missing_grants(options: ContainerOptions, granted: Collection[str]) -> list[str]:
     """The grants that a container needs beyond those in `granted`."""
     needed = [
-        *([_PRIVILEGED] if options.privileged or options.pid or options.ipc else []),
+        *([_PRIVILEGED] if options.privileged or "host" in (options.pid, options.ipc) else []),
         *([_RUNTIME + options.runtime] if options.runtime else []),
         *([_GPUS] if options.gpus else []),
         *(_DEVICE + device.source for device in options.devices),

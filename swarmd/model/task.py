@@ -144,7 +144,7 @@ class Choice(Record, frozen=True, kw_only=True, gc=False, array_like=True):
 
 
 class Partner(Record, frozen=True, kw_only=True, gc=False):
-    """A task on the same node whose network namespace or volumes another task uses."""
+    """A task on the same node whose namespaces or volumes another task uses."""
 
     #: as the other task's spec names it
     service: str

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import msgspec
 
 from swarmd.dispatcher.control.versions import untried
-from swarmd.model.container_options import DEVICES, NETWORK_OF, PRIVILEGED, VOLUMES_FROM
+from swarmd.model.container_options import DEVICES, PARTNER_LABELS, PRIVILEGED
 from swarmd.model.ids import ServiceID, Version, id_from
 from swarmd.model.node import Availability, Node
 from swarmd.model.operation import OPERATION_LABEL, Operation
@@ -30,7 +30,7 @@ from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.view import View
 from swarmd.volumes.slots import expanded, name_of
 
-_DROPPED = (NETWORK_OF, VOLUMES_FROM, DEVICES, PRIVILEGED)
+_DROPPED = (*PARTNER_LABELS, DEVICES, PRIVILEGED)
 _VERSION = Version(1)
 replace = msgspec.structs.replace
 

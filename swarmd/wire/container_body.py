@@ -67,6 +67,7 @@ class HostConfig(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal
     memory_swap: int = 0
     pid_mode: str = ""
     ipc_mode: str = ""
+    shm_size: int = 0
     runtime: str = ""
 
 

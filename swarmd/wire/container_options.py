@@ -20,7 +20,10 @@ def with_options(
         raise InvalidArgumentError(
             f"this node does not allow the container: start its swarmd with {allow_flags(missing)}"
         )
-    owner = options.network_of
+
+    def joining(service: str, otherwise: str) -> str:
+        return f"container:{_container(task, service)}" if service else otherwise
+
     return msgspec.structs.replace(
         config,
         privileged=options.privileged,
@@ -34,7 +37,7 @@ def with_options(
             if d.target
         ),
         device_requests=tuple(_device_requests(options)),
-        network_mode=f"container:{_container(task, owner)}" if owner else config.network_mode,
+        network_mode=joining(options.network_of, config.network_mode),
         volumes_from=tuple(
             _container(task, source.service) + (":ro" if source.is_read_only else "")
             for source in options.volumes_from
@@ -42,8 +45,9 @@ def with_options(
         cpu_shares=options.cpu_shares,
         cpuset_cpus=options.cpuset,
         memory_swap=options.memory_swap,
-        pid_mode=options.pid,
-        ipc_mode=options.ipc,
+        pid_mode=joining(options.pid_of, options.pid),
+        ipc_mode=joining(options.ipc_of, options.ipc),
+        shm_size=options.shm_size,
         runtime=options.runtime,
     )
 

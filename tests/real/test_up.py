@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.swarm import RealSwarm
+from tests.real.test_swarmd_command import swarmd
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
@@ -117,3 +118,32 @@ def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path:
         for name in swarm.engine_docker(number, "volume", "ls", "-qf", "name=site_").split():
             assert name == "site_dir.data"
             swarm.engine_docker(number, "volume", "rm", name)
+
+
+SIDECARS = """
+x-base: &base {image: busybox, stop_signal: SIGKILL, command: sleep 1000}
+services:
+  box:
+    <<: *base
+    command: sleep 4711
+    container_name: the-box
+    network_mode: none
+    ipc: shareable
+    shm_size: 3m
+  side: {<<: *base, network_mode: "container:the-box", pid: "service:box", ipc: "service:box"}
+"""
+
+
+def test_a_service_joins_the_namespaces_of_one_without_a_network(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    (tmp_path / "compose.yaml").write_text(SIDECARS)
+    project = ("-p", "pod", "-f", str(tmp_path / "compose.yaml"))
+    swarmd(swarm, "up", *project, "--pull", "never")
+    (box,), (side,) = swarm.settled("pod_box", 1), swarm.settled("pod_side", 1)
+    swarm.engine_docker(box.place, "exec", box.container_id, "touch", "/dev/shm/seen")
+    script = "ls /sys/class/net /dev/shm/seen; cat /proc/1/cmdline; grep shm /proc/mounts"
+    seen = swarm.engine_docker(side.place, "exec", side.container_id, "sh", "-c", script)
+    assert all(word in seen for word in ("seen", "4711", "size=3072k"))
+    assert "eth" not in seen
+    swarmd(swarm, "down", *project)

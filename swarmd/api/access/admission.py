@@ -60,10 +60,10 @@ OWN_SETTINGS = frozenset(
 #: `_options` judges these by their values.
 _JUDGED_OPTIONS = frozenset(
     f"swarmd.{name}"
-    for name in "api cpuset devices gpu-capabilities gpu-driver gpus privileged".split()  # noqa: SIM905
+    for name in "api cpuset devices gpu-capabilities gpu-driver gpus ipc privileged".split()  # noqa: SIM905
 )
 #: A probe stays in the task's network, and the host's network needs a grant of its own.
-_FREE_OPTIONS = frozenset((options.READY, options.LIVE))
+_FREE_OPTIONS = frozenset((options.READY, options.LIVE, options.SHM_SIZE))
 #: `_routes` judges their hosts and secrets.
 _ROUTING = frozenset(label for label, one in routes.SETTINGS.items() if one.of == "service")
 _SLOT = "-{{.Task.Slot}}"
@@ -190,6 +190,8 @@ def _options(spec: ServiceSpec) -> Iterator[Need]:
     found, field = options.options_of(spec), f"{_CONTAINER}.Labels."
     if found.privileged:
         yield Need(field + options.PRIVILEGED, "privileged")
+    if found.ipc == "host":
+        yield Need(field + options.IPC, f"label={options.IPC}")
     if found.gpus or found.gpu_driver or found.gpu_capabilities:
         yield Need(field + options.GPUS, "gpus")
     if found.api:  # its answers have the labels of all stacks
@@ -300,12 +302,12 @@ def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]
             yield Need(
                 f"{_CONTAINER}.{one.kind.capitalize()}s", f"{one.kind}={one.name}", not found
             )
+    labels = (spec.task_template.container_spec or ContainerSpec()).labels
+    sharing = filter(labels.get, options.PARTNER_LABELS)
     named = {
         f"Labels.{settings.DEPENDS_ON}": dependencies(spec),
         f"Labels.{SHARED_HOME}": [name for name in [spec.labels.get(SHARED_HOME)] if name],
-        f"{_CONTAINER}.Labels.{options.NETWORK_OF} or {options.VOLUMES_FROM}": (
-            options.options_of(spec).shared
-        ),
+        f"{_CONTAINER}.Labels.{' or '.join(sharing)}": options.options_of(spec).shared,
     }
     for field, names in named.items():
         for name in names:

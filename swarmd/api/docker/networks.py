@@ -12,7 +12,7 @@ from swarmd.api.docker.network_members import members
 from swarmd.api.leader import Forwarder
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
-from swarmd.api.proxy.network_views import SERVICE_NETWORKS
+from swarmd.api.proxy.network_views import LISTED_NETWORKS
 from swarmd.api.read import read_json
 from swarmd.api.writes import network as decide_network
 from swarmd.defaults import DEPLOYMENT_HEADER
@@ -37,7 +37,7 @@ async def list_(call: Call) -> Response:
     if cluster is None or call.request.query.get("scope") != "swarm":
         return await encoded_list(found)
     created_at = cluster.meta.created_at
-    every_engines = (encode_predefined(name, created_at, version) for name in SERVICE_NETWORKS)
+    every_engines = (encode_predefined(name, created_at, version) for name in LISTED_NETWORKS)
     return await encoded_list((*found, *every_engines))
 
 

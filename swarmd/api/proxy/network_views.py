@@ -19,8 +19,10 @@ from swarmd.model.segments import without_segment
 from swarmd.ports import Timestamp
 from swarmd.wire.times import parse_rfc3339
 
-#: Networks of every engine that a service may be attached to.
-SERVICE_NETWORKS = ("host", "bridge")
+#: Networks of every engine that Docker lists for the swarm too.
+LISTED_NETWORKS = ("host", "bridge")
+#: Those that a service may be attached to.
+SERVICE_NETWORKS = (*LISTED_NETWORKS, "none")
 
 
 class Seen(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):

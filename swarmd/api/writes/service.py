@@ -298,6 +298,13 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     _check_relations(view, spec)
     networks = tuple(_network(view, config) for config in template.networks)
     _check_encryption(view, networks)
+    if any(config.target == "none" for config in networks):
+        check_level(view, ISOLATION_LEVEL, "the network none")
+        if networks[1:] or spec.ports or routes_of(spec):
+            raise InvalidArgumentError(
+                "nothing reaches a task in the network none: remove the service's other networks, "
+                "ports and routes, or choose another network"
+            )
     has_ingress = any(network.is_ingress for network in view.networks().values())
     if not has_ingress and is_in_mesh(spec):
         raise PreconditionError("service needs ingress network, but no ingress network is present")

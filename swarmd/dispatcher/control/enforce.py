@@ -96,7 +96,7 @@ def enforce_options(view: View, service: Service, now: Timestamp) -> Step:
             err = f"assigned node no longer allows {', '.join(missing)}"
         elif partner := lost_partner(view, task):
             reason = Reason(Cause.PARTNER_ENDED, partner.service)
-            err = f"the task of {partner.service} whose network or volumes it used has ended"
+            err = f"the task of {partner.service} whose namespaces or volumes it used has ended"
         else:
             continue
         if not portion.takes(_rejection(view, service, task, err, now), reason):

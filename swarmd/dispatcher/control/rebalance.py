@@ -104,7 +104,7 @@ def _never_moved(spec: ServiceSpec) -> str:
     reasons = {
         "it is not a replicated service": spec.mode.kind is not ModeKind.REPLICATED,
         "it publishes a port in host mode": any(not port.is_ingress for port in spec.ports),
-        "it shares another service's network or volumes": options_of(spec).shared,
+        "it shares another service's namespaces or volumes": options_of(spec).shared,
         "it may hold data on a device": options_of(spec).devices or options_of(spec).privileged,
         "two tasks of an ordered slot must not run at once": is_ordered(spec.labels),
         "it uses bin-packing": spec.labels.get(STRATEGY) == BINPACK,

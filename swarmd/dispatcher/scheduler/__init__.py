@@ -4,7 +4,7 @@ place        assigns pending tasks to nodes
 filters      which nodes are eligible, with a reason for each refusal
 refusals     detailed reasons, for `service explain`
 readiness    whether the dependencies of a service are met
-partners     pairs tasks that share a network namespace or volumes
+partners     pairs tasks that share namespaces or volumes
 stateful     where and when tasks of sticky and ordered services may start
 quota        what services take of their stack's quota, and which tasks wait for it
 spread       divides tasks by placement preferences

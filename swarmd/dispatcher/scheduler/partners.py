@@ -1,4 +1,4 @@
-"""Pairs a task with its partners: the tasks whose network namespace or volumes it uses.
+"""Pairs a task with its partners: the tasks whose namespaces or volumes it uses.
 
 The first partner determines the node, and the others must be on that node too.  Tasks are spread
 over the slots of the first partner's service, including slots that do not run yet.  So two services
@@ -12,7 +12,7 @@ import msgspec
 from swarmd.dispatcher.control.slots import Slot, SlotKey, key_of, roster, slots_of
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.scheduler.readiness import is_up
-from swarmd.model.container_options import options_of
+from swarmd.model.container_options import ContainerOptions, options_of
 from swarmd.model.ids import NodeID
 from swarmd.model.task import Partner, Task, TaskState, task_name
 from swarmd.store.view import View
@@ -84,19 +84,25 @@ class Pairing:
         return {key: offer for key, offer in offers.items() if offer or slots[key].wanted}
 
     def _offer(self, name: str, slot: Slot) -> Task | None:
-        if name != self._options.network_of and slot.newest.state is TaskState.COMPLETE:
+        if name not in self._options.joined and slot.newest.state is TaskState.COMPLETE:
             return slot.newest  # a data container keeps its volumes after it has exited
         return next((task for task in slot.wanted if is_up(self._view, task)), None)
 
     def _waiting(self, name: str, node_id: NodeID) -> str:
         node = self._view.node(node_id)
-        what = "network" if name == self._options.network_of else "volumes"
+        what = shared_with(self._options, name)
         where = f" on {node.hostname}" if node else ""
         return f"waiting for {name} to start{where}, to share its {what}"
 
 
+def shared_with(options: ContainerOptions, service: str) -> str:
+    """For messages: the first thing that a container uses of that service."""
+    parts = {options.ipc_of: "IPC namespace", options.pid_of: "processes"}
+    return "network" if service == options.network_of else parts.get(service, "volumes")
+
+
 def lost_partner(view: View, task: Task) -> Partner | None:
-    """The task's first partner whose network namespace or volumes are gone."""
+    """The task's first partner whose namespaces or volumes are gone."""
     return next((partner for partner in task.partners if _is_lost(view, task, partner)), None)
 
 
@@ -107,7 +113,7 @@ def _is_lost(view: View, task: Task, partner: Partner) -> bool:
     if not other.is_terminal:
         return False
     service = view.service(other.service_id)
-    if service is None or partner.service == options_of(view.spec_of(task)).network_of:
+    if service is None or partner.service in options_of(view.spec_of(task)).joined:
         return True
     slot = roster(view, service).slots.get(key_of(other))
     return slot is None or slot.newest.id != other.id

@@ -126,9 +126,51 @@ def test_names_and_modes_of_networks() -> None:
           db: {image: x, container_name: shop-db}
           app: {image: x, links: ["db:sql"]}
           alone: {image: x, network_mode: host}
+          shut: {image: x, network_mode: none, container_name: box, ports: ["80:80"]}
         """)
     assert found["shop_db"]["Networks"][0]["Aliases"] == ["sql", "shop-db", "db"]
     assert found["shop_alone"]["Networks"] == [{"Target": "host"}]
+    assert found["shop_shut"]["Networks"] == [{"Target": "none"}]
+
+
+@pytest.mark.parametrize("partner", ["service:db", "container:the-db"])
+def test_a_service_joins_the_namespaces_of_another_without_a_grant(partner: str) -> None:
+    text = f"""
+        services:
+          db: {{image: x, container_name: the-db, ipc: shareable, shm_size: 1k}}
+          app:
+            image: x
+            network_mode: {partner}
+            pid: {partner}
+            ipc: {partner}
+            volumes_from: ["{partner}:ro"]
+        """
+    assert not within_grants(read(text), lambda: [[]]).notes
+    db, app = (one["ContainerSpec"] for one in composed(text).values())
+    assert "Mounts" not in db
+    assert db["Labels"].items() > {("swarmd.ipc", "shareable"), ("swarmd.shm-size", "1024")}
+    joined = {(f"swarmd.{what}-of", "shop_db") for what in ("network", "pid", "ipc")}
+    assert app["Labels"].items() > {*joined, ("swarmd.volumes-from", "shop_db:ro")}
+
+
+@pytest.mark.parametrize(
+    ("db", "app", "problem"),
+    [
+        ("", "ipc: 'service:db'", "give it `ipc: shareable`"),
+        ("ipc: shareable, tmpfs: /dev/shm", "ipc: 'service:db'", "give it `shm_size` instead"),
+        ("pid: 'service:app'", "pid: 'service:db'", "dependency cycle"),
+        ("", "network_mode: 'service:db', ports: [80]", "move the service's ports to db"),
+    ],
+)
+def test_a_namespace_that_cannot_be_joined_is_refused(db: str, app: str, problem: str) -> None:
+    with pytest.raises(ComposeError, match=problem):
+        read(f"services: {{db: {{image: x, {db}}}, app: {{image: x, {app}}}}}")
+
+
+@pytest.mark.parametrize("more", ["networks: [shut, default]", "networks: [shut]\nports: [80]"])
+def test_a_manager_refuses_ways_into_the_network_none(more: str) -> None:
+    with pytest.raises(ComposeError, match="nothing reaches a task in the network none"):
+        composed(service(more, more="networks: {shut: {external: true, name: none}}"))
 
 
 def test_the_hosts_namespaces_and_other_runtimes_need_their_grants() -> None:
@@ -145,7 +187,10 @@ def test_the_hosts_namespaces_and_other_runtimes_need_their_grants() -> None:
     [
         "post_start: [{command: a}]",
         "network_mode: container:a",
-        "network_mode: none",
+        "network_mode: none\nnetworks: [default]",
+        "network_mode: service:a",
+        "ipc: container:a",
+        "volumes_from: ['container:a']",
         "pid: service:a",
         "security_opt: [apparmor=mine]",
         "devices: [a]",

@@ -9,7 +9,7 @@ from swarmd.dispatcher.control.passes import DirtySet, control
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.explain.forecast import Forecast
 from swarmd.explain.service import explain
-from swarmd.model.container_options import NETWORK_OF, PRIVILEGED, VOLUMES_FROM
+from swarmd.model.container_options import IPC_OF, NETWORK_OF, PID_OF, PRIVILEGED, VOLUMES_FROM
 from swarmd.model.node import Availability
 from swarmd.model.settings import DEPENDS_ON
 from swarmd.model.spec import SECOND, ContainerSpec, RestartCondition, ServiceSpec
@@ -201,6 +201,18 @@ def test_volumes_outlive_their_container_until_it_is_replaced() -> None:
         cluster.pass_time(60)
         assert cluster.running()[0].partners[0].task_id == cluster.tasks("data")[0].id
         assert len(cluster.tasks()) == version + 1
+
+
+@pytest.mark.parametrize(("label", "what"), [(PID_OF, "processes"), (IPC_OF, "IPC namespace")])
+def test_a_namespace_ends_with_its_container(label: str, what: str) -> None:
+    cluster = Checked()
+    cluster.deploy(spec(name="vpn", restart_policy=ONCE))
+    cluster.deploy(labelled({label: "vpn"}))
+    cluster.settle()
+    cluster.assert_paired(1)
+    cluster.report("vpn", TaskState.COMPLETE)
+    cluster.pass_time(60)
+    assert cluster.errors() == {f"waiting for vpn to start, to share its {what}"}
 
 
 def test_a_task_says_why_it_cannot_join_its_partners() -> None:
