@@ -90,3 +90,15 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires within a week"
           description: "`journalctl -u swarmd` there says why it was not renewed."
+      - alert: SwarmdRouteCertificateExpires
+        # One that lives only for days is always near its end, so its age counts too.
+        expr: >-
+          max by (host) (swarmd_route_certificate_expiry_timestamp_seconds) < time() + 7 * 86400
+          and max by (host) (swarmd_route_certificate_expiry_timestamp_seconds)
+          == max by (host) (swarmd_route_certificate_expiry_timestamp_seconds offset 5d)
+          or max by (host) (swarmd_route_certificate_expiry_timestamp_seconds) < time() + 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.host }} expires soon"
+          description: "`swarmd route ls` says why it was not renewed. Replace one of your own."

@@ -1,6 +1,7 @@
 """The calls of the Acme port, by the `acme` library.  They block."""
 
 import contextlib
+import logging
 import ssl
 import tempfile
 import time
@@ -27,6 +28,8 @@ from swarmd.lib.printable import one_line
 from swarmd.ports import Seconds
 from swarmd.ports.acme import Account, AcmeError
 
+log = logging.getLogger(__name__)
+
 _ANSWER_S = 30
 #: How long `finish` waits for the CA's work.
 _FINISH_S: Seconds = 90.0
@@ -47,6 +50,8 @@ def new_key() -> tuple[str, str]:
 def register(account: Account) -> str:
     """As `Acme.register`."""
     with _client(account) as client:
+        if known := _known_account(client, account.email):
+            return known
         binding = None
         if account.binding:
             public = JWK.load(account.key.encode()).public_key()
@@ -61,8 +66,24 @@ def register(account: Account) -> str:
         )
         try:
             return str(client.new_account(asked).uri)
-        except errors.ConflictError as known:
-            return known.location
+        except errors.ConflictError as made:
+            return made.location
+
+
+def _known_account(client: ClientV2, email: str) -> str:
+    """The URL of the key's account, if it has one.  A CA may refuse a binding that was used."""
+    nobody = messages.RegistrationResource(body=messages.Registration())
+    try:
+        known = client.query_registration(nobody)
+    except messages.Error:
+        return ""
+    # Let's Encrypt keeps no addresses.
+    if known.body.emails and email not in known.body.emails:
+        try:
+            client.update_registration(known, messages.Registration.from_data(email=email))
+        except messages.Error as error:
+            log.warning("the CA keeps the account's old address", extra={"reason": _words(error)})
+    return str(known.uri)
 
 
 def order(account: Account, host: str, key: str) -> str:
@@ -89,9 +110,14 @@ def finish(account: Account, host: str, key: str, url: str) -> tuple[str, str]:
                     _authorize(client, authorization)
                 if body.status != messages.STATUS_PENDING:
                     raise AcmeError(f"the CA has given up the order: {_words(body.error)}")
-            pause_s = max(1.0, _retry_after(answer))
+            # The header says when it will have issued.  ZeroSSL names a day if it cannot verify.
+            pause_s = max(
+                1.0, 0 if body.status == messages.STATUS_PENDING else _retry_after(answer)
+            )
             if (waited_s := waited_s + pause_s) < _FINISH_S:
                 time.sleep(pause_s)
+        if body.status == messages.STATUS_PENDING:
+            raise AcmeError(f"the CA has not verified its name within {_FINISH_S:g} seconds")
         raise AcmeError("the CA is slow to issue it", is_down=True, wait_s=pause_s)
 
 
@@ -113,10 +139,13 @@ def _authorize(client: ClientV2, url: str) -> None:
         return
     if not offered:
         raise AcmeError("the CA does not offer HTTP-01 for this name")
-    if body.status != messages.STATUS_PENDING:
-        raise AcmeError(f"the CA could not verify its name: {_words(offered[0].error)}")
-    if offered[0].status == messages.STATUS_PENDING:
-        client.answer_challenge(offered[0], offered[0].chall.response(client.net.key))
+    challenge = offered[0]
+    if body.status == challenge.status == messages.STATUS_PENDING:
+        response = challenge.chall.response(client.net.key)
+        challenge = client.answer_challenge(challenge, response).body
+    # A failure need not end the authorization (RFC 8555, 8.2).  With step-ca it stays pending.
+    if challenge.error or body.status != messages.STATUS_PENDING:
+        raise AcmeError(f"the CA could not verify its name: {_words(challenge.error)}")
 
 
 def _read(client: ClientV2, url: str) -> requests.Response:

@@ -175,6 +175,8 @@ class Certificate(Record, frozen=True, kw_only=True):
     directory: str = ""
     #: of the account
     email: str = ""
+    #: the key id of the account's external binding
+    binding_id: str = ""
     #: of the order under way, or of the account
     url: str = ""
     #: of the account's key; for a host, of the account that has made the order

@@ -50,7 +50,7 @@ class Acme(Protocol):
         ...
 
     async def register(self, account: Account) -> str:
-        """Accept the CA's terms; returns the URL of the key's account, new or not."""
+        """Accept the CA's terms; returns the URL of the key's account, which gets the address."""
         ...
 
     async def order(self, account: Account, host: str, key: str) -> str:

@@ -134,12 +134,14 @@ def sealed(crypto: Crypto, record: Certificate, keys: Keys, random: bytes) -> Ce
 
 
 def account_of(records: Records, wish: Wish) -> Certificate | None:
-    """The account's record, unless it is for another directory or address."""
-    found = records.get(ACCOUNT)
-    is_same = found and (found.directory, found.email) == (
-        wish.account.directory,
-        wish.account.email,
-    )
+    """The account's record, unless it is for another directory, and binding or else address.
+
+    A CA may accept a binding only once, so an account with one outlasts a change of the address.
+    """
+    found, asked = records.get(ACCOUNT), wish.account
+    if not found or found.directory != asked.directory:
+        return None
+    is_same = found.binding_id == asked.binding[0] if asked.binding else found.email == asked.email
     return found if is_same else None
 
 
@@ -158,12 +160,15 @@ def paused_until(record: Certificate | None, wish: Wish) -> Timestamp:
     return record.retry_at if record and record.settings == wish.digest else 0
 
 
-def renewal(record: Certificate, hint: Timestamp | None = None) -> Timestamp:
+def renewal(record: Certificate, account: Certificate, hint: Timestamp | None = None) -> Timestamp:
     """When to renew: at the CA's hint, else after two thirds of the lifetime."""
     life = record.expires_at - record.issued_at
     at = record.issued_at + life * 2 // 3 if hint is None else min(hint, record.expires_at)
     if life > 24 * HOUR:
-        at -= at % HOUR  # renewals of one hour share their reloads of the proxies
+        # Renewals of one hour share their reloads of the proxies.  Each account has its own moment
+        # in the hour, because CAs are busiest at its start.
+        own = int.from_bytes(blake2b(account.thumbprint.encode(), digest_size=8).digest())
+        at -= (at - own) % HOUR
     # A wrong hint or a tiny lifetime must not make it order without end.
     return max(at, record.issued_at + max(10 * SECOND, min(HOUR, life // 3)))
 

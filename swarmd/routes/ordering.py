@@ -128,10 +128,14 @@ class Ordering:
     async def _account(self, wish: Wish) -> Certificate:
         records = records_of(self._store.view())
         if found := certificates.account_of(records, wish):
+            if found.email != wish.account.email:
+                await self._put(found, found := replace(found, email=wish.account.email, url=""))
             return found
         key, thumbprint = await self._acme.new_key()
         directory, email = wish.account.directory, wish.account.email
         new = Certificate(host=ACCOUNT, directory=directory, email=email, thumbprint=thumbprint)
+        if wish.account.binding:
+            new = replace(new, binding_id=wish.account.binding[0])
         await self._put(records.get(ACCOUNT), new := self._sealed(new, Keys(key=key)))
         return new
 
@@ -216,7 +220,8 @@ class Ordering:
             issued_at=now,
             expires_at=facts.not_after,
         )
-        new = self._sealed(replace(new, renew_at=certificates.renewal(new)), Keys(pem=facts.pem))
+        new = replace(new, renew_at=certificates.renewal(new, own))
+        new = self._sealed(new, Keys(pem=facts.pem))
         news = f"{host} got a certificate from {issuer}, valid until {rfc3339(new.expires_at)}"
         await self._put(record, new, news)
         log.info("a route got a certificate", extra={"host": host, "issuer": issuer})
@@ -237,10 +242,11 @@ class Ordering:
             except AcmeError as error:
                 log.info("the CA gave no hint for renewals", extra={"reason": str(error)})
                 self._hints |= {one.id: now + HOUR for one in waiting}
+                self._hints[record.id] = now + 6 * HOUR  # the CA may know all but this one
                 break
             ask_at = self._hints[record.id] = now + int(min(max(again_s, 60), 86_400) * SECOND)
             if renew_s is not None:
-                renew_at = certificates.renewal(record, now + int(renew_s * SECOND))
+                renew_at = certificates.renewal(record, own, now + int(renew_s * SECOND))
                 if min(renew_at, record.renew_at) <= ask_at:
                     await self._put(record, replace(record, renew_at=renew_at))
                     self._bell.ring()

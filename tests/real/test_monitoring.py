@@ -102,8 +102,9 @@ def test_the_metrics_are_documented_well_named_and_all_that_the_alerts_need(watc
     assert served <= set(re.findall(r"`(\w+)`", (ROOT / "docs/monitoring.md").read_text()))
 
 
-def test_overdue_and_failed_backups_raise_alerts():
-    cases = Path(__file__).with_name("backup_alerts.yml")
+@pytest.mark.parametrize("subject", ["backup", "certificate"])
+def test_what_is_overdue_or_has_failed_raises_alerts(subject: str):
+    cases = Path(__file__).with_name(f"{subject}_alerts.yml")
     subprocess.run(["promtool", "test", "rules", cases], check=True)
 
 

@@ -10,7 +10,10 @@ import aiohttp
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
+from josepy.b64 import b64decode
+from msgspec.structs import replace
 
+from swarmd.ca import acme_calls
 from swarmd.ca.acme import AcmeClient
 from swarmd.ca.crypto import X509Crypto
 from swarmd.ports.acme import Account, AcmeError
@@ -24,15 +27,19 @@ class Server:
         #: by path, instead of `text`
         self.texts: dict[str, str] = {}
         self.port = 0
+        #: (path, payload) of each request that has one
+        self.posted: list[tuple[str, dict]] = []
 
     async def answer(self, request: web.BaseRequest) -> web.Response:
         if request.path == "/directory":
             url = f"http://127.0.0.1:{self.port}/call"
             return web.json_response(
-                dict.fromkeys(("newOrder", "renewalInfo"), url) | {"newNonce": url}
+                dict.fromkeys(("newAccount", "newOrder", "renewalInfo"), url) | {"newNonce": url}
             )
         if request.method == "HEAD":
             return web.Response(headers={"Replay-Nonce": "AAAA"})
+        if request.method == "POST" and (payload := (await request.json())["payload"]):
+            self.posted.append((request.path, json.loads(b64decode(payload))))
         text = self.texts.get(request.path, self.text).replace(
             "TOKEN", request.path.rpartition("/")[2]
         )
@@ -88,6 +95,43 @@ async def test_an_order_whose_authorization_has_expired_is_given_up(server: Serv
     with pytest.raises(AcmeError, match="has expired") as caught:
         await AcmeClient().finish(account, "shop.test", account.key, f"{url}order")
     assert not caught.value.is_down
+
+
+@pytest.mark.parametrize(
+    ("answered", "words"),
+    [
+        ({"status": "pending", "error": {"detail": "no route"}}, "could not verify .*: no route"),
+        ({"status": "processing"}, "has not verified its name within"),
+    ],
+)
+async def test_a_name_that_the_ca_leaves_pending_holds_up_no_other(
+    server: Server, answered, words, monkeypatch
+):
+    monkeypatch.setattr(acme_calls, "_FINISH_S", 1.0)
+    url, account = f"http://127.0.0.1:{server.port}/", await server.account()
+    challenge = {"type": "http-01", "url": f"{url}challenge", "token": "A" * 22}
+    answers = {
+        "/order": {"status": "pending", "authorizations": [f"{url}authorization"]},
+        "/authorization": {"status": "pending", "challenges": [challenge]},
+        "/challenge": challenge | answered,
+    }
+    server.texts = {path: json.dumps(one) for path, one in answers.items()}
+    server.headers = {"Replay-Nonce": "AAAA", "Retry-After": "86400", "Link": f'<{url}>;rel="up"'}
+    with pytest.raises(AcmeError, match=words) as caught:
+        await AcmeClient().finish(account, "shop.test", account.key, f"{url}order")
+    assert (caught.value.is_down, caught.value.wait_s) == (False, 0)
+
+
+@pytest.mark.parametrize("kept", [[], ["mailto:ops@example.com"], ["mailto:old@example.com"]])
+async def test_a_known_account_gets_the_address_but_no_binding_again(server: Server, kept):
+    url = f"http://127.0.0.1:{server.port}/account"
+    server.text = json.dumps({"status": "valid", "contact": kept})
+    server.headers = {"Replay-Nonce": "AAAA", "Location": url}
+    account = replace(await server.account(), url="", binding=("kid", "a" * 43))
+    assert await AcmeClient().register(account) == url
+    assert not any("externalAccountBinding" in payload for _, payload in server.posted)
+    changes = [payload for path, payload in server.posted if path == "/account"]
+    assert changes == [{"contact": ["mailto:ops@example.com"]}] * ("old" in str(kept))
 
 
 async def test_the_hint_is_a_time_in_the_cas_window(server: Server):

@@ -48,7 +48,18 @@ def test_only_names_that_the_ca_can_verify_are_ordered(host, by_public, by_priva
     ],
 )
 def test_renewal_follows_the_hint_or_two_thirds_of_the_lifetime(life, hint, owed):
-    assert renewal(Certificate(host="a", expires_at=life), hint) == owed
+    early = owed - renewal(Certificate(host="a", expires_at=life), Certificate(host=""), hint)
+    assert 0 <= early < (HOUR if owed > DAY else 1)
+
+
+def test_the_renewals_of_an_hour_share_a_moment_that_differs_between_swarms():
+    def moments(thumbprint: str) -> set[int]:
+        account = Certificate(host="", thumbprint=thumbprint)
+        issued = (Certificate(host="a", expires_at=90 * DAY + n * 600 * SECOND) for n in range(20))
+        return {renewal(one, account) % HOUR for one in issued}
+
+    assert len(moments("one")) == len(moments("other")) == 1
+    assert moments("one") != moments("other")
 
 
 def test_a_refused_host_fails_less_than_five_times_an_hour_until_the_settings_change():

@@ -8,7 +8,7 @@ import pytest
 from swarmd.api.extensions.metrics import of_routes
 from swarmd.model.spec import SECOND
 from swarmd.ports.acme import AcmeError
-from swarmd.routes import certificates
+from swarmd.routes import certificates, ordering
 from swarmd.routes.certificates import records_of
 from swarmd.sim.crypto import SimCrypto
 from swarmd.sim.signers import SimAcme
@@ -107,6 +107,23 @@ def test_the_cas_hint_brings_a_renewal_forward(shop: Shop, ca: SimAcme):
     assert shown(shop) == {"order1"}
 
 
+def test_a_certificate_that_the_ca_does_not_know_keeps_no_other_from_its_hint(
+    shop, ca, monkeypatch
+):
+    asked = []
+
+    async def hint(_account: object, chain: str) -> tuple[None, float]:
+        asked.append(chain)
+        if chain == asked[0]:
+            raise AcmeError("the CA answers 404")
+        return None, 60.0
+
+    monkeypatch.setattr(ca, "hint", hint)
+    monkeypatch.setattr(ordering, "HOUR", 5 * SECOND)
+    do(shop, ON, create("web", "--replicas 0 --route a.test:80,b.test:80"), wait_s=20)
+    assert len(set(asked)) == 2
+
+
 def test_a_certificate_waits_for_its_route_to_return_and_then_goes(shop, ca, monkeypatch):
     do(shop, ON, WEB)
     do(shop, "service rm web")
@@ -124,12 +141,23 @@ def test_another_directory_gets_a_new_order_and_another_address_a_new_account(sh
     do(shop, ON, WEB)
     account = records_of(shop.view)[""]
     do(shop, "swarm update --acme-email new@example.com")
-    assert (records_of(shop.view)[""].thumbprint != account.thumbprint, ca.orders) == (
-        True,
-        ["a.test"],
-    )
+    assert records_of(shop.view)[""].thumbprint != account.thumbprint
+    assert ca.orders == ["a.test"]
     do(shop, "swarm update --acme-directory https://other.test/")
     assert shown(shop) == {"order1"}
+
+
+def test_an_account_with_a_binding_is_replaced_only_with_that(shop: Shop):
+    for name in ("one", "two"):
+        (shop.folder / name).write_text(f"{name}:{'a' * 43}")
+        shop.ok(f"secret create {name} {shop.folder}/{name}")
+    do(shop, f"{ON} --acme-binding one", WEB)
+    account = records_of(shop.view)[""]
+    do(shop, "swarm update --acme-email new@example.com")
+    now = records_of(shop.view)[""]
+    assert (now.thumbprint, now.email, now.url) == (account.thumbprint, "new@example.com", "")
+    do(shop, "swarm update --acme-binding two")
+    assert records_of(shop.view)[""].thumbprint != account.thumbprint
 
 
 def test_keys_are_in_snapshots_but_kept_apart_on_disk_and_destroyed_when_replaced(shop: Shop):
