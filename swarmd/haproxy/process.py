@@ -22,7 +22,7 @@ from swarmd.haproxy import config
 from swarmd.haproxy.slots import Slots, counts_in
 from swarmd.lib.printable import one_line
 from swarmd.linux import programs
-from swarmd.linux.background import apart
+from swarmd.linux.background import STOPS_LAST, apart
 from swarmd.linux.memory_files import MountedFiles
 from swarmd.ports import Kernel, MemoryFile, Seconds
 from swarmd.ports.proxy import Counts, ProxyRoute, ProxyTable, RouteKey, Sample, Servers, Serving
@@ -181,7 +181,8 @@ class HAProxy:
         # From here on a look finds it, even if this call is cancelled.
         known[name] = new = _Generation(folder, serving)
         try:
-            await self._kernel.output(*await apart(self._kernel, "Routes of the swarm"), *argv)
+            unit = await apart(self._kernel, "Routes of the swarm", STOPS_LAST)
+            await self._kernel.output(*unit, *argv)
         except OSError as error:
             del known[name]
             await self._files.remove(name)

@@ -3,16 +3,19 @@
 import os
 import resource
 import sys
+from collections.abc import Sequence
 
 from swarmd.ports import Kernel
 
 #: uid and gid of `nobody`.
 _NOBODY = 65534
 #: Where systemd runs, it would end what swarmd has started when that is restarted.
-_APART = (
-    *("systemd-run", "--quiet", "--collect", "--service-type=forking"),
-    *("--property=LimitNOFILE=1048576", "--property=OOMScoreAdjust=-500"),
-)
+_APART = ("systemd-run", "--quiet", "--collect", "--service-type=forking")
+#: As for swarmd itself.  Swapped memory would put keys on the disk.
+_LIMITS = ("LimitNOFILE=1048576", "OOMScoreAdjust=-500", "MemorySwapMax=0")
+#: At a shutdown the helper carries traffic until swarmd has stopped the tasks.  Not for one that a
+#: stopping swarmd starts: systemd would have each wait for the other.
+STOPS_LAST = ("Before=swarmd.service", "After=network.target")
 
 
 def own_command(*words: str) -> tuple[str, ...]:
@@ -21,16 +24,18 @@ def own_command(*words: str) -> tuple[str, ...]:
     return (sys.executable, *(() if is_packaged else ("-P", "-m", "swarmd")), *words)
 
 
-async def start_apart(kernel: Kernel, *words: str, description: str, restart: str = "no") -> None:
+async def start_apart(
+    kernel: Kernel, *words: str, description: str, settings: Sequence[str] = ()
+) -> None:
     """Run a command that calls `detach`, as a unit of its own under systemd.  Raises OSError."""
-    await kernel.output(*await apart(kernel, description, restart), *own_command(*words))
+    await kernel.output(*await apart(kernel, description, settings), *own_command(*words))
 
 
-async def apart(kernel: Kernel, description: str, restart: str = "no") -> tuple[str, ...]:
+async def apart(kernel: Kernel, description: str, settings: Sequence[str]) -> tuple[str, ...]:
     """The words before a command that forks, which give it a unit of its own under systemd."""
     is_systemd = not await kernel.run("test", "-d", "/run/systemd/system")
-    unit = (*_APART, "--description", description, f"--property=Restart={restart}", "--")
-    return unit if is_systemd else ()
+    properties = (f"--property={one}" for one in (*_LIMITS, *settings))
+    return (*_APART, "--description", description, *properties, "--") if is_systemd else ()
 
 
 def detach() -> None:

@@ -13,6 +13,7 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from swarmd.defaults import TUNNEL_PORT
+from swarmd.linux.background import STOPS_LAST, apart
 from swarmd.linux.ruleset import Chain, Table, hook, removal
 from swarmd.linux.table_writer import TableWriter
 from swarmd.model.dataplane import DataPlane, PlaneNetwork, PlaneNode
@@ -42,11 +43,6 @@ _ACCEPTS = (
 )
 #: It goes into the background when its link can be set up.  With a log it would keep our pipe.
 _IN_BACKGROUND = ("env", "-u", "LOG_LEVEL", "wireguard-go", TUNNEL)
-#: Where systemd runs, it would end what swarmd has started when that is restarted.
-_APART = (
-    *("systemd-run", "--quiet", "--collect", "--service-type=forking"),
-    *("--unit", "swarmd-wireguard", "--"),
-)
 
 
 class Tunnel:
@@ -180,8 +176,8 @@ class Tunnel:
     async def _make(self) -> None:
         if not await self._kernel.run("ip", "link", "add", TUNNEL, "type", "wireguard"):
             return
-        apart = () if await self._kernel.run("test", "-d", "/run/systemd/system") else _APART
-        await self._kernel.output(*apart, *_IN_BACKGROUND)
+        unit = await apart(self._kernel, "Encrypted networks of the swarm", STOPS_LAST)
+        await self._kernel.output(*unit, *_IN_BACKGROUND)
 
     async def remove(self) -> bool:
         """Remove the link, its route and its rules; False if there was no link.  Raises OSError."""

@@ -1,5 +1,6 @@
 """The package that `make package` built, on hosts with systemd: installed, upgraded, removed, refused."""
 
+import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -91,6 +92,12 @@ def nodes(host: Booted) -> str:
 def form_swarm(host: Booted) -> None:
     init = ("swarmd", "swarm", "init", "--advertise-addr", ADDRESS)
     host.eventually("the swarm is there", lambda: host.tried(*init)[0] == 0)
+
+
+def proxy_unit(host: Booted) -> str:
+    """What systemd knows of the units in which swarmd has started HAProxy."""
+    units = host.run("systemctl", "show", "run-*.service").split("\n\n")
+    return "".join(one for one in units if "Description=Routes of the swarm" in one)
 
 
 def command_line(host: Booted) -> str:
@@ -432,9 +439,13 @@ def test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the
     install(host)
     form_swarm(host)
     host.run("swarmd", "network", "create", "own")
-    host.run("swarmd", "service", "create", "--name=web", "--network=own", BRIEFLY, *SLEEP)
+    flags = ("--name=web", "--network=own", "--route=web.test:80", BRIEFLY)
+    host.run("swarmd", "service", "create", *flags, *SLEEP)
     first = running(host, "web")
+    host.eventually("the proxy runs", lambda: "SubState=running" in proxy_unit(host))
     host.run("systemctl", "stop", "swarmd")
+    for setting in ("SubState=running", "MemorySwapMax=0", "Before=.*swarmd.service"):
+        assert re.search(setting, proxy_unit(host))
     assert "Name:" in host.run("docker", "exec", first.split()[0], "nslookup", "-type=a", "web")
     host.run("systemctl", "start", "swarmd")
     assert nodes(host)

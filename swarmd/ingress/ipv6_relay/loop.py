@@ -11,7 +11,7 @@ from swarmd.ingress.marks import RELAY_PORT
 from swarmd.ingress.port_reservations import Reservations
 from swarmd.ingress.published import Published, Taken
 from swarmd.lib.bell import Bell
-from swarmd.linux.background import own_command, start_apart
+from swarmd.linux.background import STOPS_LAST, own_command, start_apart
 from swarmd.linux.table_writer import TableWriter
 from swarmd.ports import Kernel
 
@@ -118,7 +118,8 @@ class RelayLoop:
         if self._has_started and await self._is_listening():
             return
         description = "Published ports of the swarm for IPv6 clients"
-        await start_apart(self._kernel, "relay", description=description, restart="on-failure")
+        settings = ("Restart=on-failure", *STOPS_LAST)
+        await start_apart(self._kernel, "relay", description=description, settings=settings)
         self._has_started = True
 
     async def _is_listening(self) -> bool:
