@@ -55,7 +55,7 @@ def refusal(
             host.has_docker and not host.engine and not installs_engine,
             (
                 "has a Docker Engine that does not answer `docker info`: run `systemctl start docker` "
-                "there"
+                "there, or add --install-engine"
             ),
         ),
         (

@@ -21,13 +21,21 @@ _AS_ROOT = (
     'export PATH="$PATH:/usr/sbin:/sbin"; [ "$(id -u)" != 0 ] || exec sh -c "$0"; '
     f'sudo -n true || {{ echo {_NO_ROOT} >&2; exit 1; }}; exec sudo -n sh -c "$0"'
 )
-#: It first completes what an interruption has left.  Lists of packages are fetched only if needed.
+#: It first completes what an interruption has left.  Lists of packages are fetched only if needed,
+#: and one broken source is no obstacle.  apt itself can wait only for dpkg's lock, not for its own.
 _APT = """set -e
 export DEBIAN_FRONTEND=noninteractive
-get() { apt-get --yes -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold "$@"; }
-add() { dpkg --force-confold --configure -a || true; get install "$@" || { get update; get install "$@"; }; }
+tries=60
+get() {
+  until said=$(LC_ALL=C apt-get --yes -o Dpkg::Options::=--force-confold "$@" 2>&1); do
+    case $((tries -= 1)):$said in [1-9]*"Could not get lock"*) sleep 5 ;; *) echo "$said" >&2; return 1 ;; esac
+  done
+}
+add() { dpkg --force-confold --configure -a || true; get install "$@" || { get update || true; get install "$@"; }; }
 """
-_ENGINE = "command -v dockerd || add docker.io; systemctl enable --now docker"
+#: Debian 13 only recommends the docker command, which `SURVEY` needs.
+_ENGINE = """command -v dockerd || add docker.io; command -v docker || add docker-cli
+systemctl enable --now docker"""
 _PACKAGE = """folder=$(mktemp -d); trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
 cat >"$folder/swarmd.deb"; add --reinstall "$folder/swarmd.deb" """
 #: sshd opens swarmd's socket as the user who has logged in.

@@ -251,3 +251,31 @@ main()
 def test_a_client_command_starts_without_the_modules_for_unix(words: str) -> None:
     argv = [sys.executable, "-c", WITHOUT_UNIX, *words.split(), "--help"]
     assert f"swarmd {words}" in subprocess.check_output(argv, text=True)
+
+
+#: Another apt holds the lock for some calls.  Then nothing is known until the lists are fetched.
+APT = """echo "$4 $5" >>calls; read -r locked <locked
+[ "$locked" = 0 ] || { echo $((locked - 1)) >locked; echo "E: Could not get lock"; exit 100; }
+[ "$4" != update ] || { : >lists; echo "E: one source is broken"; exit 100; }
+[ -e lists ] || { echo "E: Unable to locate package"; exit 100; }
+"""
+
+
+@pytest.mark.parametrize("locked", [3, 1000])
+def test_an_installation_waits_a_while_for_another_apt(locked: int, tmp_path, monkeypatch) -> None:
+    def run_here(_name: str, script: str) -> None:
+        argv, only_ours = ["/bin/sh", "-c", script], {"PATH": str(tmp_path)}
+        ended.append(subprocess.run(argv, env=only_ours, cwd=tmp_path, check=False).returncode)
+
+    ended: list[int] = []
+    for name, text in {"apt-get": APT, "dpkg": "", "sleep": "", "systemctl": ""}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}")
+        (tmp_path / name).chmod(0o700)
+    (tmp_path / "locked").write_text(f"{locked}\n")
+    monkeypatch.setattr(remote, "run", run_here)
+    remote.install_engine("h")
+    last = (tmp_path / "calls").read_text().splitlines()[-3:]
+    if locked == 3:
+        assert (ended, last) == ([0], ["update ", "install docker.io", "install docker-cli"])
+    else:
+        assert ended == [1]
