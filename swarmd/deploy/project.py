@@ -114,9 +114,8 @@ def _variables(
     """The client's own over those of later files, over those of earlier ones."""
     named = asked.env_files or [one for one in own.get("COMPOSE_ENV_FILES", "").split(",") if one]
     is_off = own.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "true")
-    default = (
-        [] if is_off or not (folder / ".env").is_file() else [os.path.relpath(folder / ".env")]
-    )
+    usual = folder / ".env"  # a password manager may keep a named pipe there
+    default = [os.path.relpath(usual)] if usual.exists() and not (is_off or usual.is_dir()) else []
     found: dict[str, str] = {}
     for file in named or default:
         found |= parse_as_compose(text(file), {**found, **own}, name=file, warn=warn)

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -51,8 +52,14 @@ class Docker:
         return None if ended.returncode else dict(json.loads(_output("image", "inspect", tag))[0])
 
     def save(self, image_id: str, file: Path) -> None:
-        """Write the image's archive."""
-        _output("save", f"--output={file}", image_id)
+        """Write the image's archive.  By a pipe: Ubuntu's snap of docker has a /tmp of its own."""
+        argv, pipe = ["docker", "save", image_id], subprocess.PIPE
+        with subprocess.Popen(argv, stdout=pipe, stderr=pipe) as saving, file.open("wb") as target:
+            assert saving.stdout is not None
+            shutil.copyfileobj(saving.stdout, target)
+            _, errors = saving.communicate()
+        if saving.returncode:
+            raise _failure("save", errors.decode(errors="replace"))
 
 
 def _run(*arguments: str) -> "subprocess.CompletedProcess[str]":
@@ -74,8 +81,11 @@ def _run(*arguments: str) -> "subprocess.CompletedProcess[str]":
 def _output(*arguments: str) -> str:
     ended = _run(*arguments)
     if ended.returncode:
-        raise PreconditionError(
-            f"`docker {arguments[0]}` failed on this machine, which builds the images: "
-            f"{one_line(ended.stderr.strip())}"
-        )
+        raise _failure(arguments[0], ended.stderr)
     return ended.stdout
+
+
+def _failure(verb: str, errors: str) -> PreconditionError:
+    return PreconditionError(
+        f"`docker {verb}` failed on this machine, which builds the images: {one_line(errors.strip())}"
+    )

@@ -100,7 +100,9 @@ class _Reading:
                     "swarmd does not build with this key: remove it, or build and push the image "
                     "yourself"
                 )
-        self._build = cast("dict[str, Any]", shapes.fields(_KEYS)(given, at))
+        read = cast("dict[str, Any]", shapes.fields(_KEYS)(given, at))
+        # Compose's dialect keeps zeros, such as `no_cache: false`.
+        self._build = {key: value for key, value in read.items() if value}
         self._variables: dict[str, str] = {}
 
     def recipe(self, nodes: dict[str, list[str]]) -> Recipe:

@@ -1,5 +1,7 @@
 """`swarmd up` keeps services with their data, or refuses."""
 
+import os
+import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -11,7 +13,7 @@ from swarmd.client.http import ApiError, Client
 from swarmd.compose import ComposeError
 from swarmd.compose.project_data import Swarm
 from swarmd.deploy.down import own_volumes
-from swarmd.deploy.project import Project
+from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.up import DataPlan, plan_data
 from swarmd.errors import PreconditionError
 
@@ -202,3 +204,10 @@ def test_who_may_not_label_nodes_is_stopped_only_if_a_home_has_to_change(
     renamed = planned(tmp_path, swarm("s_one@n2", "a@n2"), b="volumes: [one:/d]")
     with pytest.raises(PreconditionError, match=r"on n2.*administrator.*swarmd.home.s_b.1=yes"):
         renamed.set_homes(client)
+
+
+def test_the_projects_variables_may_come_from_a_named_pipe(tmp_path: Path) -> None:
+    os.mkfifo(pipe := tmp_path / ".env")
+    threading.Thread(target=pipe.write_text, args=["A=1"], daemon=True).start()
+    project = find(Asked(name="s", directory=str(tmp_path)), {}, pytest.fail, needs_files=False)
+    assert project.variables["A"] == "1"

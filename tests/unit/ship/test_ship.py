@@ -15,6 +15,7 @@ from swarmd.engine.built import BuiltVerifier, chains, without_known
 from swarmd.errors import PreconditionError
 from swarmd.model.names import built_name, built_parts, built_prefix, is_mutable
 from swarmd.ship.archives import config_of, write_archive
+from swarmd.ship.docker import Docker
 from swarmd.ship.platforms import node_platforms
 from swarmd.ship.recipes import Recipe, recipes
 from swarmd.ship.steps import with_images
@@ -69,6 +70,24 @@ def recipe(service: str, nodes: dict[str, list[str]] = ALIKE) -> Recipe:
 def test_keys_become_flags(build: str, context: str, flags: str) -> None:
     found = recipe(f"build: {build}")
     assert (found.context, found.flags) == (context, ("--platform=linux/amd64", *flags.split()))
+
+
+def test_zeros_in_a_compose_project_ask_for_nothing() -> None:
+    build = "{context: '', no_cache: false, pull: false, target: '', secrets: []}"
+    files = [("compose.yaml", f"services: {{web: {{build: {build}}}}}")]
+    (found,) = recipes(compose.load(files, {}, folder="/shop", is_compose=True), "/shop", ALIKE)
+    assert (found.context, found.flags[1:], found.of_buildx) == ("/shop", (), ())
+
+
+def test_docker_need_not_see_the_file_that_an_image_is_saved_in(tmp_path, monkeypatch) -> None:
+    program = tmp_path / "docker"
+    program.write_text('#!/bin/sh\n[ "$2" != absent ] || { echo none >&2; exit 1; }\necho "$@"\n')
+    program.chmod(0o700)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    Docker().save("id", tmp_path / "saved")
+    assert (tmp_path / "saved").read_text() == "save id\n"
+    with pytest.raises(PreconditionError, match=r"`docker save` failed .*: none"):
+        Docker().save("absent", tmp_path / "saved")
 
 
 def test_a_secret_is_on_no_command_line() -> None:
