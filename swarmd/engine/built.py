@@ -6,15 +6,51 @@ they have the same digests in both of Docker's image stores.
 """
 
 import itertools
+import json
 import sys
 from collections.abc import Container, Mapping, Sequence
 
 import msgspec
 
-from swarmd.engine.archive import Rewriter, digest_of, layers_of
+from swarmd.engine.archive import Rewriter, digest_of
 from swarmd.errors import WireError
+from swarmd.lib.decoding import UNREADABLE
 
 _OCI = "application/vnd.oci.image"
+
+
+class _RootFS(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    diff_ids: tuple[str, ...]
+    type: str = ""
+
+
+class _Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What `ship.archives.config_of` writes."""
+
+    rootfs: _RootFS
+    architecture: str = ""
+    variant: str = ""
+    os: str = ""
+    created: str = ""
+    config: dict[str, object] = {}
+
+
+def _layers_for_engine(config: bytes) -> tuple[str, ...]:
+    """The layers of a config in which an engine cannot find others.  Raises WireError.
+
+    An engine ignores the case of keys, and merges repeated ones.  It takes any layer that it has
+    by its digest alone.
+    """
+    try:
+        json.loads(config, object_pairs_hook=_check_unique)
+        return msgspec.json.decode(config, type=_Config).rootfs.diff_ids
+    except (*UNREADABLE, ValueError) as error:
+        raise WireError(f"the image's config is not as swarmd writes it: {error!s:.200}") from error
+
+
+def _check_unique(pairs: Sequence[tuple[str, object]]) -> None:
+    if len(dict(pairs)) < len(pairs):
+        raise ValueError("a key is repeated")
 
 
 def chains(layers: Sequence[str]) -> list[str]:
@@ -54,7 +90,7 @@ class BuiltVerifier(Rewriter):
     def _last_files(self) -> dict[str, bytes]:
         if self._digest not in self._documents:
             raise WireError("the archive does not match the image's name")
-        layers = layers_of(self._documents[self._digest])
+        layers = _layers_for_engine(self._documents[self._digest])
         count = count_known(layers, self._known)
         if missing := [one for one in layers[count:] if one not in self._names]:
             raise WireError(f"the archive lacks the layer {missing[0]:.19}")

@@ -153,8 +153,11 @@ def test_a_token_ships_a_build_for_its_own_stack_only(people: People, ci: str) -
     how = {"token": ci, "DOCKER_HOST": f"unix://{swarm.lab.socket_path(swarm.host(1))}"}
     status, said = people.run("stack", "deploy", "--build", "-c", str(file), "bank", **how)
     assert (status, "limited to shop" in said, "Building" in said) == (1, True, False), said
-    status, said = people.run("stack", "deploy", "--build", "-c", str(file), "shop", **how)
-    assert status == 0, said
+    deploy = ("stack", "deploy", "--build", "-c", str(file), "shop")
+    status, said = people.run(*deploy, **how)
+    assert (status, "needs the grant build" in said, "Building" in said) == (1, True, False), said
+    people.root("token", "update", "--grant-add", "build", "ci")
+    swarm.eventually("host 2 knows the grant", lambda: people.run(*deploy, **how)[0] == 0)
     assert swarm.settled("shop_built", 1)[0].place == 3
     people.root("service", "rm", "shop_built")
 

@@ -10,7 +10,7 @@ import pytest
 
 from swarmd.api.message import Request, Upload
 from swarmd.engine.archive import digest_of
-from swarmd.errors import BadRequestError, NotFoundError
+from swarmd.errors import BadRequestError, NotFoundError, NotPermittedError
 from swarmd.images import built, keeping
 from swarmd.model.names import NAMESPACE_LABEL, built_name
 from swarmd.model.node import Role
@@ -119,10 +119,12 @@ def test_an_image_stays_as_long_as_a_revision_names_it(
 
 def test_a_caller_ships_only_its_own_content_under_the_names_of_its_stack(swarm: Hosts) -> None:
     theirs = swarm.ship(BASE, stack="bank")
-    config, limited = swarm.first.engine.built[theirs][0], caller("deploy", "shop")
+    config, limited = swarm.first.engine.built[theirs][0], caller("deploy", "shop", "build")
     own, whole = theirs.replace("/bank/", "/shop/"), gzip.compress(archive_of(config, BASE))
     with pytest.raises(NotFoundError, match="limited to shop"):
         swarm.upload("bank", theirs, whole, caller=limited)
+    with pytest.raises(NotPermittedError, match="needs the grant build"):
+        swarm.upload("shop", own, whole, caller=caller("deploy", "shop", "managers"))
     for name, data, said in (
         (theirs, whole, "name the image swarmd.invalid/shop/"),
         ("busybox:latest", whole, "name the image"),
@@ -142,7 +144,7 @@ def test_a_caller_learns_where_its_own_images_are_and_nothing_of_others(swarm: H
     def ask(route: str, stack: str, name: str) -> Any:
         parts = {"params": {"id": stack}, "query": {"name": name}}
         request = Request(
-            method="GET", target="/", version=API, caller=caller("deploy", "shop"), **parts
+            method="GET", target="/", version=API, caller=caller("deploy", "shop", "build"), **parts
         )
         handler = swarm.first.daemon.images.handlers()[route]
         return json.loads(swarm.do(answer(swarm.first, handler(request))).body)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarmd.api.access import grants
-from swarmd.api.access.images import image_grant
+from swarmd.api.access.images import image_grant, is_alias, may_be_id
 from swarmd.api.access.known_fields import unknown_fields
 from swarmd.api.access.ownership import Spec, known_stacks, stack_of, stack_of_name
 from swarmd.lib.memo import Memo
@@ -139,8 +139,7 @@ def _of_host(spec: ServiceSpec) -> Iterator[Need]:
     yield from (Need(field, "") for field in unknown_fields(spec))
     if template.runtime not in ("", "container"):
         yield Need("TaskTemplate.Runtime", "")
-    if spec.image.startswith(BUILT) and not spec.image.startswith(built_prefix(stack_of(spec))):
-        yield Need(f"{_CONTAINER}.Image (it was built for another stack)", "")
+    yield from _image(spec)
     yield from _labels("Labels", spec.labels, stack_of(spec), OWN_SETTINGS | _ROUTING)
     known = _JUDGED_OPTIONS | _FREE_OPTIONS
     yield from _labels(f"{_CONTAINER}.Labels", container.labels, stack_of(spec), known)
@@ -157,6 +156,17 @@ def _of_host(spec: ServiceSpec) -> Iterator[Need]:
             yield Need(f"EndpointSpec.Ports[{index}]", f"port={port.published_port}")
     for index, mount in enumerate(container.mounts):
         yield from _mount(spec, mount, f"{_CONTAINER}.Mounts[{index}]")
+
+
+def _image(spec: ServiceSpec) -> Iterator[Need]:
+    """A task runs the image that its engine has, if none can be pulled."""
+    image, field = spec.image, f"{_CONTAINER}.Image"
+    if image.startswith(BUILT) and not image.startswith(built_prefix(stack_of(spec))):
+        yield Need(f"{field} (it was built for another stack)", "")
+    if is_alias(image):
+        yield Need(f"{field} (it names two registries)", "")
+    if may_be_id(image):
+        yield Need(f"{field} (it may be the id of any image: add a tag)", f"image={image}")
 
 
 def _labels(

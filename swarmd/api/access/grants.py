@@ -12,8 +12,8 @@ from swarmd.errors import BadRequestError
 from swarmd.lib.sites import is_host
 from swarmd.model.capabilities import capabilities
 
-MANAGERS = "managers"
-_PLAIN = ("discover", "gpus", MANAGERS, "network-options", "privileged", "unconfined")
+BUILD, MANAGERS = "build", "managers"
+_PLAIN = (BUILD, "discover", "gpus", MANAGERS, "network-options", "privileged", "unconfined")
 #: A final `*` in their values stands for any text.
 _NAMED = (
     *("alias", "capability", "config", "device", "label", "log-driver", "network", "secret"),

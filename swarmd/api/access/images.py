@@ -4,6 +4,7 @@ A node pulls with a login for whichever spec names the image.  So no such caller
 without the grant, and no login is added while such a spec exists.
 """
 
+import re
 import shlex
 
 from swarmd.api.access.grants import covers
@@ -11,10 +12,21 @@ from swarmd.api.access.ownership import stack_of
 from swarmd.dispatcher.swarm_logins import PUBLIC, is_in_scope, login_of, repository_of
 from swarmd.errors import ConflictError
 from swarmd.model.cluster import Login
+from swarmd.model.names import familiar_image, registry_of
 from swarmd.model.user import Rights, UserRole
 from swarmd.store.view import View
 
 _MOST_NAMED = 12
+
+
+def may_be_id(image: str) -> bool:
+    """Whether an engine may take it for an image's id.  One digit of that can be enough."""
+    return re.fullmatch("(sha256:)?[0-9a-f]+", image) is not None
+
+
+def is_alias(image: str) -> bool:
+    """Whether it is as `docker.io/r.example/app`, for which the classic store runs `r.example/app`."""
+    return registry_of(familiar_image(image)) != registry_of(image)
 
 
 def image_grant(view: View, image: str) -> str:

@@ -7,10 +7,11 @@ import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 
 from swarmd.api import respond
+from swarmd.api.access.grants import BUILD, covers
 from swarmd.api.access.ownership import scoped
 from swarmd.api.message import Handler, Request, Response, Upload
 from swarmd.api.writes.levels import check_level
-from swarmd.errors import BadRequestError, WireError
+from swarmd.errors import BadRequestError, NotPermittedError, WireError
 from swarmd.images.fetch import Images
 from swarmd.model.features import BUILT_IMAGES_LEVEL
 from swarmd.model.names import built_parts, built_prefix
@@ -58,11 +59,13 @@ class ImageHandlers:
     async def layers(self, request: Request) -> Response:
         """Respond with the layers of the stack's images that this manager has."""
         prefix = self._prefix("stack_layers", request)
+        _check_grant(request)  # a client asks this before it builds
         return respond.json({"Chains": sorted(await self._images().built.known(prefix))})
 
     async def upload(self, request: Request) -> Response:
         """Load the image `name` from a gzipped archive, and respond with the nodes that keep it."""
         name = self._name("stack_image", request)
+        _check_grant(request)
         if not isinstance(request, Upload):
             raise BadRequestError("send the image to a manager's own API")
         images = self._images()
@@ -73,6 +76,17 @@ class ImageHandlers:
             raise BadRequestError(str(error)) from error
         log.info("a client shipped an image", extra={"image": name, "by": request.principal})
         return respond.json((await images.keeping.spread(self._view(), [name]))[name])
+
+
+def _check_grant(request: Request) -> None:
+    """The managers' engines unpack each layer, and a small one may unpack to any size."""
+    caller = request.caller
+    if caller and not (caller.rights.is_root or covers(caller.rights.grants, BUILD)):
+        raise NotPermittedError(
+            f"{caller.name} lacks rights to ship images to the managers: that needs the grant {BUILD}\n"
+            "Use a registry, or ask for the grant (`swarmd token update` or `swarmd user update`, "
+            f"with --grant-add {BUILD})."
+        )
 
 
 async def _unzipped(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:

@@ -12,7 +12,7 @@ from swarmd import compose
 from swarmd.client.digests import tagged
 from swarmd.engine.archive import digest_of
 from swarmd.engine.built import BuiltVerifier, chains, without_known
-from swarmd.errors import PreconditionError
+from swarmd.errors import PreconditionError, WireError
 from swarmd.model.names import built_name, built_parts, built_prefix, is_mutable
 from swarmd.ship.archives import config_of, write_archive
 from swarmd.ship.docker import Docker
@@ -211,3 +211,20 @@ def test_a_node_sends_a_known_layer_again_if_it_lies_above_a_new_one() -> None:
     rewriter, data = without_known(layers, chains(layers[:2])), archive_of(b"base", b"same", b"new")
     parts = [rewriter.feed(data[at : at + 3]) for at in range(0, len(data), 3)]
     assert list(contents(b"".join(parts) + rewriter.finish()).values()) == [b"same", b"new"]
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        b'{"rootfs": {"diff_ids": []}, "RootFS": {"diff_ids": ["theirs"]}}',
+        b'{"rootfs": {"diff_ids": [], "DIFF_IDS": ["theirs"]}}',
+        b'{"rootfs": {"diff_ids": ["theirs"]}, "rootfs": {"diff_ids": []}}',
+        b'{"rootfs": {"diff_ids": ["theirs"]}, "os": "\xff"}',
+        b'{"rootfs": {"diff_ids": ["theirs"]}, "layers": 1}',
+    ],
+)
+def test_a_config_in_which_an_engine_could_find_other_layers_is_refused(config: bytes) -> None:
+    verifier = BuiltVerifier(NAME, digest_of(config), {}, 1 << 20)
+    verifier.feed(archive_of(config))
+    with pytest.raises(WireError, match="not as swarmd writes it"):
+        verifier.finish()

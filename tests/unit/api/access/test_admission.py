@@ -51,6 +51,8 @@ DOORS = [
     ("volume-driver=local", "DriverConfig", _mount(Source="shop_x", VolumeOptions=BINDING)),
     ("volume-driver=local", "DriverConfig", _mount(VolumeOptions=BINDING)),
     ("volume=bank_data", "Source", _mount(Source="bank_data")),
+    ("image=4", "add a tag", _with(Image="4")),
+    ("image=sha256:4c9f", "add a tag", _with(Image="sha256:4c9f")),
     ("volume=data", "Source", _mount(Source="data")),
     ("volume=*", "Source", _mount(Source='{{"bank_data"}}')),
     ("capability=CAP_SYS_ADMIN", "CapabilityAdd", _with(CapabilityAdd=["sys_admin"])),
@@ -128,6 +130,8 @@ async def test_a_file_of_another_stack_needs_its_grant(root: Client, kind: str) 
     [
         ("ContainerSpec.Privileged, which swarmd does not know", _with(Privileged=True)),
         ("built for another stack", _with(Image=f"swarmd.invalid/bank/web:amd64-{'0' * 64}")),
+        ("two registries", _with(Image=f"docker.io/swarmd.invalid/bank/web:amd64-{'0' * 64}")),
+        ("two registries", _with(Image="index.docker.io/r.test/bank/app:1")),
         ("names another stack", _with(Labels={NAMESPACE_LABEL: "bank"})),
         ("Mounts[0] needs the role", _mount(Type="bind", Source="/{{.Node.ID}}")),
         ("Mounts[0].Type needs the role", _mount(Type="image", Source="web:1")),

@@ -40,7 +40,12 @@ async def test_an_image_behind_a_login_needs_a_grant(
 
 
 @pytest.mark.parametrize(
-    ("scope", "image"), [("docker.io", "postgres:17"), ("r.test/blog", "r.test/blogs/app")]
+    ("scope", "image"),
+    [
+        ("docker.io", "postgres:17"),
+        ("docker.io", "docker.io/library/cafe:1"),
+        ("r.test/blog", "r.test/blogs/app"),
+    ],
 )
 async def test_other_images_need_none(root: Client, scope: str, image: str) -> None:
     await root.ok(LOGINS, login(scope))
