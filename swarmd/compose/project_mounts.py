@@ -48,7 +48,7 @@ class LocalFile(NamedTuple):
 
 
 #: An absolute path → the files at or below it; None if it does not exist.
-#: Raises InvalidArgumentError if they cannot travel.
+#: Raises InvalidArgumentError, with the remedy, if they cannot travel.
 Look = Callable[[str], Sequence[LocalFile] | None]
 
 
@@ -126,7 +126,7 @@ class _Carrier:
             files = self._look(path)
         except InvalidArgumentError as error:
             advice = f". {_FOR_DATA}, or move the folder away to start empty" if writer else ""
-            raise at.refusal(f"{shown} {error}: copy it into the image instead{advice}") from error
+            raise at.refusal(f"{shown} {error}{advice}") from error
         if files and any(posixpath.basename(one.name) not in _KEEPERS for one in files):
             _check_travel(shown, files, at, is_written=writer is not None)
             self._upload(path, files, uses)

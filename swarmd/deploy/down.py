@@ -1,9 +1,10 @@
-"""Removes a project's volumes, once its services are gone."""
+"""Decides what `swarmd down` keeps, and removes a project's volumes once its services are gone."""
 
 import re
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from http import HTTPStatus
+from typing import Any
 
 from swarmd import compose
 from swarmd.client.http import ApiError, Client, Json, path
@@ -21,12 +22,27 @@ from swarmd.model.settings import home_service
 _TRIES, _PAUSE_S = 60, 0.5
 
 
-def own_volumes(stack: str, swarm: Swarm, loaded: compose.Loaded | None) -> Callable[[str], bool]:
-    """Tells the volumes that the files declare, or that the services mount, and that are not external."""
-    declared = loaded.model["volumes"] if loaded else {}
-    names = {
-        volume_name(stack, key, one) for key, one in declared.items() if not one.get("external")
+def external_objects(loaded: compose.Loaded | None) -> set[tuple[str, str]]:
+    """Kind and name of what the files call external.  It may have the stack's label all the same."""
+    sections: Mapping[str, Any] = loaded.model if loaded else {}
+    return {
+        (kind, one["name"])
+        for kind in ("secret", "config", "network", "volume")
+        for one in sections.get(f"{kind}s", {}).values()
+        if one.get("external")
     }
+
+
+def own_volumes(
+    stack: str, swarm: Swarm, loaded: compose.Loaded | None, *, are_its_files: bool
+) -> Callable[[str], bool]:
+    """Tells the volumes that the files declare, or that the services mount, and that are not external.
+
+    Files that may be another project's count only for names that begin with the stack's.
+    """
+    declared = loaded.model["volumes"] if loaded else {}
+    written = (volume_name(stack, key, one) for key, one in declared.items())
+    names = {name for name in written if are_its_files or name.startswith(f"{stack}_")}
     sources = [
         mount["Source"]
         for spec in swarm.services.values()
@@ -36,9 +52,9 @@ def own_volumes(stack: str, swarm: Swarm, loaded: compose.Loaded | None) -> Call
     patterns = [re.escape(name) for name in (*names, *sources)]
     patterns = [one.replace(re.escape("{{.Task.Slot}}"), "[0-9]+") for one in patterns]
     patterns += [re.escape(f"{stack}_{one}") + ".+" for one in (UNNAMED, DATA_DIRECTORY)]
-    external = {one.get("name") for one in declared.values() if one.get("external")}
+    external = external_objects(loaded)
     matches = re.compile("|".join(patterns)).fullmatch
-    return lambda name: name not in external and matches(name) is not None
+    return lambda name: ("volume", name) not in external and matches(name) is not None
 
 
 def remove_volumes(

@@ -27,6 +27,7 @@ _OVERRIDES = (
 _NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
 #: Of one mounted folder that travels.
 MOST_FILES, MOST_BYTES = 100, 2 << 20
+_INSTEAD = "copy it into the image instead"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -155,32 +156,45 @@ def local_files(folder: Path, mounted: str) -> list[LocalFile] | None:
         if not top.exists():
             return None
         allowed = (folder.resolve(), top.resolve())
-        for path in _walk(top, allowed):
+        is_astray = top.is_relative_to(folder) and not allowed[1].is_relative_to(allowed[0])
+        for path, mask in _walk(top, allowed):
+            if is_astray:  # whoever reads the Compose file does not see that
+                raise InvalidArgumentError(
+                    "leads out of the project by a link: to upload what is there, mount "
+                    + os.path.relpath(allowed[1], folder)
+                )
             with path.open("rb") as file:
                 data, info = file.read(MOST_BYTES + 1), os.fstat(file.fileno())
             name = "" if path == top else path.relative_to(top).as_posix()
-            found.append(
-                LocalFile(name, data, stat.S_IMODE(info.st_mode), info.st_uid, info.st_gid)
-            )
+            mode = stat.S_IMODE(info.st_mode) & ~mask
+            found.append(LocalFile(name, data, mode, info.st_uid, info.st_gid))
             size += len(data)
             if len(found) > MOST_FILES or size > MOST_BYTES:
                 raise InvalidArgumentError(
-                    f"is too large to upload, with more than {MOST_FILES} files or {MOST_BYTES >> 20} MiB"
+                    f"is too large to upload, with more than {MOST_FILES} files or "
+                    f"{MOST_BYTES >> 20} MiB: {_INSTEAD}"
                 )
     except OSError as error:
-        raise InvalidArgumentError(f"cannot be uploaded ({explained(error)})") from error
+        raise InvalidArgumentError(
+            f"cannot be uploaded ({explained(error)}): {_INSTEAD}"
+        ) from error
     return found
 
 
-def _walk(path: Path, allowed: Sequence[Path], above: Sequence[Path] = ()) -> Iterator[Path]:
-    """The regular files.  A link is followed if the Compose file names it, or if it stays inside."""
+def _walk(
+    path: Path, allowed: Sequence[Path], above: Sequence[Path] = (), mask: int = 0
+) -> Iterator[tuple[Path, int]]:
+    """The regular files, each with the rights that its folders deny.  Links must stay inside."""
     real = path.resolve() if path.exists() else path
     if above and (real in above or not any(map(real.is_relative_to, allowed))):
-        raise InvalidArgumentError(f"has the link {path.name}, which leads out of it")
+        raise InvalidArgumentError(f"has the link {path.name}, which leads out of it: {_INSTEAD}")
     if path.is_dir():
+        mask |= 0 if path.stat().st_mode & stat.S_IXOTH else stat.S_IRWXO
         for entry in sorted(path.iterdir()):
-            yield from _walk(entry, allowed, (*above, real))
+            yield from _walk(entry, allowed, (*above, real), mask)
     elif path.is_file():
-        yield path
+        yield path, mask
     else:
-        raise InvalidArgumentError(f"cannot be uploaded, because {path.name} is no regular file")
+        raise InvalidArgumentError(
+            f"cannot be uploaded, because {path.name} is no regular file: {_INSTEAD}"
+        )

@@ -6,16 +6,17 @@ from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.deploy.messages import Messages
 
 
-def _name(found: Json) -> str:
+def name_of(found: Json) -> str:
+    """Of a network, or of an object with a spec."""
     return str(found.get("Name") or found["Spec"]["Name"])
 
 
 def remove_all(client: Client, kind: str, found: Sequence[Json], messages: Messages) -> int:
     """Remove the objects in order of name, and return the number of failures."""
     failures = 0
-    for item in sorted(found, key=_name):
+    for item in sorted(found, key=name_of):
         object_id = item.get("ID") or item["Id"]
-        messages.progress(f"Removing {kind} {_name(item)}")
+        messages.progress(f"Removing {kind} {name_of(item)}")
         try:
             client.delete(path(f"{kind}s", object_id))
         except ApiError as error:

@@ -1,8 +1,9 @@
 """`swarmd up` and `down`: their flags and output.  The steps are in `swarmd.deploy`."""
 
 import dataclasses
+import functools
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 import click
@@ -17,7 +18,7 @@ from swarmd.cli.plan.run import record, show
 from swarmd.cli.registry import auth_header
 from swarmd.client.http import Client
 from swarmd.client.planned import PlannedClient
-from swarmd.deploy.down import forget_homes, own_volumes, remove_volumes
+from swarmd.deploy.down import external_objects, forget_homes, own_volumes, remove_volumes
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.revision import Deployment, DeploymentClient, terms_of
@@ -25,6 +26,7 @@ from swarmd.deploy.steps import Options, send
 from swarmd.deploy.up import DataPlan, addresses, look_at, plan_data, unbuilt, unnamed_volumes
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import in_lines, one_line
+from swarmd.model.names import registry_of
 from swarmd.ship import build_and_ship
 
 _SILENT = Messages(lambda _: None, lambda _: None)
@@ -71,6 +73,11 @@ def _warn(text: str) -> None:
     "--timeout", type=Parsed("duration", positive_duration), help='Wait at most this long ("10m")'
 )
 @click.option("-m", "--message", default="", help="A note for `stack history`")
+@switch(
+    "--with-registry-auth",
+    default=True,
+    text="Store your logins for the images' registries with the services (default true)",
+)
 @switch("--build", text="Has no effect: images are always built")
 @switch("-d", "--detach", text="Has no effect: no logs are shown")
 @switch("--wait", text="Has no effect: it always waits")
@@ -88,11 +95,12 @@ def up(session: Session, _args: list[str], /, **flags: Any) -> int:
     swarm = look_at(client, project.name)
     plan = plan_data(project, unbuilt(project, loaded, swarm), swarm)
     specs = plan.specs(plan.files.loaded)
-    _tell(plan, specs, flags)
+    logins = functools.cache(auth_header) if flags["with_registry_auth"] else None
+    _tell(plan, specs, flags, _login_lines(specs, logins) if logins else ())
     options = Options(
         prune=flags["remove_orphans"],
         resolve_image=_PULL[flags["pull"]],
-        logins=auth_header,
+        logins=logins,
         is_awaited=True,
     )
 
@@ -123,14 +131,23 @@ def up(session: Session, _args: list[str], /, **flags: Any) -> int:
     return 0
 
 
-def _tell(plan: DataPlan, specs: compose.StackSpecs, flags: Mapping[str, Any]) -> None:
+def _login_lines(specs: compose.StackSpecs, logins: Callable[[str], object]) -> Iterator[str]:
+    services: Mapping[str, Any] = specs.services
+    images = (spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in services.values())
+    for registry in sorted({registry_of(image) for image in images if logins(image)}):
+        yield f"your login for {registry} is stored in the swarm, unless --with-registry-auth=false"
+
+
+def _tell(
+    plan: DataPlan, specs: compose.StackSpecs, flags: Mapping[str, Any], more: Iterable[str]
+) -> None:
     for warning in (*map(str, plan.files.loaded.notes), *plan.warnings()):
         _warn(warning)
     orphans = sorted(plan.swarm.services.keys() - {*specs.services, *specs.left_out})
     if orphans and not flags["remove_orphans"]:
         _warn(f"The files no longer have {', '.join(orphans)}: add --remove-orphans to remove that")
     click.echo(f"Project {plan.stack}")
-    for line in plan.lines():
+    for line in (*plan.lines(), *more):
         click.echo(one_line(f"  {line}"))
 
 
@@ -141,18 +158,24 @@ def _tell(plan: DataPlan, specs: compose.StackSpecs, flags: Mapping[str, Any]) -
 def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     """Remove the services, networks, secrets and configs of a Compose project.
 
-    Its data stays, and `swarmd up` finds it again.  External volumes and data directories stay even
-    with --volumes.
+    Its data stays, and `swarmd up` finds it again.  What the files call external stays, and so do
+    data directories, even with --volumes.
     """
     project, client = _project(flags, needs_files=False), session.client
+    try:
+        loaded = project.load(["*"] * flags["volumes"])[0] if project.texts else None
+    except InvalidArgumentError as error:
+        other = f"`swarmd stack rm {project.name}` reads no files, and keeps all volumes."
+        raise SeveralError([str(error), other]) from error
+    external = external_objects(loaded)
     if not flags["volumes"]:
-        remove_stacks(session, [project.name], detach=False, purge=False)
+        remove_stacks(session, [project.name], detach=False, purge=False, kept=external)
         return
-    loaded = project.load(["*"])[0] if project.texts else None
     swarm = look_at(client, project.name)
-    is_own = own_volumes(project.name, swarm, loaded)
+    are_its_files = bool(flags["file"]) or not flags["project_name"]  # as in Compose
+    is_own = own_volumes(project.name, swarm, loaded, are_its_files=are_its_files)
     listed = swarm.volumes()
-    remove_stacks(session, [project.name], detach=False, purge=False)
+    remove_stacks(session, [project.name], detach=False, purge=False, kept=external)
     volumes = [one for one in listed["Volumes"] if is_own(one["Name"])]
     kept, problems = remove_volumes(client, project.name, volumes, PRINTED)
     for node in listed["Missing"]:

@@ -144,6 +144,8 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
         ("volumes: ['./huge:/d:ro']", swarm(), "./huge is too large to upload"),
         ("volumes: ['./many:/d']", swarm(), "too large to upload.*named volume"),
         ("volumes: ['./linked:/d:ro']", swarm(), "has the link out, which leads out of it"),
+        ("volumes: ['./linked/out:/d:ro']", swarm(), r"out of the project by a link: .* \.\./out$"),
+        ("volumes: ['./above/out:/d:ro']", swarm(), "./above/out leads out of the project"),
     ],
 )
 def test_what_could_lose_or_split_data_is_refused(
@@ -155,6 +157,7 @@ def test_what_could_lose_or_split_data_is_refused(
     )
     fill(folder, {f"many/{number}": b"a" for number in range(101 * ("many" in body))})
     (folder / "linked/out").symlink_to(tmp_path / "out")
+    (folder / "above").symlink_to(tmp_path)
     with (folder / "huge").open("wb") as file:
         file.truncate(10 << 30)
     with pytest.raises(ComposeError, match=f"c.yml:2: service a: volumes: .*{problem}"):
@@ -176,6 +179,23 @@ def test_files_travel_read_only_and_private_ones_as_secrets(tmp_path: Path) -> N
     assert not plan.groups
 
 
+def test_the_files_of_a_private_folder_are_secrets(tmp_path: Path) -> None:
+    fill(tmp_path, {"tls/a.pem": b"a", "tls/private/in/b.pem": b"b"})
+    (tmp_path / "tls/private").chmod(0o750)
+    found = container(planned(tmp_path, a="volumes: ['./tls:/tls:ro']"))
+    assert [one["File"]["Name"] for one in found["Configs"]] == ["/tls/a.pem"]
+    assert [one["File"]["Name"] for one in found["Secrets"]] == ["/tls/private/in/b.pem"]
+
+
+def test_a_path_outside_the_project_travels_if_the_file_names_it(tmp_path: Path) -> None:
+    fill(tmp_path, {"project/a": b"a", "kept/b": b"b"})
+    (tmp_path / "out").symlink_to(tmp_path / "kept")
+    (tmp_path / "linked").symlink_to(tmp_path / "project")
+    plan = planned(tmp_path / "linked", a="volumes: ['../out:/out:ro', './a:/a:ro']")
+    assert sorted(plan.files.data.values()) == [b"a", b"b"]
+    assert "  ../out/b" in list(plan.lines())
+
+
 def test_a_directory_of_a_named_node_is_made_there(tmp_path: Path) -> None:
     pinned = "volumes: [/srv/m:/d], deploy: {placement: {constraints: [node.hostname==n1]}}"
     plan = planned(tmp_path, a=pinned, b="volumes: ['/srv/m/in:/d:ro']")
@@ -185,7 +205,7 @@ def test_a_directory_of_a_named_node_is_made_there(tmp_path: Path) -> None:
 
 def test_down_takes_no_volume_of_others_for_the_projects(tmp_path: Path) -> None:
     plan = planned(tmp_path, swarm("old@n1"), a="volumes: [one:/d, old:/e, /f]")
-    is_own = own_volumes("s", swarm(services=specs_of(plan)), plan.files.loaded)
+    is_own = own_volumes("s", swarm(services=specs_of(plan)), plan.files.loaded, are_its_files=True)
     names = ["s_one", "s_two", "s_at.a.f", "old", "s_one2", "s_eu_one", "s_one-before-1"]
     assert list(filter(is_own, names)) == names[:3]
 

@@ -1,7 +1,7 @@
 """`swarmd stack`: lists and removes stacks."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 import click
 
@@ -93,16 +93,26 @@ def rm(session: Session, args: list[str], *, detach: bool, purge: bool) -> None:
     remove_stacks(session, args, detach=detach, purge=purge)
 
 
-def remove_stacks(session: Session, args: list[str], *, detach: bool, purge: bool) -> None:
-    """Do what `stack rm` does."""
+def remove_stacks(
+    session: Session,
+    args: list[str],
+    *,
+    detach: bool,
+    purge: bool,
+    kept: Container[tuple[str, str]] = (),
+) -> None:
+    """Do what `stack rm` does.  The objects in `kept`, each a kind and a name, stay."""
     from swarmd.cli.commands.stack.messages import PRINTED  # noqa: PLC0415 - keep `ls` lean
-    from swarmd.deploy.remove import remove_all  # noqa: PLC0415 - keep `ls` lean
+    from swarmd.deploy.remove import name_of, remove_all  # noqa: PLC0415 - keep `ls` lean
     from swarmd.deploy.revision import DeploymentClient  # noqa: PLC0415 - keep `ls` lean
 
     client = DeploymentClient(session.client.host)
     problems: list[str] = []
     for stack in map(valid_name, args):
         found = [(kind, client.list(f"/{kind}s", filters(_of_stack(stack)))) for kind in _KINDS]
+        found = [
+            (kind, [o for o in some if (kind, name_of(o)) not in kept]) for kind, some in found
+        ]
         if not purge and not any(objects for _, objects in found):
             click.echo(f"Nothing found in stack: {stack}", err=True)
             continue

@@ -1,0 +1,83 @@
+"""What `swarmd up` sends of the user's logins, and what `swarmd down` leaves."""
+
+import base64
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.unit.cli.canned import Answer
+from tests.unit.cli.conftest import Cli
+from tests.unit.cli.objects import node
+
+FILE = """
+services:
+  web: {image: r.test/web, secrets: [key, made], volumes: [data:/a, named:/b]}
+secrets: {key: {external: true, name: shop_key}, made: {environment: HOME}}
+networks: {shop_net: {external: true}}
+volumes: {data: , named: {name: photos}}
+"""
+
+
+@pytest.fixture(autouse=True)
+def project(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "shop").mkdir()
+    monkeypatch.chdir(tmp_path / "shop")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    Path("compose.yaml").write_text(FILE)
+    empty = {f"GET /{kind}s": [] for kind in ("service", "secret", "config", "network", "task")}
+    cli.answers({**empty, "GET /nodes": [node()]})
+    cli.answers({"GET /swarmd/volumes": {"Volumes": [], "Missing": []}})
+
+
+def deleted(cli: Cli) -> list[str]:
+    lines = (one.line for one in cli.canned.asked)
+    return [line.rpartition("/")[2] for line in lines if line.startswith("DELETE")]
+
+
+@pytest.mark.parametrize("is_sent", [True, False])
+def test_up_says_which_login_it_sends(
+    cli: Cli, monkeypatch: pytest.MonkeyPatch, *, is_sent: bool
+) -> None:
+    login = {"auth": base64.b64encode(b"me:hidden").decode()}
+    monkeypatch.setenv("DOCKER_AUTH_CONFIG", json.dumps({"auths": {"r.test": login}}))
+    Path("compose.yaml").write_text("services: {web: {image: r.test/web, network_mode: host}}")
+    cli.answers({"GET /info": {"Swarm": {"ControlAvailable": True}}})
+    cli.answers({"GET /networks": [{"Id": "h", "Name": "host", "Scope": "swarm"}]})
+    ran = cli("up", "--dry-run", "--pull=never", *["--with-registry-auth=false"] * (not is_sent))
+    assert ("your login for r.test is stored" in ran.out) == is_sent
+    request = cli.canned.bodies("POST /swarmd/plan")[0]["Requests"][-1]
+    assert (request["Path"], bool(request["Headers"])) == ("/services/create", is_sent)
+
+
+def test_down_leaves_what_is_external_though_it_has_the_stacks_label(cli: Cli) -> None:
+    secrets = [{"ID": name, "Spec": {"Name": name}} for name in ("shop_key", "shop_made")]
+    networks = [{"Id": name, "Name": name} for name in ("shop_net", "shop_default")]
+    cli.answers({"GET /secrets": secrets, "GET /networks": networks})
+    assert cli("down").code == 0
+    assert deleted(cli) == ["shop_made", "shop_default"]
+
+
+def test_down_removes_nothing_if_it_cannot_tell_what_is_external(cli: Cli) -> None:
+    Path("compose.yaml").write_text("services: {web: {image: '${UNSET_IMAGE:?}'}}")
+    ran = cli("down")
+    assert (ran.code, "swarmd stack rm shop" in ran.err, cli.canned.asked) == (1, True, [])
+
+
+@pytest.mark.parametrize(
+    ("flags", "names"),
+    [
+        ("", "shop_data photos"),
+        ("-p blog", "blog_data"),
+        ("-p blog -f compose.yaml", "blog_data photos"),
+    ],
+)
+def test_down_of_another_project_spares_the_named_volumes_of_this_folder(
+    cli: Cli, flags: str, names: str
+) -> None:
+    all_names = ("shop_data", "blog_data", "photos")
+    volumes = [{"Name": name, "NodeID": "n", "Hostname": "h"} for name in all_names]
+    cli.answers({"GET /swarmd/volumes": {"Volumes": volumes, "Missing": []}})
+    cli.answers({f"DELETE /swarmd/volumes/{name}": Answer(None, 204) for name in all_names})
+    assert cli("down", "--volumes", *flags.split()).code == 0
+    assert deleted(cli) == names.split()
