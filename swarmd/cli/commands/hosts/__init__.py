@@ -1,6 +1,7 @@
 """The commands that work on hosts by ssh: `node add`, `node upgrade` and `node reboot`.
 
 facts     what a host says of itself, and what a package is for
+checkout  finds the packages that `make package` built, for commands without `--package`
 joining   decides which hosts can join, by which address, and which become managers
 turns     decides the order of hosts, and whether the swarm can spare one
 remote    runs scripts on a host as root, and waits

@@ -13,7 +13,7 @@ import click
 
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.cli.commands.doctor import PROBLEM, told
-from swarmd.cli.commands.hosts import joining, remote, turns
+from swarmd.cli.commands.hosts import checkout, joining, remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 from swarmd.client import remembered
 from swarmd.client.http import ApiError, Client, Json, path
@@ -62,7 +62,7 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
         click.echo(remote.UNCHANGED)
         return 0
     for host in hosts:
-        _prepare(host, package_for(host, packages) if host in new else None)
+        _prepare(host, package_for(host, packages[host.name]) if host in new else None)
     for host in new:
         _enter(host.name, chosen[host.name], None if host == first and not members else swarm)
     ids = {Client(remote.url(name)).get("/info")["Swarm"]["NodeID"]: name for name in names}
@@ -106,15 +106,24 @@ def _members(manager: Client | None, hosts: Sequence[Facts]) -> Sequence[str]:
 
 def _checked(
     names: Sequence[str], manager: Client | None, flags: Json
-) -> tuple[list[Facts], list[Package]]:
+) -> tuple[list[Facts], dict[str, list[Package]]]:
+    """The hosts, and the packages that each may get.  Only `--package` replaces a host's swarmd."""
     hosts, problems = remote.survey_all(names)
-    packages = remote.packages(flags["package"], hosts)
+    takers = [host for host in hosts if flags["package"] or host.lacks_swarmd]
+    found = remote.packages(flags["package"] or checkout.packages(), takers)
+    packages = {host.name: found if host in takers else [] for host in hosts}
     members, seen = _members(manager, hosts), dict[str, str]()
     for host in hosts:
         if (other := seen.setdefault(host.boot, host.name)) != host.name:
             problems.append(f"{other} and {host.name} are the same host: name it once.")
         problems.append(
-            joining.refusal(host, members, packages, installs_engine=flags["install_engine"])
+            joining.refusal(
+                host,
+                members,
+                packages[host.name],
+                installs_engine=flags["install_engine"],
+                how_to_get=checkout.remedy(host.architecture),
+            )
         )
     remote.refuse(problems)
     return hosts, packages

@@ -49,6 +49,11 @@ class Facts:
     #: each with its prefix length
     addresses: tuple[str, ...] = ()
 
+    @property
+    def lacks_swarmd(self) -> bool:
+        """Whether it has neither the package nor a daemon that was installed otherwise."""
+        return not self.state and not self.version
+
 
 def facts_of(name: str, output: str) -> Facts:
     """Read what `SURVEY` printed."""

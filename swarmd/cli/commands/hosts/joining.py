@@ -12,14 +12,21 @@ _ARCHITECTURES = ("amd64", "arm64")
 
 
 def refusal(
-    host: Facts, members: Collection[str], packages: Sequence[Package], *, installs_engine: bool
+    host: Facts,
+    members: Collection[str],
+    packages: Sequence[Package],
+    *,
+    installs_engine: bool,
+    how_to_get: str,
 ) -> str:
-    """Why the host cannot be a node of the swarm of `members`, and the remedy; empty if it can."""
+    """Why the host cannot be a node of the swarm of `members`, and the remedy; empty if it can.
+
+    `how_to_get` is the remedy if it needs a package and `packages` has none for it.
+    """
     if host.node_id in members:
         return ""
     system, _, release = host.system.partition(" ")
     is_supported = system in _OLDEST and (not release or release >= _OLDEST[system])
-    is_missing = not host.state and not host.version
     checks = (
         (host.state == "locked", "is a locked manager: run `swarmd swarm unlock` there"),
         (
@@ -44,7 +51,7 @@ def refusal(
             ),
         ),
         (
-            is_missing and host.architecture not in _ARCHITECTURES,
+            host.lacks_swarmd and host.architecture not in _ARCHITECTURES,
             f"is an {host.architecture} machine: use one with amd64 or arm64",
         ),
         (
@@ -66,11 +73,8 @@ def refusal(
             ),
         ),
         (
-            (is_missing or packages) and package_for(host, packages) is None,
-            (
-                f"needs swarmd's package: give --package swarmd_VERSION_{host.architecture}.deb, "
-                "which `make package` builds"
-            ),
+            (host.lacks_swarmd or packages) and package_for(host, packages) is None,
+            f"needs swarmd's package: {how_to_get}",
         ),
     )
     return next((f"{host.name} {text}." for applies, text in checks if applies), "")

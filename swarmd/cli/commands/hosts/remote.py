@@ -15,7 +15,10 @@ from swarmd.errors import ProgramError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
 
 UNCHANGED = "Nothing was changed."
-PACKAGE_HELP = "swarmd's .deb on this machine; give one for each architecture"
+PACKAGE_HELP = (
+    "swarmd's .deb on this machine, one for each architecture (default: the last build in the "
+    "checkout that this command was installed from)"
+)
 _NO_ROOT = "swarmd-no-root"
 _AS_ROOT = (
     'export PATH="$PATH:/usr/sbin:/sbin"; [ "$(id -u)" != 0 ] || exec sh -c "$0"; '
@@ -109,13 +112,14 @@ def reached(name: str, addresses: Collection[str]) -> list[str]:
 
 
 def packages(files: Sequence[str], hosts: Sequence[Facts]) -> list[Package]:
-    """Read the files of `--package`.  A host's dpkg does that, since this machine may have none."""
+    """Read the files.  A host's dpkg does that, since this machine may have none."""
     found = []
     for reader in [host.name for host in hosts if host.architecture][:1]:
         for file in files:
             data = Path(file).read_bytes()
             control = run(reader, "dpkg-deb --field /dev/stdin || true", head_of(data))
             found.append(package_of(file, data, control))
+            say(f"Package: {file}")
     return found
 
 

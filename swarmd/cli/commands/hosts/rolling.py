@@ -12,7 +12,7 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session, command, repeated, switch
-from swarmd.cli.commands.hosts import remote, turns
+from swarmd.cli.commands.hosts import checkout, remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, package_for
 from swarmd.client import remembered, ssh
 from swarmd.client.http import Client, Json, filters, path
@@ -49,15 +49,16 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
 
     Containers keep running.  It stops at the first trouble.  Run it again to go on.
     """
-    if not flags["package"]:
-        raise InvalidArgumentError("give the new version with --package: `make package` builds it")
     fleet = _Fleet(session, args, flags)
     hosts = fleet.hosts()
-    packages = remote.packages(flags["package"], [host for _, host in hosts])
+    packages = remote.packages(flags["package"] or checkout.packages(), [host for _, host in hosts])
     due, problems = [], []
     for node, host in hosts:
-        if (package := package_for(host, packages)) is None:
-            problems.append(f"{host.name} needs a --package for {host.architecture or 'dpkg'}.")
+        if not host.architecture:
+            problems.append(f"{host.name} has no dpkg: upgrade it by hand, and name the others.")
+        elif (package := package_for(host, packages)) is None:
+            remedy = checkout.remedy(host.architecture)
+            problems.append(f"{host.name} needs the new version's package: {remedy}.")
         elif package.version == host.version:
             with _stopping_at(host):  # an earlier run may not have seen it come back
                 fleet.wait_for_node(node, host)

@@ -1,5 +1,7 @@
 """What `node add`, `upgrade` and `reboot` decide, and what a machine without a daemon needs."""
 
+import json
+import os
 import shutil
 import subprocess
 import sys
@@ -10,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from swarmd.cli.commands.hosts import joining, remote, turns
+from swarmd.cli.commands.hosts import checkout, joining, remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, Package, facts_of, head_of
 from swarmd.cli.main import run
 from swarmd.client import remembered
@@ -65,13 +67,57 @@ def test_a_survey_is_read_past_a_login_scripts_words() -> None:
 def test_a_host_is_refused_with_the_remedy(
     differs: dict[str, Any], packages: list[Package], words: str
 ) -> None:
-    said = joining.refusal(replace(BARE, **differs), ["ours"], packages, installs_engine=False)
+    host = replace(BARE, **differs)
+    remedy = checkout.remedy(host.architecture)
+    said = joining.refusal(host, ["ours"], packages, installs_engine=False, how_to_get=remedy)
     assert words in said if words else not said
 
 
 def test_a_host_without_an_engine_is_taken_if_it_may_get_one() -> None:
     host = replace(BARE, has_docker=False, engine="")
-    assert not joining.refusal(host, [], DEB, installs_engine=True)
+    assert not joining.refusal(host, [], DEB, installs_engine=True, how_to_get="")
+
+
+def installed_from(url: str, site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (site / "swarmd-1.dist-info").mkdir()
+    (site / "swarmd-1.dist-info/direct_url.json").write_text(json.dumps({"url": url}))
+    monkeypatch.syspath_prepend(site)
+
+
+def test_the_last_build_of_the_commands_checkout_is_the_package(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source = tmp_path / "my swarmd"
+    for name in ("tools", "dist"):
+        (source / name).mkdir(parents=True)
+    (source / "tools/package").touch()
+    installed_from(source.as_uri(), tmp_path, monkeypatch)
+    assert checkout.packages() == []
+    assert f"run `make package` in {source}" in checkout.remedy("amd64")
+    names = ("0.9.0_amd64", "0.10.0_amd64", "0.10.0_arm64")
+    files = [source / f"dist/swarmd_{name}.deb" for name in names]
+    for second, file in enumerate(files):
+        file.touch()
+        os.utime(file, (second, second))
+        if os.getuid() == 0:
+            os.chown(file, 1000, 1000)
+    monkeypatch.setattr(os, "getuid", lambda: files[0].stat().st_uid)
+    assert checkout.packages() == [str(file) for file in files[1:]]
+    monkeypatch.setattr(os, "getuid", lambda: files[0].stat().st_uid + 1)
+    assert checkout.packages() == []
+
+
+@pytest.mark.parametrize("url", ["", "https://example.com/swarmd.git", "file:///gone/swarmd.whl"])
+def test_without_a_checkout_no_folder_is_searched(
+    url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("tools/package", "dist/swarmd_1_amd64.deb"):
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).touch()
+    monkeypatch.chdir(tmp_path)
+    installed_from(url, tmp_path, monkeypatch)
+    assert checkout.packages() == []
+    assert "give --package FOLDER/swarmd_VERSION_amd64.deb" in checkout.remedy("amd64")
 
 
 @pytest.mark.parametrize("data", [b"", b"text" * 50, b"!<arch>\n" + b" " * 48 + b"999         "])
