@@ -67,6 +67,7 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     environment: Mapping[str, str],
     *,
     asked_profiles: Sequence[str] = (),
+    named: Sequence[str] = (),
     interpolate: bool = True,
     read_file: ReadFile | None = None,
     folder: str = "",
@@ -79,6 +80,7 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     first file's folder, and may raise OSError.
     `folder` is that folder, absolute, for relative bind mounts; empty = as in the first name.
     `asked_profiles` are those whose services are wanted; empty = as COMPOSE_PROFILES says.
+    `named` are services whose own profiles are wanted too.
     `is_compose` chooses the dialect: that of `docker compose`, and not of `docker stack deploy`.
     Several documents in one file override each other as files do.  Raises ComposeError.
     """
@@ -101,7 +103,7 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     )
     merged = combined(documents, reader)
     documents = (*reader.others, *documents)
-    left_out = profiles.left_out(section(merged, "services"), asked_profiles, variables)
+    left_out = profiles.left_out(section(merged, "services"), asked_profiles, variables, named)
     merged = profiles.without(merged, left_out)
     model = {**{section: {} for section in SECTIONS}, **merged, "version": version}
     # The shapes of `schema.FILE` and `resources` are what the types of `model` describe.

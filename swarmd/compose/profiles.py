@@ -14,13 +14,17 @@ _USED = ("secrets", "configs")
 
 
 def left_out(
-    services: Mapping[str, Json], asked: Sequence[str], environment: Mapping[str, str]
+    services: Mapping[str, Json],
+    asked: Sequence[str],
+    environment: Mapping[str, str],
+    named: Sequence[str] = (),
 ) -> tuple[str, ...]:
-    """The services that have profiles, none of which is enabled."""
+    """The services that have profiles, none of which is enabled.  `named` services enable theirs."""
     profiles = {name: _profiles(service) for name, service in services.items()}
     if not any(profiles.values()):
         return ()
-    wanted = asked or environment.get(VARIABLE, "").replace(" ", "").split(",")
+    given = asked or environment.get(VARIABLE, "").replace(" ", "").split(",")
+    wanted = [*given, *(one for name in named for one in profiles.get(name, ()))]
     return tuple(
         name
         for name, found in profiles.items()

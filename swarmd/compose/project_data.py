@@ -6,7 +6,7 @@ a service's name.  So each deployment finds out where the volumes are, and makes
 """
 
 import posixpath
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
@@ -74,6 +74,8 @@ class Group(NamedTuple):
     data: Sequence[str]
     #: the node that has the data; empty if the scheduler is to choose
     node_id: str = ""
+    #: the constraints with which members name a node
+    pins: Sequence[str] = ()
 
 
 class _Store(NamedTuple):
@@ -89,8 +91,11 @@ class _Store(NamedTuple):
     is_in_memory: bool = False
 
 
-def groups(specs: StackSpecs, swarm: Swarm) -> list[Group]:
-    """The groups of a stack, each with the node of its data.  Raises ComposeError."""
+def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Group]:
+    """The groups of the services that are to be deployed, each with the node of its data.
+
+    `specs` are those of the whole project.  Raises ComposeError.
+    """
     services: Mapping[str, Spec] = specs.services
     mounted = [one for name, spec in services.items() for one in _stores(name, spec, swarm)]
     filled = [one for one in mounted if one.has_data]
@@ -101,8 +106,8 @@ def groups(specs: StackSpecs, swarm: Swarm) -> list[Group]:
     for members in _connected(links):
         own = [one for one in stores if one.service in members]
         is_global = all("Global" in services[name]["Mode"] for name in members)
-        if own and not is_global:
-            found.append(_Placing(specs, swarm, sorted(members), own).group())
+        if own and not is_global and not members.isdisjoint(chosen):
+            found.append(_Placing(specs, swarm, sorted(members), own, chosen).group())
     return found
 
 
@@ -110,12 +115,11 @@ def tied(specs: StackSpecs, found: Sequence[Group]) -> StackSpecs:
     """The specs with the labels of their groups, and with the pins of all members in each."""
     services: dict[str, Any] = dict(specs.services)
     for group in found:
-        pinned = [text for name in group.services for text in pins(services[name]).values()]
-        for name in group.services:
+        for name in services.keys() & group.services:
             spec = services[name]
             template, labels = spec["TaskTemplate"], {STICKY: "yes", SHARED_HOME: group.owner}
             placement, container = template["Placement"], template["ContainerSpec"]
-            if wanted := list(dict.fromkeys([*placement.get("Constraints", ()), *pinned])):
+            if wanted := list(dict.fromkeys([*placement.get("Constraints", ()), *group.pins])):
                 placement = {**placement, "Constraints": wanted}
             if "Mounts" in container:
                 container = {**container, "Mounts": list(map(_created, container["Mounts"]))}
@@ -179,19 +183,27 @@ class _Placing:
     """Finds the owner and the node of one group."""
 
     def __init__(
-        self, specs: StackSpecs, swarm: Swarm, members: Sequence[str], stores: Sequence[_Store]
+        self,
+        specs: StackSpecs,
+        swarm: Swarm,
+        members: Sequence[str],
+        stores: Sequence[_Store],
+        chosen: Collection[str],
     ) -> None:
         self._specs, self._swarm, self._stores = specs, swarm, stores
+        self._chosen = chosen
         everything: Mapping[str, Spec] = specs.services
         self._members = {name: everything[name] for name in members if name in everything}
         self._owner = min(self._members, key=self._rank)
 
     def _rank(self, name: str) -> tuple[bool, ...]:
         spec, deployed = self._members[name], self._swarm.services.get(name, {"Labels": {}})
+        is_owner = deployed["Labels"].get(SHARED_HOME) == name
         return (
+            not (is_owner or name in self._chosen),  # the owner has to have the label
             not spec["Labels"].get(BACKUP),
             bool(_partners(spec)),
-            deployed["Labels"].get(SHARED_HOME) != name,
+            not is_owner,
             not self._swarm.homes(name),
             spec["TaskTemplate"].get("RestartPolicy", {}).get("Condition") != "any",
         )
@@ -208,7 +220,8 @@ class _Placing:
                     f"a job, a global service and one with `per: slot` cannot be kept with "
                     f"{data[0]}: make it a plain service. {_OPT_OUT}",
                 )
-        return Group(self._owner, list(self._members), data, self._node())
+        pinned = [text for spec in self._members.values() for text in pins(spec).values()]
+        return Group(self._owner, list(self._members), data, self._node(), pinned)
 
     def _node(self) -> str:
         swarm, homes = self._swarm, self._swarm.homes(self._owner)

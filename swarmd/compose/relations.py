@@ -64,7 +64,9 @@ def network_owner(one: Translation, services: Services) -> Translation:
 
 def in_start_order(services: Mapping[str, model.Service]) -> list[str]:
     """The names, each after those that it waits for, otherwise sorted.  Raises CycleError."""
-    sorter = graphlib.TopologicalSorter({name: _awaited(one) for name, one in services.items()})
+    sorter = graphlib.TopologicalSorter(
+        {name: services.keys() & awaited(one) for name, one in services.items()}
+    )
     sorter.prepare()
     order: list[str] = []
     while ready := sorter.get_ready():
@@ -103,7 +105,8 @@ def _shared(service: model.Service) -> list[str]:
     return [*sources, *_joined(service).values()]
 
 
-def _awaited(service: model.Service) -> list[str]:
+def awaited(service: model.Service) -> list[str]:
+    """The services that its tasks wait for."""
     return [*service.get("waits_for", {}), *_shared(service)]
 
 

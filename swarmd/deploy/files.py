@@ -17,6 +17,7 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
     variables: Mapping[str, str],
     folder: Path,
     read_text: Callable[[str], str],
+    named: Sequence[str] = (),
     interpolate: bool = True,
     is_compose: bool = False,
 ) -> tuple[compose.Loaded, list[Json]]:
@@ -24,7 +25,8 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
 
     Also returns the Compose files as written, with those that they include or extend.  Files of
     variables are not among them, because they hold passwords.
-    `profiles` are those whose services are wanted too.  `folder` is the first file's, absolute.
+    `profiles` are enabled, and so are those of the `named` services.
+    `folder` is the first file's, absolute.
     `read_text` gets each of `names` as it is, and every other file by its absolute path.
     With `is_compose` they have Compose's meaning, and `variables` include those of the `.env`.
     Without it, notes say where that meaning would be another.
@@ -48,6 +50,7 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
         if is_compose
         else compose.Variables(variables, lambda: _dotenv(folder, variables, read_text)),
         asked_profiles=profiles,
+        named=named,
         interpolate=interpolate,
         read_file=read,
         folder=str(folder),

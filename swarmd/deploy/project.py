@@ -52,13 +52,16 @@ class Project:
     texts: Mapping[str, str] = field(repr=False)
     variables: Mapping[str, str] = field(repr=False)
 
-    def load(self, profiles: Sequence[str] = ()) -> tuple[compose.Loaded, list[Json]]:
+    def load(
+        self, profiles: Sequence[str] = (), named: Sequence[str] = ()
+    ) -> tuple[compose.Loaded, list[Json]]:
         """As `load_files`, with Compose's meaning."""
         return load_files(
             list(self.texts),
             profiles,
             variables=self.variables,
             folder=self.folder,
+            named=named,
             read_text=lambda name: self.texts[name] if name in self.texts else text(name),
             is_compose=True,
         )

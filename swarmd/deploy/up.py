@@ -1,7 +1,7 @@
 """The steps that `swarmd up` adds to a deployment: it looks at the swarm, plans the data, and tells addresses."""
 
 import functools
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 
@@ -11,7 +11,8 @@ from swarmd.client.http import ApiError, Client, Json, filters, path
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project_data import Group, Swarm, groups, tied
 from swarmd.compose.project_mounts import Carried, carried
-from swarmd.compose.relations import name_in
+from swarmd.compose.relations import awaited, name_in
+from swarmd.compose.selection import only
 from swarmd.deploy.project import Project, local_files
 from swarmd.errors import PreconditionError
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, built_name
@@ -130,13 +131,41 @@ def unbuilt(project: Project, loaded: compose.Loaded, swarm: Swarm) -> compose.L
     return with_images(loaded, names, [name for one in wanted for name in one.secrets])
 
 
-def plan_data(project: Project, loaded: compose.Loaded, swarm: Swarm) -> DataPlan:
-    """Decide on the mounts of a project in which each service has an image.  Raises ComposeError."""
+def plan_data(
+    project: Project, loaded: compose.Loaded, swarm: Swarm, names: Collection[str] = ()
+) -> DataPlan:
+    """Decide on the mounts of a project in which each service has an image.  Raises ComposeError.
+
+    With `names` only those services are deployed, but each stays with the data of all.
+    """
     grants = [node.get("Description", {}).get("Grants", []) for node in swarm.nodes.values()]
-    loaded = compose.within_grants(loaded, lambda: grants)
+    part = compose.within_grants(only(loaded, names) if names else loaded, lambda: grants)
+    _check_others(project.name, part, loaded, swarm)
     look = functools.partial(local_files, project.folder)
-    plan = DataPlan(project.name, swarm, carried(loaded, project.name, look, swarm.has_volume))
-    return replace(plan, groups=groups(plan.specs(plan.files.loaded), swarm))
+
+    def planned(one: compose.Loaded) -> DataPlan:
+        return DataPlan(project.name, swarm, carried(one, project.name, look, swarm.has_volume))
+
+    plan, chosen = planned(part), {name_in(project.name, name) for name in part.model["services"]}
+    whole = plan if part.left_out == loaded.left_out else planned(loaded)
+    return replace(plan, groups=groups(whole.specs(whole.files.loaded), swarm, chosen))
+
+
+def _check_others(stack: str, part: compose.Loaded, whole: compose.Loaded, swarm: Swarm) -> None:
+    """Refuse a part that needs a service, or its image, which neither it nor the swarm has."""
+    services = whole.model["services"]
+    for other in sorted(services.keys() - part.model["services"].keys()):
+        if name_in(stack, other) in swarm.services:
+            continue
+        for name, service in part.model["services"].items():
+            is_same = (
+                "build" in services[other] and service.get("image") == services[other]["image"]
+            )
+            if is_same or other in awaited(service):
+                raise PreconditionError(
+                    f"{name} needs {'the image of ' * is_same}{other}, which is not deployed: "
+                    f"name {other} too"
+                )
 
 
 def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:

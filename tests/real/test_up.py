@@ -98,7 +98,8 @@ def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path:
     assert within("proxy", script).split() == ["0", "prepared"]
 
     (tmp_path / "www/index.html").write_text("second")
-    assert "4 services unchanged" in said(*up)
+    assert "Nothing had to change" in said(*up, "--remove-orphans", "app")
+    assert "4 services unchanged" in said(*up, "proxy")
     assert within("proxy", "cat /www/index.html") == "second"
 
     (home,) = {task.place for task in swarm.settled("site_worker", 2)}

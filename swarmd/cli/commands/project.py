@@ -18,6 +18,7 @@ from swarmd.cli.plan.run import record, show
 from swarmd.cli.registry import auth_header
 from swarmd.client.http import Client
 from swarmd.client.planned import PlannedClient
+from swarmd.compose.selection import chosen
 from swarmd.deploy.down import external_objects, forget_homes, own_volumes, remove_volumes
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.project import Asked, Project, find
@@ -59,10 +60,11 @@ def _warn(text: str) -> None:
     PRINTED.warn(in_lines(text))
 
 
-@command("up")
+@command("up", "[SERVICE...]", count=(0, None))
 @_project_flags
 @repeated("--profile", text='Include the services of a profile, or "*" for all')
 @switch("--dry-run", text="Show what would change, without building or changing anything")
+@switch("--no-deps", text="Leave out the services that the named ones depend on")
 @switch("--remove-orphans", text="Remove the services that the files no longer have")
 @click.option(
     "--pull",
@@ -81,19 +83,21 @@ def _warn(text: str) -> None:
 @switch("--build", text="Has no effect: images are always built")
 @switch("-d", "--detach", text="Has no effect: no logs are shown")
 @switch("--wait", text="Has no effect: it always waits")
-def up(session: Session, _args: list[str], /, **flags: Any) -> int:
+def up(session: Session, names: list[str], /, **flags: Any) -> int:
     """Deploy a Compose project as `docker compose up` would run it, and wait for it.
 
     Mounted files travel with it, and services stay with their data.
+    With names, it deploys those services and their dependencies, and leaves the others as they are.
     With --dry-run, the exit status is 0 if nothing would change, and 2 if something would.
     """
     if flags["pull"] not in _PULL:
         raise InvalidArgumentError(f"--pull must be one of {', '.join(_PULL)}")
     terms = terms_of(flags["message"], is_atomic=False, timeout=0)
     project, client = _project(flags), session.client
-    loaded, files = project.load(flags["profile"])
+    loaded, files = project.load(flags["profile"], names)
+    wanted = chosen(loaded, names, with_dependencies=not flags["no_deps"])
     swarm = look_at(client, project.name)
-    plan = plan_data(project, unbuilt(project, loaded, swarm), swarm)
+    plan = plan_data(project, unbuilt(project, loaded, swarm), swarm, wanted)
     specs = plan.specs(plan.files.loaded)
     logins = functools.cache(auth_header) if flags["with_registry_auth"] else None
     _tell(plan, specs, flags, _login_lines(specs, logins) if logins else ())

@@ -12,6 +12,7 @@ from swarmd.api.writes.rehearsal import rehearse
 from swarmd.client.http import ApiError, Client
 from swarmd.compose import ComposeError
 from swarmd.compose.project_data import Swarm
+from swarmd.compose.selection import chosen
 from swarmd.deploy.down import own_volumes
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.up import DataPlan, plan_data
@@ -33,9 +34,11 @@ def swarm(
     labels = [one.split("@") for one in homes.split()]
     nodes = {
         key: {
+            "Description": {"Hostname": key, "Platform": {"OS": "linux", "Architecture": "x86_64"}},
             "Spec": {
+                "Availability": "active",
                 "Labels": {f"swarmd.home.s_{name}.1": "yes" for name, at in labels if at == key}
-            }
+            },
         }
         for key in ("n1", "n2", "n3")
     }
@@ -52,11 +55,15 @@ def swarm(
     return Swarm(services=services or {}, nodes=nodes, volumes=lambda: listed)
 
 
-def planned(folder: Path, there: Swarm | None = None, **services: str) -> DataPlan:
+def planned(folder: Path, there: Swarm | None = None, asked: str = "", **services: str) -> DataPlan:
+    """`asked` are the arguments of `up`."""
     lines = "".join(f"  {name}: {{image: a, {body}}}\n" for name, body in services.items())
     texts = {"c.yml": f"services:\n{lines}{TOP}"}
     project = Project(name="s", folder=folder, texts=texts, variables={})
-    plan = plan_data(project, project.load()[0], there or swarm())
+    names, there = asked.removeprefix("--no-deps").split(), there or swarm()
+    loaded = project.load(named=names)[0]
+    wanted = chosen(loaded, names, with_dependencies="--no-deps" not in asked)
+    plan = plan_data(project, loaded, there, wanted)
     rehearse(plan.specs(plan.files.loaded))
     return plan
 
@@ -119,7 +126,7 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
     plan = planned(
         tmp_path, there, a="volumes: [one:/d], restart: always", b="volumes: [one:/d, ./data:/e]"
     )
-    assert plan.groups == [("s_b", ["s_a", "s_b"], ["s_dir.data", "s_one"], "n3")]
+    assert plan.groups == [("s_b", ["s_a", "s_b"], ["s_dir.data", "s_one"], "n3", [])]
     assert not plan.files.data
 
 

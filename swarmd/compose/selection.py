@@ -1,0 +1,54 @@
+"""The part of a project that `swarmd up SERVICE...` deploys."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import Any, cast
+
+from swarmd.compose.load import Loaded
+from swarmd.compose.model import Model
+from swarmd.compose.payloads import SECTIONS
+from swarmd.compose.relations import awaited
+from swarmd.errors import InvalidArgumentError
+
+
+def chosen(loaded: Loaded, names: Sequence[str], *, with_dependencies: bool) -> frozenset[str]:
+    """The named services, and those that they depend on; all if none is named.
+
+    Raises InvalidArgumentError for an unknown name.
+    """
+    services = loaded.model["services"]
+    for name in names:
+        if name not in services:
+            known = ", ".join(sorted([*services, *loaded.left_out]))
+            raise InvalidArgumentError(f"no such service: {name}. The project has {known}")
+    found, waiting = set[str](), list(names or services)
+    while waiting:
+        if (name := waiting.pop()) in services and name not in found:
+            found.add(name)
+            # Tasks do not wait for an optional dependency, but Compose starts it.
+            written: Any = services[name].get("depends_on", ())
+            waiting += [*awaited(services[name]), *written] if with_dependencies else []
+    return frozenset(found)
+
+
+def only(loaded: Loaded, names: Collection[str]) -> Loaded:
+    """The project with these services, and with the secrets and configs that they use.
+
+    The other services count as left out, so a deployment neither changes nor removes them.
+    """
+    others = [name for name in loaded.model["services"] if name not in names]
+    if not others:
+        return loaded
+    services = {name: one for name, one in loaded.model["services"].items() if name in names}
+    written = {name: loaded.written["services"][name] for name in services}
+    model: dict[str, Any] = {**loaded.model, "services": services}
+    for section in SECTIONS.values():
+        used = {use.get("source") for one in services.values() for use in one.get(section, ())}
+        model[section] = {name: one for name, one in loaded.model[section].items() if name in used}
+    return replace(
+        loaded,
+        model=cast("Model", model),
+        written={**loaded.written, "services": written},
+        notes=tuple(note for note in loaded.notes if not note.service or note.service in names),
+        left_out=(*loaded.left_out, *others),
+    )
