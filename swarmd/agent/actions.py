@@ -5,13 +5,18 @@ Every action ends in exactly one outcome, so nothing is assumed about an engine 
 `Lost` means that the call may or may not have been carried out, and only an inspection tells.
 """
 
+from typing import Literal
+
 import msgspec
 
 from swarmd.agent.assigned import SpecKey
+from swarmd.model.container_options import Hook
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task
 from swarmd.ports import Container
 from swarmd.wire.task_networks import TaskNetworks
+
+Phase = Literal["post_start", "pre_stop"]
 
 
 class _Tagged(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,6 +88,21 @@ class Start(_Tagged, frozen=True, kw_only=True):
     container_id: str
 
 
+class PrepareHook(_Tagged, frozen=True, kw_only=True):
+    """Make the exec for a hook, without starting it."""
+
+    phase: Phase
+    container_id: str
+    hook: Hook
+
+
+class RunHook(_Tagged, frozen=True, kw_only=True):
+    """Look at a hook's exec, and start it if nobody has."""
+
+    phase: Phase
+    exec_id: str
+
+
 class DrainConnections(_Tagged, frozen=True, kw_only=True):
     """Wait a limited time until no node sends the task new connections.  May be cancelled."""
 
@@ -115,11 +135,15 @@ Action = (
     | Create
     | Inspect
     | Start
+    | PrepareHook
+    | RunHook
     | DrainConnections
     | Signal
     | Kill
     | Remove
 )
+#: These wait until the disk has the task's state.
+Once = Create | Start | RunHook
 
 
 class Pulled(_Tagged, frozen=True, kw_only=True):
@@ -161,6 +185,22 @@ class Inspected(_Tagged, frozen=True, kw_only=True):
     container: Container | None
 
 
+class HookPrepared(_Tagged, frozen=True, kw_only=True):
+    """The hook's exec is there."""
+
+    phase: Phase
+    exec_id: str
+
+
+class HookSeen(_Tagged, frozen=True, kw_only=True):
+    """What became of a hook.  With neither an exit code nor a problem, it goes on."""
+
+    phase: Phase
+    exit_code: int | None = None
+    #: why it has no exit code
+    problem: str = ""
+
+
 class Done(_Tagged, frozen=True, kw_only=True):
     """A `Start`, `Signal`, `Kill`, `Remove` or `DrainConnections` has completed."""
 
@@ -178,4 +218,15 @@ class Lost(_Tagged, frozen=True, kw_only=True):
     message: str
 
 
-Outcome = Pulled | NetworksReady | FilesReady | Created | Inspected | Done | Refused | Lost
+Outcome = (
+    Pulled
+    | NetworksReady
+    | FilesReady
+    | Created
+    | Inspected
+    | HookPrepared
+    | HookSeen
+    | Done
+    | Refused
+    | Lost
+)

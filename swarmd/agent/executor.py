@@ -21,15 +21,19 @@ from swarmd.agent.actions import (
     Done,
     DrainConnections,
     FilesReady,
+    HookPrepared,
+    HookSeen,
     Inspect,
     Inspected,
     Kill,
     Lost,
     NetworksReady,
     Outcome,
+    PrepareHook,
     Pull,
     Refused,
     Remove,
+    RunHook,
     Signal,
     Start,
 )
@@ -43,6 +47,7 @@ from swarmd.lib.tasks import expire
 from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
 from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
+from swarmd.wire.container_options import exec_request
 from swarmd.wire.task_networks import TaskNetworks
 from swarmd.wire.templates import without_values
 from swarmd.wire.volumes import volume_conflict
@@ -52,6 +57,8 @@ log = logging.getLogger(__name__)
 #: Swarm's message when a node cannot set up a task's networks.
 NO_NETWORKS = "node is missing network attachments, ip addresses may be exhausted"
 _NO_PLACE = Lost(message="the engine's id is not known yet")
+#: Before the first look at a hook that was started, and between the later ones.
+_HOOK_FIRST_S, _HOOK_AGAIN_S = 0.05, 0.25
 
 
 class NodeNetworks(msgspec.Struct, frozen=True, kw_only=True):
@@ -160,8 +167,9 @@ class Executor:
         match action:
             case Create() | Start():
                 return self._engine_lane, config.call_s
-            case Pull():
-                return asyncio.Semaphore(1), config.pull_s
+            case Pull() | PrepareHook() | RunHook():  # a hook's pauses must hold no lane
+                limit_s = config.pull_s if isinstance(action, Pull) else config.quick_call_s
+                return asyncio.Semaphore(1), limit_s
             case BringFiles():
                 return self._files_lane, config.files_s
             case AwaitNetworks() | DrainConnections():
@@ -178,7 +186,6 @@ class Executor:
                 assert_never(action)
 
     async def _call(self, action: Action) -> Outcome:
-        engine = self._engine
         match action:
             case Pull():
                 return await self._pulls.bring(action)
@@ -188,6 +195,14 @@ class Executor:
                 return await self._bring(action)
             case Create():
                 return await self._create(action)
+            case PrepareHook() | RunHook():
+                return await self._hook(action)
+            case _:
+                return await self._call_once(action)
+
+    async def _call_once(self, action: Inspect | Start | Signal | Kill | Remove) -> Outcome:
+        engine = self._engine
+        match action:
             case Inspect(reference=reference):
                 return Inspected(container=await engine.inspect_container(reference))
             case Start(container_id=container_id):
@@ -208,6 +223,29 @@ class Executor:
             return NetworksReady(networks=await self._networks.ready(action.task))
         await self._networks.drained(action.task)
         return Done()
+
+    async def _hook(self, action: PrepareHook | RunHook) -> Outcome:
+        engine, phase = self._engine, action.phase
+        if isinstance(action, RunHook):
+            found = await engine.inspect_exec(action.exec_id)
+            if found is None:
+                return HookSeen(phase=phase, problem="has no result: the engine has forgotten it")
+            if found.is_running:
+                await asyncio.sleep(_HOOK_AGAIN_S)
+                return HookSeen(phase=phase)
+            if found.exit_code is not None:
+                return HookSeen(phase=phase, exit_code=found.exit_code)
+        try:
+            if isinstance(action, PrepareHook):
+                exec_id = await engine.create_exec(action.container_id, exec_request(action.hook))
+                return HookPrepared(phase=phase, exec_id=exec_id)
+            await engine.start_exec(action.exec_id)
+        except EngineError as error:
+            if error.is_unreachable:
+                raise
+            return HookSeen(phase=phase, problem=f"could not start: {error.message}")
+        await asyncio.sleep(_HOOK_FIRST_S)
+        return HookSeen(phase=phase)
 
     async def _bring(self, action: BringFiles) -> Outcome:
         place = self._place()

@@ -35,6 +35,19 @@ class Stopping(Record, frozen=True, kw_only=True):
     is_fenced: bool = False
 
 
+class HookRun(Record, frozen=True, kw_only=True):
+    """The saved progress of the hooks after a start, or of those before a stop."""
+
+    #: how many have succeeded
+    done: int = 0
+    #: the engine's exec for the next one, which may have been started
+    exec_id: str = ""
+    #: for all of them together; 0 = they have not begun
+    ends_at: Timestamp = 0
+    #: why the next one has failed
+    problem: str = ""
+
+
 class Memory(Record, frozen=True, kw_only=True):
     """What the agent keeps on disk of one task."""
 
@@ -47,6 +60,8 @@ class Memory(Record, frozen=True, kw_only=True):
     readiness: str | None = None
     #: why its liveness probe has failed; the task is stopped for that
     not_live: str = ""
+    post_start: HookRun = HookRun()
+    pre_stop: HookRun = HookRun()
 
 
 class Image(Enum):

@@ -19,6 +19,8 @@ from swarmd.agent.actions import (
     Done,
     DrainConnections,
     FilesReady,
+    HookPrepared,
+    HookSeen,
     Inspected,
     Kill,
     Lost,
@@ -31,8 +33,10 @@ from swarmd.agent.actions import (
     Signal,
     Start,
 )
+from swarmd.agent.hooks import after_hook
 from swarmd.agent.local import Image, Local, Memory, Sighting
-from swarmd.agent.task import KILL_AGAIN, Rules, ended, is_alive, is_going, with_status
+from swarmd.agent.statuses import ended, with_status
+from swarmd.agent.task import KILL_AGAIN, Rules, is_alive, is_going
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.spec import SECOND
 from swarmd.model.task import TaskState, TaskStatus
@@ -57,10 +61,8 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
         return _drained(local, now)
     change: dict[str, object]
     match outcome:
-        case Refused():
-            return _refused(local, action, outcome, now)
-        case Lost():
-            return _lost(local, action, outcome, now)
+        case Refused() | Lost():
+            return _not_done(local, action, outcome, now)
         case Pulled():
             change = _pulled(local, outcome) | {"image_id": outcome.image_id}
         case NetworksReady(networks=networks):
@@ -71,11 +73,19 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
             change = _created(local, container_id) | {"lost_image": lost or local.lost_image}
         case Inspected(container=container):
             change = _inspected(local, container, rules)
+        case HookPrepared() | HookSeen():
+            local, change = after_hook(local, outcome), {}
         case Done():
             change = _done(local, action, now)
         case _:
             assert_never(outcome)
     return msgspec.structs.replace(local, failures=0, **change)
+
+
+def _not_done(local: Local, action: Action, outcome: Refused | Lost, now: Timestamp) -> Local:
+    if isinstance(outcome, Refused):
+        return _refused(local, action, outcome, now)
+    return _lost(local, action, outcome, now)
 
 
 def _pulled(local: Local, pulled: Pulled) -> dict[str, object]:

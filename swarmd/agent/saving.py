@@ -6,7 +6,8 @@ from swarmd.agent.assigned import AssignedSet
 from swarmd.agent.local import Local
 from swarmd.agent.payloads import RegistryCredentials
 from swarmd.agent.records import FORMAT, Saved, SavedAssignments, SavedMemories
-from swarmd.agent.task import Rules, is_working, not_behind
+from swarmd.agent.statuses import not_behind
+from swarmd.agent.task import Rules, is_working
 from swarmd.model.task import TaskState
 
 #: The start id of no engine: the next process then knows that an engine has stopped.

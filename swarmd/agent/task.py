@@ -17,6 +17,7 @@ import re
 
 import msgspec
 
+from swarmd.agent import hooks
 from swarmd.agent.actions import (
     Action,
     AwaitNetworks,
@@ -25,20 +26,23 @@ from swarmd.agent.actions import (
     DrainConnections,
     Inspect,
     Kill,
+    Phase,
     Pull,
     Remove,
     Signal,
     Start,
 )
 from swarmd.agent.local import Image, Local, Memory, Stopping, container_spec
+from swarmd.agent.statuses import UNHEALTHY, at_least, ended, with_memory, with_status
 from swarmd.defaults import STOP_GRACE
 from swarmd.engine.archive import pinned_digest
 from swarmd.model.base import Record
+from swarmd.model.container_options import options_of
 from swarmd.model.ids import ClusterID
 from swarmd.model.names import is_mutable
 from swarmd.model.settings import prune_threshold, shares_image
 from swarmd.model.spec import SECOND, ServiceSpec
-from swarmd.model.task import NOT_READY, ContainerStatus, HostPort, Task, TaskState, TaskStatus
+from swarmd.model.task import NOT_READY, ContainerStatus, HostPort, TaskState, TaskStatus
 from swarmd.ports import Container, Timestamp
 
 #: Between two kills of a container that does not die (a process stuck in the kernel).
@@ -46,7 +50,6 @@ KILL_AGAIN = SECOND
 #: For a task that somebody else told to stop.  The engine does not say how long `docker stop` waits.
 FOREIGN_GRACE = 300 * SECOND
 
-UNHEALTHY = "dockerexec: unhealthy container"
 DESTROYED = "dockerexec: container destroyed"
 STOPPED = "the engine shut down and stopped the task before it finished"
 VACATED = "swarmd stopped the task because its engine or host was about to stop"
@@ -54,6 +57,7 @@ REBOOTED = "the host rebooted or lost power, which stopped the task"
 FENCED = "swarmd stopped the task because its node lost the managers, which may move the slot"
 
 _BY_TAG = "runs this node's image of the tag, because {:.19} is not available"
+_IN_HOOKS = TaskStatus(state=TaskState.STARTING, message="running post_start hooks")
 #: Events name signals by their numbers.  These are the ones that images use as stop signals.
 _SIGNALS = {"1": "HUP", "2": "INT", "3": "QUIT", "10": "USR1", "12": "USR2", "15": "TERM"}
 _SIGNALS |= {"28": "WINCH", "30": "PWR", "37": "RTMIN+3"}
@@ -182,10 +186,33 @@ def _run(local: Local, now: Timestamp, rules: Rules) -> Step:
         return _step(_removed(local))
     if container.status == "created":
         return _start(local, container)
-    is_sick = container.health == "unhealthy" or local.memory.not_live
-    if is_alive(container) and (local.memory.stopping or is_sick):
+    return _started(local, container, now, rules)
+
+
+def _started(local: Local, container: Container, now: Timestamp, rules: Rules) -> Step:
+    """Its container runs, or has ended."""
+    if _awaits_post_start(local) and is_alive(container):
+        local = hooks.timed(local, "post_start", now)
+    memory = local.memory
+    is_sick = container.health == "unhealthy" or memory.not_live or memory.post_start.problem
+    if is_alive(container) and (memory.stopping or is_sick):
         return _stop(local, container, now, rules)
+    if _awaits_post_start(local) and is_alive(container):
+        # The status has no container yet, so the services that depend on this one wait.
+        return _hook(with_status(local, _IN_HOOKS), "post_start")
+    if _awaits_post_start(local) and memory.post_start.exec_id:  # it may have ended just before
+        return _step(local, hooks.next_action(local, "post_start"))
     return _step(_alive(local, container) if is_alive(container) else _exited(local, container))
+
+
+def _awaits_post_start(local: Local) -> bool:
+    is_starting = local.state is TaskState.STARTING and not local.memory.stopping
+    return is_starting and hooks.is_pending(local, "post_start")
+
+
+def _hook(local: Local, phase: Phase) -> Step:
+    action, ends_at = hooks.next_action(local, phase), hooks.run_of(local, phase).ends_at
+    return Step(memory=local.memory, action=action, wake_at=ends_at)
 
 
 def _alive(local: Local, container: Container) -> Local:
@@ -197,7 +224,9 @@ def _alive(local: Local, container: Container) -> Local:
     if is_checked and local.state is TaskState.STARTING:
         process = msgspec.structs.replace(process, health_output=_check_output(local, container))
     if (is_checked and local.state is TaskState.STARTING) or local.awaits_readiness:
-        starting = msgspec.structs.replace(local.memory.status, container=process, err=unready)
+        starting = msgspec.structs.replace(
+            local.memory.status, message="starting", container=process, err=unready
+        )
         return with_status(local, starting)
     running = TaskStatus(
         state=TaskState.RUNNING,
@@ -259,8 +288,8 @@ def _exited(local: Local, container: Container) -> Local:
         return _interrupted(local, FENCED if local.memory.stopping.is_fenced else VACATED)
     if local.is_cut_off:
         return _interrupted(local, STOPPED)
-    if local.memory.not_live:
-        return ended(local, TaskState.FAILED, local.memory.not_live, container)
+    if problem := local.memory.not_live or _post_start_problem(local, container):
+        return ended(local, TaskState.FAILED, problem, container)
     code = container.exit_code
     stopping = local.memory.stopping
     is_unhealthy = stopping is not None and stopping.is_unhealthy
@@ -277,6 +306,15 @@ def _exited(local: Local, container: Container) -> Local:
     cause = cause or ("out of memory" if container.oom_killed else "")
     text = f"task: non-zero exit ({code})" + (f": {cause}" if cause else "")
     return ended(local, TaskState.FAILED, text, container)
+
+
+def _post_start_problem(local: Local, container: Container) -> str:
+    """Empty for a container that has failed by itself: that is the cause, and not the hook."""
+    if container.exit_code and not local.memory.stopping:
+        return ""
+    if _awaits_post_start(local):
+        local = hooks.failed(local, "post_start", "had not ended when the container did")
+    return local.memory.post_start.problem
 
 
 def _interrupted(local: Local, err: str) -> Local:
@@ -306,7 +344,7 @@ def _rest(local: Local, now: Timestamp, rules: Rules) -> Step:
     container = local.container
     if container is not None and is_alive(container):
         return _stop(local, container, now, rules)
-    return _step(_with_memory(local, stopping=None))
+    return _step(with_memory(local, stopping=None))
 
 
 def _remove(local: Local) -> Step:
@@ -319,7 +357,7 @@ def _remove(local: Local) -> Step:
 
 
 def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> Step:
-    """Signal, deadline, kill; what is next of it."""
+    """Hooks, signal, deadline, kill; what is next of it."""
     grace, is_unhealthy = _grace(local), local.is_wanted and container.health == "unhealthy"
     stopping = local.memory.stopping or _stopping(local, now, rules, is_unhealthy=is_unhealthy)
     # A clock that was set back while swarmd was down must not stretch the grace.
@@ -327,13 +365,21 @@ def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> S
     stopping = msgspec.structs.replace(
         stopping, signal_at=min(stopping.signal_at, latest), kill_at=min(stopping.kill_at, latest)
     )
-    local = _with_memory(local, stopping=stopping)
-    if now >= stopping.kill_at:
+    local = with_memory(local, stopping=stopping)
+    is_too_late = stopping.is_signalled or stopping.is_fenced or local.state.is_terminal
+    has_hooks = not is_too_late and bool(options_of(local.spec).pre_stop)
+    if now >= stopping.kill_at and not has_hooks:
         return _step(local, Kill(container_id=container.id))
     if not stopping.is_led_away:
         return _step(local, DrainConnections(task=local.task))
     if now < stopping.signal_at:
         return Step(memory=local.memory, wake_at=stopping.signal_at)
+    if has_hooks:
+        local = hooks.timed(local, "pre_stop", now)
+        if hooks.is_pending(local, "pre_stop"):
+            return _hook(local, "pre_stop")
+        # As in Compose, the grace begins after the hooks.
+        local = with_memory(local, stopping=msgspec.structs.replace(stopping, kill_at=now + grace))
     if not stopping.is_signalled:
         signal = container.stop_signal or "SIGTERM"
         return _step(local, Signal(container_id=container.id, signal=signal))
@@ -363,7 +409,7 @@ def vacated(local: Local, now: Timestamp, rules: Rules) -> Local:
     """The task with an orderly stop begun, because its engine or host is about to stop."""
     if local.memory.stopping or not is_working(local):
         return local
-    return _with_memory(local, stopping=_stopping(local, now, rules, is_interrupted=True))
+    return with_memory(local, stopping=_stopping(local, now, rules, is_interrupted=True))
 
 
 def fenced(local: Local, now: Timestamp, kill_at: Timestamp) -> Local:
@@ -380,7 +426,7 @@ def fenced(local: Local, now: Timestamp, kill_at: Timestamp) -> Local:
         is_interrupted=True,
         is_fenced=True,
     )
-    return _with_memory(local, stopping=stopping)
+    return with_memory(local, stopping=stopping)
 
 
 def signalled(local: Local, number: str, now: Timestamp) -> Local:
@@ -394,7 +440,7 @@ def signalled(local: Local, number: str, now: Timestamp) -> Local:
         return local
     kill_at = now + max(_grace(local), FOREIGN_GRACE)
     stopping = Stopping(signal_at=now, kill_at=kill_at, is_signalled=True, is_foreign=True)
-    return _with_memory(local, stopping=stopping)
+    return with_memory(local, stopping=stopping)
 
 
 def is_alive(container: Container | None) -> bool:
@@ -405,72 +451,6 @@ def is_alive(container: Container | None) -> bool:
 def is_going(container: Container) -> bool:
     """Whether the container is being removed.  Its exit code is meaningless if it never ran."""
     return container.status in _GOING
-
-
-def at_least(local: Local, state: TaskState, message: str) -> Local:
-    """The task advanced to `state`, unless it has already reached that state."""
-    if local.state.rank >= state.rank:
-        return local
-    return with_status(local, TaskStatus(state=state, message=message))
-
-
-def ended(local: Local, state: TaskState, err: str, container: Container | None = None) -> Local:
-    """The task marked failed or rejected, with `err` as the reason.  Its message is kept."""
-    before = local.memory.status
-    seen = before.container
-    if container is not None:
-        output = container.health_output if err.endswith(UNHEALTHY) else ""
-        seen = ContainerStatus(
-            container_id=container.id, exit_code=container.exit_code, health_output=output
-        )
-    elif seen is not None:
-        seen = msgspec.structs.replace(seen, pid=0)
-    return with_status(
-        local, TaskStatus(state=state, message=before.message, err=err, container=seen)
-    )
-
-
-def with_status(local: Local, status: TaskStatus) -> Local:
-    """The task with a new status; unchanged if the state is earlier or only the time differs."""
-    before = local.memory.status
-    if status.state.rank < before.state.rank:
-        return local
-    if msgspec.structs.replace(status, timestamp=before.timestamp) == before:
-        return local
-    return _with_memory(local, status=status)
-
-
-def stamped(local: Local, before: TaskStatus, now: Timestamp) -> TaskStatus:
-    """The task's new status with its time and, if the task has just ended, with how long it ran.
-
-    Both measures can only be too long: the agent may notice the end late, and the container may
-    have taken long to get healthy.
-    """
-    status = msgspec.structs.replace(local.memory.status, timestamp=now)
-    if before.state is status.state is TaskState.STARTING and before.container:
-        return msgspec.structs.replace(status, timestamp=before.timestamp)  # only its check spoke
-    if before.state is not TaskState.RUNNING:
-        return status
-    if not status.state.is_terminal:  # it has been running since then
-        return msgspec.structs.replace(status, timestamp=before.timestamp)
-    container = local.container
-    lived = container.finished_at - container.started_at if container else 0
-    measures = (one for one in (now - before.timestamp, lived) if one > 0)
-    return msgspec.structs.replace(status, ran_for=min(measures, default=0))
-
-
-def not_behind(memory: Memory | None, task: Task) -> Memory:
-    """The task's `Memory`, advanced to the manager's status if that is further along."""
-    if memory is None:
-        return Memory(task_id=task.id, status=task.status)
-    if task.state.rank > memory.status.state.rank:
-        return msgspec.structs.replace(memory, status=task.status, readiness=None)
-    return memory
-
-
-def _with_memory(local: Local, **changes: object) -> Local:
-    memory = msgspec.structs.replace(local.memory, **changes)
-    return msgspec.structs.replace(local, memory=memory)
 
 
 def _step(local: Local, action: Action | None = None) -> Step:

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable
 
 import msgspec
 
-from swarmd.agent.actions import Action, Create, Inspect, Outcome, Pull, Pulled, Remove, Start
+from swarmd.agent.actions import Action, Create, Inspect, Once, Outcome, Pull, Pulled, Remove, Start
 from swarmd.agent.assigned import AssignedSet, SpecKey, Taken, version_of
 from swarmd.agent.local import Image, Local, Memory, Sighting
 from swarmd.agent.orders import Order, Work
@@ -27,7 +27,8 @@ from swarmd.agent.payloads import RegistryCredentials
 from swarmd.agent.presence import LocalContainer, Presence
 from swarmd.agent.records import Saved
 from swarmd.agent.saving import restored, to_save
-from swarmd.agent.task import Rules, is_alive, is_working, next_step, not_behind, stamped
+from swarmd.agent.statuses import not_behind, stamped
+from swarmd.agent.task import Rules, is_alive, is_working, next_step
 from swarmd.model.assignment import Assignments, StatusUpdate
 from swarmd.model.ids import TaskID
 from swarmd.model.labels import TASK_ID_LABEL
@@ -329,10 +330,7 @@ class Worker:
             heapq.heappush(self._wakes, (local.retry_at, task_id))
             return []
         # A restart must not repeat these, nor take their containers for strays.
-        if (
-            isinstance(step.action, Create | Start)
-            and self._touched[task_id] > self._saved_revision
-        ):
+        if isinstance(step.action, Once) and self._touched[task_id] > self._saved_revision:
             self._unsaved[task_id] = None
             return []
         return [Order(key=task_id, action=step.action)]

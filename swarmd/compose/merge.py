@@ -11,7 +11,7 @@ the same driver.  Outside services, a later entry replaces the earlier one of it
 
 Compose's rules differ.  A zero replaces too.  Lists keep their order and have each entry once;
 ports are the same only if all of them is, and secrets, configs and devices if their target is.
-Aliases are appended.  Entries outside services are merged like services.
+Aliases and hooks are appended.  Entries outside services are merged like services.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -90,7 +90,8 @@ def _composed_value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
         is_other = path == ("logging",) and _has_other_driver(base, override)
         return override if is_other else _composed(base, override, path)
     if isinstance(base, list) and isinstance(override, list) and path not in _REPLACED:
-        return once_each([*base, *override], path[-1])
+        both = [*base, *override]
+        return both if path in (("post_start",), ("pre_stop",)) else once_each(both, path[-1])
     return override
 
 

@@ -270,7 +270,15 @@ _DEPLOY = fields(
 _NOT_PRIVILEGED = "containers of a service have no such privileges in a swarm"
 _ONLY_UP = "Docker's stacks drop it, and `swarmd up` honours it"
 _NO_NAME = "this name does not resolve: add it to the service's network aliases, or use `swarmd up`"
-_NO_HOOKS = "tasks have no hooks: move the commands into the entrypoint"
+_HOOK = fields(
+    {
+        "command": shapes.command,
+        "user": text,
+        "privileged": boolean,
+        "working_dir": text,
+        "environment": shapes.environment,
+    }
+)
 _NO_MODELS = "a swarm has no model runner: run the model as a service"
 #: The keys of a service.
 SERVICE_KEYS: Mapping[str, shapes.Shape] = {
@@ -338,9 +346,9 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "pids_limit": _pids,
     "platform": _ignored("nodes are chosen by what the image offers; see placement"),
     "ports": ports,
-    "post_start": _refused(_NO_HOOKS),
+    "post_start": _of_compose(each(_HOOK), _unsupported(_ONLY_UP)),
     "pre_start": _refused("run these steps as a job, and name it in `depends_on`"),
-    "pre_stop": _refused(_NO_HOOKS),
+    "pre_stop": _of_compose(each(_HOOK), _unsupported(_ONLY_UP)),
     "privileged": _translated,
     "profiles": unique,
     "provider": _refused("a swarm runs only containers: name an `image`"),

@@ -1,7 +1,9 @@
 """Translates the keys that only Compose's dialect honours.  `legacy` has those that version 2 shares."""
 
 import base64
+import json
 import re
+import shlex
 from collections.abc import Callable
 from typing import Any, cast
 
@@ -9,7 +11,7 @@ from swarmd.compose import model
 from swarmd.compose.relations import Services, network_owner
 from swarmd.compose.translation import Translation
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.container_options import IPC, PID, RUNTIME
+from swarmd.model.container_options import IPC, PID, POST_START, PRE_STOP, RUNTIME
 
 #: The beginnings of templates that can only be meant for a swarm.
 _FOR_A_SWARM = re.compile(r"""\{\{-? *(?:secret +"|\.(?:Task|Node|Service)\.[A-Z])""")
@@ -39,6 +41,18 @@ def translate(one: Translation, services: Services) -> None:
             value = str(one.written(key) or "")
             if value not in ("", *usual) and (key == "runtime" or not value.startswith("service:")):
                 one.set_options(key, {label: value})
+    for key, label in (("post_start", POST_START), ("pre_stop", PRE_STOP)):
+        with one.leniently(key):
+            if hooks := cast("list[dict[str, Any]]", one.written(key)):
+                one.set_options(
+                    key, {label: json.dumps(list(map(_hook, hooks)), ensure_ascii=False)}
+                )
+
+
+def _hook(written: dict[str, Any]) -> dict[str, Any]:
+    """In the form of its label.  In one line, a plan can hide the passwords of a command."""
+    kept = {key: value for key, value in written.items() if value and not key.startswith("x-")}
+    return {**kept, "command": shlex.join(written.get("command", ()))}
 
 
 def _name_services(one: Translation, services: Services) -> None:

@@ -24,7 +24,7 @@ from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
 from swarmd.model.names import short_image
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
-from swarmd.ports.engine import EngineImage
+from swarmd.ports.engine import EngineImage, Exec
 
 #: From here on the content type of a log tells whether it is framed.
 _FRAMING_TOLD = ApiVersion(1, 42)
@@ -122,6 +122,30 @@ class DockerEngine:
         except EngineError as error:
             if error.status != 409 or "already in progress" not in error.message:
                 raise
+
+    async def create_exec(self, container_id: str, body: bytes) -> str:
+        """Make a command in a running container, and return its id."""
+        path = f"/containers/{_quoted(container_id)}/exec"
+        return observe.identifier(await self._calls.call("POST", path, body=body))
+
+    async def start_exec(self, exec_id: str) -> None:
+        """Start a command, and do not wait for its end.  No error if it was started before."""
+        path = f"/exec/{_quoted(exec_id)}/start"
+        try:
+            await self._calls.call("POST", path, body=b'{"Detach":true}')
+        except EngineError as error:
+            if "already run" not in error.message:
+                raise
+
+    async def inspect_exec(self, exec_id: str) -> Exec | None:
+        """Inspect a command; None if the engine does not know it."""
+        try:
+            data = await self._calls.call("GET", f"/exec/{_quoted(exec_id)}/json")
+        except EngineError as error:
+            if error.status == 404:
+                return None
+            raise
+        return observe.execution(data)
 
     async def logs(
         self,

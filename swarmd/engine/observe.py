@@ -19,7 +19,7 @@ from swarmd.ports import (
     EngineNetwork,
     Timestamp,
 )
-from swarmd.ports.engine import EngineImage
+from swarmd.ports.engine import EngineImage, Exec
 from swarmd.wire.times import parse_rfc3339
 
 S = TypeVar("S")
@@ -33,6 +33,11 @@ _OUTPUT_CHARS = 300
 class _Probe(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     exit_code: int = 0
     output: str = ""
+
+
+class _Exec(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    running: bool = False
+    exit_code: int | None = None
 
 
 class _Health(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -292,6 +297,12 @@ def is_tty(data: bytes) -> bool:
 def identifier(data: bytes) -> str:
     """The `Id` of what was created."""
     return decoded(data, _Identified).id
+
+
+def execution(data: bytes) -> Exec:
+    """`GET /exec/{id}/json`."""
+    found = decoded(data, _Exec)
+    return Exec(is_running=found.running, exit_code=found.exit_code)
 
 
 def members(data: bytes, label: str) -> dict[str, str]:

@@ -5,12 +5,15 @@ change of them has to replace the tasks.
 """
 
 import contextlib
+import json
 import posixpath
 import re
+import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from swarmd.defaults import STOP_GRACE
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds, split_command
 
@@ -36,6 +39,8 @@ RUNTIME = "swarmd.runtime"
 API = "swarmd.api"
 READY = "swarmd.ready"
 LIVE = "swarmd.live"
+POST_START = "swarmd.post-start"
+PRE_STOP = "swarmd.pre-stop"
 
 #: The labels that name the services of a task's partners.
 PARTNER_LABELS = (NETWORK_OF, PID_OF, IPC_OF, VOLUMES_FROM)
@@ -52,6 +57,15 @@ _PROBE = re.compile(r"(https?|tcp)://:([1-9]\d{0,4})(/[!-~]{0,1000})?", re.ASCII
 _HEADER = re.compile(r"([\w-]{1,100}): *([ -~]{0,1000})", re.ASCII)
 _LAST_PORT, _MOST_HEADERS = 65535, 8
 _SECOND = nanoseconds("1s")
+#: For all hooks after one start.
+POST_START_LIMIT = 600 * _SECOND
+_HOOK_KEYS = {
+    "command": str,
+    "user": str,
+    "privileged": bool,
+    "working_dir": str,
+    "environment": dict,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +116,18 @@ class Probe:
         return f"{self.scheme}://:{self.port}{path}"
 
 
+@dataclass(frozen=True, kw_only=True, slots=True, repr=False)
+class Hook:
+    """A command that runs in the task's container.  What is empty is the container's."""
+
+    command: tuple[str, ...]
+    user: str = ""
+    privileged: bool = False
+    working_dir: str = ""
+    #: `NAME=value`, or `NAME` to remove a variable
+    environment: tuple[str, ...] = ()
+
+
 _READINESS = Probe(interval=5 * _SECOND, timeout=2 * _SECOND, retries=2)
 _LIVENESS = Probe(interval=10 * _SECOND, timeout=5 * _SECOND, start_period=300 * _SECOND)
 
@@ -133,6 +159,13 @@ class ContainerOptions:
     api: bool = False
     ready: Probe | None = None
     live: Probe | None = None
+    post_start: tuple[Hook, ...] = ()
+    pre_stop: tuple[Hook, ...] = ()
+
+    @property
+    def hooks(self) -> tuple[Hook, ...]:
+        """Those after the start, and those before the stop."""
+        return (*self.post_start, *self.pre_stop)
 
     @property
     def changes_isolation(self) -> bool:
@@ -162,6 +195,14 @@ def options_of(spec: "ServiceSpec") -> ContainerOptions:
         with contextlib.suppress(InvalidArgumentError):
             options = with_label(options, label, labels[label])
     return options
+
+
+def pre_stop_limit(spec: "ServiceSpec") -> int:
+    """Nanoseconds that all hooks before one stop may take; 0 if there are none."""
+    container = spec.task_template.container_spec
+    if container is None or not options_of(spec).pre_stop:
+        return 0
+    return max(container.stop_grace_period or 0, STOP_GRACE)
 
 
 def with_label(options: ContainerOptions, label: str, text: str) -> ContainerOptions:
@@ -296,6 +337,43 @@ def _with_probe_option(probe: Probe, name: str, text: str) -> Probe:
     raise InvalidArgumentError(f'"{name}={text}" is invalid: write 1s or more, such as 5s or 2m')
 
 
+def _hooks(text: str) -> tuple[Hook, ...]:
+    """The text is not quoted in an error, because it may hold a password."""
+    try:
+        entries = json.loads(text)
+    except (ValueError, RecursionError):
+        entries = None
+    if not (isinstance(entries, list) and all(map(_is_hook, entries))):
+        raise InvalidArgumentError(
+            'write a JSON list such as [{"command": "touch /up", "user": "root", "privileged": '
+            'false, "working_dir": "/", "environment": {"NAME": "value"}}]'
+        )
+    return tuple(map(_hook, entries))
+
+
+def _is_hook(entry: object) -> bool:
+    return (
+        isinstance(entry, dict)
+        and all(type(value) is _HOOK_KEYS.get(key) for key, value in entry.items())
+        and all(isinstance(value, str | None) for value in entry.get("environment", {}).values())
+    )
+
+
+def _hook(entry: Mapping[str, Any]) -> Hook:
+    try:
+        json.dumps(entry, ensure_ascii=False).encode()  # JSON can spell half of a character
+        command = tuple(shlex.split(entry.get("command", "")))
+    except ValueError as error:
+        raise InvalidArgumentError("a hook has an open quote or a broken character") from error
+    if not command:
+        raise InvalidArgumentError("a hook has no command: give it one")
+    if not (entry.get("working_dir") or "/").startswith("/"):
+        raise InvalidArgumentError("a hook's working_dir is relative: begin it with /")
+    variables = entry.get("environment", {}).items()
+    environment = tuple(name if value is None else f"{name}={value}" for name, value in variables)
+    return Hook(**{**entry, "command": command, "environment": environment})
+
+
 PARSERS: Mapping[str, Callable[[str], Any]] = {
     PRIVILEGED: lambda text: _matching("yes|no", text, "yes or no") == "yes",
     DEVICES: lambda text: tuple(map(_device, _items(text))),
@@ -316,4 +394,6 @@ PARSERS: Mapping[str, Callable[[str], Any]] = {
     API: lambda text: _matching(f"discover|{OFF}", text, f"discover or {OFF}") != OFF,
     READY: lambda text: _probe(text, _READINESS),
     LIVE: lambda text: _probe(text, _LIVENESS),
+    POST_START: _hooks,
+    PRE_STOP: _hooks,
 }

@@ -115,3 +115,5 @@ CANARY_LEVEL = 8
 ROUTES_LEVEL = 8
 #: Adds the process and IPC namespaces of the host or a partner, other runtimes, and the network `none`.
 ISOLATION_LEVEL = 8
+#: Adds commands that run after a task's start and before its stop.
+HOOKS_LEVEL = 8

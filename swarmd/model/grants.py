@@ -34,8 +34,9 @@ def parse_grant(text: str) -> str:
 
 def missing_grants(options: ContainerOptions, granted: Collection[str]) -> list[str]:
     """The grants that a container needs beyond those in `granted`."""
+    is_privileged = options.privileged or any(hook.privileged for hook in options.hooks)
     needed = [
-        *([_PRIVILEGED] if options.privileged or "host" in (options.pid, options.ipc) else []),
+        *([_PRIVILEGED] if is_privileged or "host" in (options.pid, options.ipc) else []),
         *([_RUNTIME + options.runtime] if options.runtime else []),
         *([_GPUS] if options.gpus else []),
         *(_DEVICE + device.source for device in options.devices),

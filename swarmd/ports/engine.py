@@ -62,6 +62,14 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     ports: tuple[tuple[str, int, int], ...] = ()
 
 
+class Exec(msgspec.Struct, frozen=True, kw_only=True):
+    """A command in a container (`GET /exec/{id}/json`)."""
+
+    is_running: bool = False
+    #: None until it has ended
+    exit_code: int | None = None
+
+
 class EngineInfo(msgspec.Struct, frozen=True, kw_only=True):
     """What the engine says of itself and its machine (`GET /info`, `GET /version`)."""
 
@@ -198,6 +206,18 @@ class Engine(Protocol):
 
     async def remove_container(self, container_id: str) -> None:
         """Forced, with its anonymous volumes; no error if it does not exist."""
+        ...
+
+    async def create_exec(self, container_id: str, body: bytes) -> str:
+        """Returns the id.  EngineError 409 if the container does not run."""
+        ...
+
+    async def start_exec(self, exec_id: str) -> None:
+        """Without waiting for its end.  No error, and no second run, if it was started before."""
+        ...
+
+    async def inspect_exec(self, exec_id: str) -> Exec | None:
+        """None if there is none.  The engine forgets one when it restarts, and minutes after its end."""
         ...
 
     async def pull_image(

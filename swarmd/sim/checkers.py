@@ -139,6 +139,8 @@ class Checkers:
         task_id = container.labels.get(TASK_ID_LABEL, "")
         if what == "start" and machine.engine.starts[task_id] > 1:
             self._world.violate(f"{machine.name} started the container of task {task_id} again")
+        if what == "hook twice":
+            self._world.violate(f"{machine.name} ran a hook of task {task_id} again")
         if what == "start without files":
             self._world.violate(f"{machine.name} starts task {task_id} without its secrets")
         if what == "start" and self.newest is not None:

@@ -21,7 +21,7 @@ from swarmd.ports import (
     LogChunk,
     Volume,
 )
-from swarmd.ports.engine import EngineImage
+from swarmd.ports.engine import EngineImage, Exec
 from swarmd.sim.engine_state import BROKEN, EngineState, archive_of, fate_of, volume_path
 from swarmd.wire.bridge import BRIDGE_OPTION
 
@@ -203,6 +203,37 @@ class SimEngine:
         if container is not None:
             state.lose(container.id)
             state.on_act("remove", container)
+
+    async def create_exec(self, container_id: str, body: bytes) -> str:
+        """As `Engine.create_exec`."""
+        state = await self._call()
+        container = self._running(container_id)
+        exec_id = state.new_id()
+        state.execs[exec_id] = container.id, body, Exec()
+        return exec_id
+
+    def _running(self, container_id: str) -> Container:
+        container = self._find(container_id)
+        if container is None or container.status != "running":
+            raise EngineError(409, f"container {container_id} is not running")
+        return container
+
+    async def start_exec(self, exec_id: str) -> None:
+        """As `Engine.start_exec`; the command succeeds after a moment."""
+        state = await self._call(0.005, 0.05)
+        container_id, body, found = state.execs[exec_id]
+        if found == Exec():
+            state.hook_started(self._running(container_id), body)
+            state.execs[exec_id] = container_id, body, Exec(is_running=True)
+            ended = {exec_id: (container_id, body, Exec(exit_code=0))}
+            asyncio.get_running_loop().call_later(
+                state.chance.uniform(0, 1), state.execs.update, ended
+            )
+
+    async def inspect_exec(self, exec_id: str) -> Exec | None:
+        """As `Engine.inspect_exec`."""
+        found = (await self._call()).execs.get(exec_id)
+        return found[2] if found else None
 
     async def pull_image(
         self, reference: str, registry_auth: str, answered: Callable[[], None]

@@ -21,6 +21,7 @@ from swarmd.ports import (
     EngineNetwork,
     Volume,
 )
+from swarmd.ports.engine import Exec
 from swarmd.ports.registries import Account
 from swarmd.sim.chance import SimClock
 from swarmd.sim.kernel import KernelState
@@ -118,6 +119,8 @@ class EngineState:
         self.containers: dict[str, Container] = {}
         #: container → what of the host's files it has mounted
         self.sources: dict[str, tuple[str, ...]] = {}
+        #: id → its container, its request, and how far it is
+        self.execs: dict[str, tuple[str, bytes, Exec]] = {}
         self.networks: dict[str, EngineNetwork] = {}
         self.volumes: dict[str, Volume] = {}
         #: mountpoint → the writes that it has seen
@@ -171,6 +174,12 @@ class EngineState:
         for path in map(volume_path, self.volumes_of(container.id)):
             if path in self.directories:
                 self.directories[path] += (f"{what} {container.name}",)
+
+    def hook_started(self, container: Container, request: bytes) -> None:
+        """No container may run the same command twice."""
+        earlier = (one for one in self.execs.values() if one[:2] == (container.id, request))
+        if any(found != Exec() for _, _, found in earlier):
+            self.on_act("hook twice", container)
 
     def put(self, container: Container, action: str) -> None:
         """Store a changed container and send an event for it."""

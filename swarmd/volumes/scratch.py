@@ -1,6 +1,6 @@
 """The scratch service: a copy of a service, on the new volumes, into which a dump is loaded.  Pure.
 
-It has the service's image, variables, secrets and health check.  It has no network, no device, and of
+It has the service's image, variables, secrets and health check.  It has no network, device or hook, and of
 the other mounts only the read-only ones.
 """
 
@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import msgspec
 
 from swarmd.dispatcher.control.versions import untried
-from swarmd.model.container_options import DEVICES, PARTNER_LABELS, PRIVILEGED
+from swarmd.model.container_options import DEVICES, PARTNER_LABELS, POST_START, PRE_STOP, PRIVILEGED
 from swarmd.model.ids import ServiceID, Version, id_from
 from swarmd.model.node import Availability, Node
 from swarmd.model.operation import OPERATION_LABEL, Operation
@@ -30,7 +30,7 @@ from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.view import View
 from swarmd.volumes.slots import expanded, name_of
 
-_DROPPED = (*PARTNER_LABELS, DEVICES, PRIVILEGED)
+_DROPPED = (*PARTNER_LABELS, DEVICES, PRIVILEGED, POST_START, PRE_STOP)
 _VERSION = Version(1)
 replace = msgspec.structs.replace
 

@@ -1,4 +1,4 @@
-"""Adds the `swarmd.*` container options to the engine's create request."""
+"""Adds the `swarmd.*` container options to the engine's requests."""
 
 from collections.abc import Collection, Iterator, Mapping
 
@@ -6,7 +6,7 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model import task_api
-from swarmd.model.container_options import ContainerOptions
+from swarmd.model.container_options import ContainerOptions, Hook
 from swarmd.model.grants import allow_flags, missing_grants
 from swarmd.model.task import Task
 from swarmd.wire.container_body import CreateBody, HostConfig
@@ -49,6 +49,19 @@ def with_options(
         ipc_mode=joining(options.ipc_of, options.ipc),
         shm_size=options.shm_size,
         runtime=options.runtime,
+    )
+
+
+def exec_request(hook: Hook) -> bytes:
+    """The body of `POST /containers/{id}/exec`."""
+    return msgspec.json.encode(
+        {
+            "Cmd": hook.command,
+            "User": hook.user,
+            "Privileged": hook.privileged,
+            "WorkingDir": hook.working_dir,
+            "Env": hook.environment,
+        }
     )
 
 

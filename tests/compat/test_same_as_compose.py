@@ -81,6 +81,11 @@ KEYS = {
     "pids_limit": ("5", "-1"),
     "platform": ("linux/arm64", "linux/amd64"),
     "ports": ("['80:80', '127.0.0.1:53:53/UDP', 90-91:90-91]", "['80:80', {target: 82}, '83']"),
+    "post_start": (
+        "[{command: a}, {command: [b, c d], user: '7', privileged: true, working_dir: /w}]",
+        "[{command: a}, {command: \"e 'f g'\", environment: [A=1, SET, ABSENT], privileged: false}]",
+    ),
+    "pre_stop": ("[{command: a, environment: {B: 2, C: '', SET: }}]", "[]"),
     "privileged": ("true", "false"),
     "profiles": ("[debug]", "[on]"),
     "pull_policy": ("always", "missing"),
@@ -110,8 +115,6 @@ KEYS = {
 #: Compose takes these, and a task cannot have them.
 REFUSED = {
     "models": "[m]\nmodels: {m: {model: a}}",
-    "post_start": "[{command: a}]",
-    "pre_stop": "[{command: a}]",
     "provider": "{type: a}",
     "use_api_socket": "true",
 }

@@ -162,6 +162,28 @@ def test_a_token_ships_a_build_for_its_own_stack_only(people: People, ci: str) -
     people.root("service", "rm", "shop_built")
 
 
+def test_a_token_brings_up_a_project_with_an_upload_shared_data_and_a_hook(people: People) -> None:
+    token = people.token("--role=deploy", "--stack=blog", "blogger")
+    people.swarm.eventually("it is known", lambda: people.run("node", "ls", token=token)[0] == 0)
+    base = {
+        "image": "busybox",
+        "command": SLEEP[1:],
+        "volumes": ["posts:/posts", "./page:/page:ro"],
+    }
+    hook = {"command": "cp /page /posts/page"}
+    file = people.folder / "blog.yml"
+    (people.folder / "page").write_text("hello")
+    project = ("-p", "blog", "-f", str(file))
+    services = {"app": base | {"post_start": [hook]}, "feed": base | {"network_mode": "none"}}
+    file.write_text(json.dumps({"services": services, "volumes": {"posts": {}}}))
+    for expected in ("app, feed stay together", "Nothing had to change"):
+        status, said = people.run("up", *project, "--pull=never", token=token)
+        assert (status, expected in said) == (0, True), said
+    assert people.run("exec", "blog_feed.1", "cat", "/posts/page", token=token) == (0, "hello")
+    people.root("down", *project, "--volumes")
+    people.root("token", "rm", "blogger")
+
+
 def test_the_docker_command_has_a_users_rights_by_her_context(people: People) -> None:
     rights = ("--role=deploy", "--stack=shop", "--grant=port=8011", "--no-password")
     people.root("user", "create", *rights, "alice")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.swarm import RealSwarm
-from tests.real.test_swarmd_command import swarmd
+from tests.real.test_swarmd_command import ran, swarmd
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
@@ -99,7 +99,7 @@ def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path:
 
     (tmp_path / "www/index.html").write_text("second")
     assert "Nothing had to change" in said(*up, "--remove-orphans", "app")
-    assert "4 services unchanged" in said(*up, "proxy")
+    assert "4 services unchanged" in said(*up)
     assert within("proxy", "cat /www/index.html") == "second"
 
     (home,) = {task.place for task in swarm.settled("site_worker", 2)}
@@ -131,20 +131,34 @@ services:
     network_mode: none
     ipc: shareable
     shm_size: 3m
+    volumes: ["notes:/notes"]
+    post_start:
+      - command: sh -c 'sleep 1; echo "$$(id -u) $$PWD $$WORD" >> /dev/shm/seen'
+        user: "7"
+        working_dir: /tmp
+        environment: {WORD: hooked}
+    pre_stop: [{command: touch /notes/left}]
   side: {<<: *base, network_mode: "container:the-box", pid: "service:box", ipc: "service:box"}
+  lost: {<<: *base, profiles: [bad], restart: "no", post_start: [{command: absent}]}
+volumes: {notes: }
 """
 
 
-def test_a_service_joins_the_namespaces_of_one_without_a_network(
+def test_a_service_joins_the_namespaces_of_one_with_hooks_and_no_network(
     swarm: RealSwarm, tmp_path: Path
 ) -> None:
     (tmp_path / "compose.yaml").write_text(SIDECARS)
     project = ("-p", "pod", "-f", str(tmp_path / "compose.yaml"))
     swarmd(swarm, "up", *project, "--pull", "never")
     (box,), (side,) = swarm.settled("pod_box", 1), swarm.settled("pod_side", 1)
-    swarm.engine_docker(box.place, "exec", box.container_id, "touch", "/dev/shm/seen")
-    script = "ls /sys/class/net /dev/shm/seen; cat /proc/1/cmdline; grep shm /proc/mounts"
+    assert box.place == side.place
+    script = "ls /sys/class/net; cat /dev/shm/seen /proc/1/cmdline; grep shm /proc/mounts"
     seen = swarm.engine_docker(side.place, "exec", side.container_id, "sh", "-c", script)
-    assert all(word in seen for word in ("seen", "4711", "size=3072k"))
+    assert all(word in seen for word in ("7 /tmp hooked", "4711", "size=3072k"))
     assert "eth" not in seen
+    failed = ran(swarm, "up", *project, "--pull", "never", "lost")
+    assert (failed.returncode, "post_start hook 1" in failed.stderr) == (1, True), failed
     swarmd(swarm, "down", *project)
+    look = ("run", "--rm", "--network=none", "-v", "pod_notes:/notes", "busybox", "ls", "/notes")
+    assert swarm.engine_docker(box.place, *look) == "left\n"
+    swarmd(swarm, "down", *project, "--volumes")

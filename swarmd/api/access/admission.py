@@ -60,7 +60,9 @@ OWN_SETTINGS = frozenset(
 #: `_options` judges these by their values.
 _JUDGED_OPTIONS = frozenset(
     f"swarmd.{name}"
-    for name in "api cpuset devices gpu-capabilities gpu-driver gpus ipc privileged".split()  # noqa: SIM905
+    for name in """
+        api cpuset devices gpu-capabilities gpu-driver gpus ipc post-start pre-stop privileged
+    """.split()  # noqa: SIM905
 )
 #: A probe stays in the task's network, and the host's network needs a grant of its own.
 _FREE_OPTIONS = frozenset((options.READY, options.LIVE, options.SHM_SIZE))
@@ -200,6 +202,12 @@ def _options(spec: ServiceSpec) -> Iterator[Need]:
     found, field = options.options_of(spec), f"{_CONTAINER}.Labels."
     if found.privileged:
         yield Need(field + options.PRIVILEGED, "privileged")
+    for label, hooks in (
+        (options.POST_START, found.post_start),
+        (options.PRE_STOP, found.pre_stop),
+    ):
+        if any(hook.privileged for hook in hooks):
+            yield Need(field + label, "privileged")
     if found.ipc == "host":
         yield Need(field + options.IPC, f"label={options.IPC}")
     if found.gpus or found.gpu_driver or found.gpu_capabilities:

@@ -36,6 +36,7 @@ from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.features import (
     CANARY_LEVEL,
     CONTAINER_OPTIONS_LEVEL,
+    HOOKS_LEVEL,
     ISOLATION_LEVEL,
     JOBS_LEVEL,
     NAMED_UNITS_LEVEL,
@@ -332,6 +333,8 @@ def _check_relations(view: View, spec: ServiceSpec) -> None:
         check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
     if options_of(spec).changes_isolation:
         check_level(view, ISOLATION_LEVEL, "pid, ipc and runtime")
+    if options_of(spec).hooks:
+        check_level(view, HOOKS_LEVEL, "hooks")
     if options_of(spec).api:
         check_level(view, TASK_API_LEVEL, "--api discover")
     if options_of(spec).ready or options_of(spec).live:

@@ -39,6 +39,7 @@ from swarmd.dispatcher.control.step import (
     stop_grace,
 )
 from swarmd.dispatcher.control.versions import slot_version
+from swarmd.model.container_options import pre_stop_limit
 from swarmd.model.features import ATTEMPTS_LEVEL
 from swarmd.model.ids import NO_NODE, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeState
@@ -367,4 +368,4 @@ def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
 
 def _longest_wait(spec: ServiceSpec) -> int:
     """Nanoseconds that a task waits for its predecessor of this spec to stop."""
-    return max(OLD_TASK_WAIT, stop_grace(spec) + STOP_MARGIN)
+    return max(OLD_TASK_WAIT, pre_stop_limit(spec) + stop_grace(spec) + STOP_MARGIN)

@@ -14,6 +14,7 @@ import msgspec
 from swarmd.errors import EngineError
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
+from swarmd.ports.engine import Exec
 
 
 class _Networking(msgspec.Struct, frozen=True, rename="pascal"):
@@ -53,6 +54,9 @@ class Machine:
         #: task id → how often a container of it was started
         self.starts: Counter[str] = Counter()
         self.removed: list[str] = []
+        #: by id, which is the first word of the command
+        self.execs: dict[str, Exec] = {}
+        self.started_execs: list[str] = []
         self.signals: list[tuple[str, str]] = []
         #: processes that do not end when they are asked to
         self.is_stubborn = False
@@ -240,6 +244,23 @@ class FakeEngine:
     async def remove_container(self, container_id: str) -> None:
         await self._enter("remove_container")
         self.machine.remove(container_id)
+
+    async def create_exec(self, container_id: str, body: bytes) -> str:
+        await self._enter("create_exec")
+        assert container_id in self.machine.containers
+        exec_id = str(msgspec.json.decode(body)["Cmd"][0])
+        self.machine.execs[exec_id] = Exec()
+        return exec_id
+
+    async def start_exec(self, exec_id: str) -> None:
+        await self._enter("start_exec")
+        if self.machine.execs[exec_id] == Exec():
+            self.machine.execs[exec_id] = Exec(is_running=True)
+            self.machine.started_execs.append(exec_id)
+
+    async def inspect_exec(self, exec_id: str) -> Exec | None:
+        await self._enter("inspect_exec")
+        return self.machine.execs.get(exec_id)
 
     async def pull_image(
         self, reference: str, registry_auth: str, answered: Callable[[], None]

@@ -173,6 +173,13 @@ def test_a_manager_refuses_ways_into_the_network_none(more: str) -> None:
         composed(service(more, more="networks: {shut: {external: true, name: none}}"))
 
 
+def test_only_a_privileged_hook_needs_a_grant() -> None:
+    assert not within_grants(read(service("post_start: [{command: a, user: root}]")), list).notes
+    with pytest.raises(ComposeError, match=r"pre_stop: no node allows it.*--allow privileged"):
+        within_grants(read(service("pre_stop: [{command: a, privileged: true}]")), list)
+    assert told(service("post_start: [{command: a b}]")) == ["post_start"]
+
+
 def test_the_hosts_namespaces_and_other_runtimes_need_their_grants() -> None:
     found = read(service("pid: host\nipc: host\nruntime: nvidia"))
     with pytest.raises(ComposeError, match=r"runtime: no node allows it.*--allow runtime=nvidia"):
@@ -185,7 +192,9 @@ def test_the_hosts_namespaces_and_other_runtimes_need_their_grants() -> None:
 @pytest.mark.parametrize(
     "body",
     [
-        "post_start: [{command: a}]",
+        "post_start: [{user: a}]",
+        "pre_stop: [{command: a, working_dir: here}]",
+        "pre_start: [{command: a}]",
         "network_mode: container:a",
         "network_mode: none\nnetworks: [default]",
         "network_mode: service:a",

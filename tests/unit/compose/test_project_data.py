@@ -37,7 +37,7 @@ def swarm(
             "Description": {"Hostname": key, "Platform": {"OS": "linux", "Architecture": "x86_64"}},
             "Spec": {
                 "Availability": "active",
-                "Labels": {f"swarmd.home.s_{name}.1": "yes" for name, at in labels if at == key}
+                "Labels": {f"swarmd.home.s_{name}.1": "yes" for name, at in labels if at == key},
             },
         }
         for key in ("n1", "n2", "n3")

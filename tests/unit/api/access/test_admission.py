@@ -39,6 +39,7 @@ BINDING = {"DriverConfig": {"Options": {"type": "none", "o": "bind", "device": "
 SHARED = {"Propagation": "rshared"}
 GPU = {"GenericResources": [{"DiscreteResourceSpec": {"Kind": "gpu", "Value": 1}}]}
 #: the grants that it needs, the last of them for this field, and the spec
+_PRIVILEGED_HOOK = '[{"command": "a"}, {"command": "b", "privileged": true}]'
 _PREVIEWED = {
     "swarmd.route": "shop.test:80",
     "swarmd.canary": "0%",
@@ -87,6 +88,8 @@ DOORS = [
     ("label=swarmd.network-of", "Labels", _with(Labels={"swarmd.network-of": "shop_db"})),
     ("label=* service=bank_db", "pid-of", _with(Labels={"swarmd.pid-of": "bank_db"})),
     ("label=* service=bank_db", "ipc-of", _with(Labels={"swarmd.ipc-of": "bank_db"})),
+    ("privileged", "post-start", _with(Labels={"swarmd.post-start": _PRIVILEGED_HOOK})),
+    ("privileged", "pre-stop", _with(Labels={"swarmd.pre-stop": _PRIVILEGED_HOOK})),
     ("label=swarmd.ipc", "swarmd.ipc", _with(Labels={"swarmd.ipc": "host"})),
     ("network=proxy alias=postgres", "Aliases", _in("proxy", "postgres")),
     ("service=bank_db", "depends-on", spec(labels={"swarmd.depends-on": "bank_db"})),

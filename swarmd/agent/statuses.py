@@ -1,0 +1,78 @@
+"""Changes a task's status, which never goes back."""
+
+import msgspec
+
+from swarmd.agent.local import Local, Memory
+from swarmd.model.task import ContainerStatus, Task, TaskState, TaskStatus
+from swarmd.ports import Container, Timestamp
+
+UNHEALTHY = "dockerexec: unhealthy container"
+
+
+def at_least(local: Local, state: TaskState, message: str) -> Local:
+    """The task advanced to `state`, unless it has already reached that state."""
+    if local.state.rank >= state.rank:
+        return local
+    return with_status(local, TaskStatus(state=state, message=message))
+
+
+def ended(local: Local, state: TaskState, err: str, container: Container | None = None) -> Local:
+    """The task marked failed or rejected, with `err` as the reason.  Its message is kept."""
+    before = local.memory.status
+    seen = before.container
+    if container is not None:
+        output = container.health_output if err.endswith(UNHEALTHY) else ""
+        seen = ContainerStatus(
+            container_id=container.id, exit_code=container.exit_code, health_output=output
+        )
+    elif seen is not None:
+        seen = msgspec.structs.replace(seen, pid=0)
+    return with_status(
+        local, TaskStatus(state=state, message=before.message, err=err, container=seen)
+    )
+
+
+def with_status(local: Local, status: TaskStatus) -> Local:
+    """The task with a new status; unchanged if the state is earlier or only the time differs."""
+    before = local.memory.status
+    if status.state.rank < before.state.rank:
+        return local
+    if status.state.is_terminal and (problem := local.memory.pre_stop.problem):
+        status = msgspec.structs.replace(status, message=problem, err=status.err or problem)
+    if msgspec.structs.replace(status, timestamp=before.timestamp) == before:
+        return local
+    return with_memory(local, status=status)
+
+
+def stamped(local: Local, before: TaskStatus, now: Timestamp) -> TaskStatus:
+    """The task's new status with its time and, if the task has just ended, with how long it ran.
+
+    Both measures can only be too long: the agent may notice the end late, and the container may
+    have taken long to get healthy.
+    """
+    status = msgspec.structs.replace(local.memory.status, timestamp=now)
+    if before.state is status.state is TaskState.STARTING and before.container:
+        return msgspec.structs.replace(status, timestamp=before.timestamp)  # only its check spoke
+    if before.state is not TaskState.RUNNING:
+        return status
+    if not status.state.is_terminal:  # it has been running since then
+        return msgspec.structs.replace(status, timestamp=before.timestamp)
+    container = local.container
+    lived = container.finished_at - container.started_at if container else 0
+    measures = (one for one in (now - before.timestamp, lived) if one > 0)
+    return msgspec.structs.replace(status, ran_for=min(measures, default=0))
+
+
+def not_behind(memory: Memory | None, task: Task) -> Memory:
+    """The task's `Memory`, advanced to the manager's status if that is further along."""
+    if memory is None:
+        return Memory(task_id=task.id, status=task.status)
+    if task.state.rank > memory.status.state.rank:
+        return msgspec.structs.replace(memory, status=task.status, readiness=None)
+    return memory
+
+
+def with_memory(local: Local, **changes: object) -> Local:
+    """The task with changes to what is saved of it."""
+    memory = msgspec.structs.replace(local.memory, **changes)
+    return msgspec.structs.replace(local, memory=memory)
