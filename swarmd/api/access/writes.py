@@ -19,6 +19,7 @@ from swarmd.api.access.admission import Need
 from swarmd.api.access.grants import MANAGERS, covers
 from swarmd.api.access.known_fields import without_empty
 from swarmd.api.access.ownership import Spec, stack_of
+from swarmd.api.writes import swarm_secrets
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.swarm_logins import repository_of
@@ -147,7 +148,7 @@ class _Check:
                 ):
                     self._deploys(change.kind, old.spec)
                     self._gives_up(change.kind, old.spec)
-                    self._routes_with(change.kind, old.spec)
+                    self._others_secret(change.kind, old.spec)
             elif change.kind not in (Kind.SPEC, Kind.PLAN):  # these only follow from other changes
                 self._refuse(f"remove a {change.kind}", UserRole.ADMINISTER)
 
@@ -285,14 +286,19 @@ class _Check:
         users = {key[0] for identity in view.revisions(payload) for key in view.users(identity)}
         for service in filter(None, map(view.service, sorted(users))):
             self._deploys(Kind.SERVICE, view.spec(service))
-        self._routes_with(kind, spec)
+        self._others_secret(kind, spec)
         needs = [*self._new_object(kind, spec), *admission.payload_needs(spec)]
         self._require(f"{kind} {spec.name}", needs)
 
-    def _routes_with(self, kind: Kind, spec: Spec) -> None:
-        """A secret decides who passes the routes that find it, before the write or after it."""
+    def _others_secret(self, kind: Kind, spec: Spec) -> None:
+        """A secret is also that of the settings and routes that find it, before the write or after."""
         after = self._after
-        for service in after.services().values() if kind is Kind.SECRET else ():
+        if kind is not Kind.SECRET:
+            return
+        if swarm_secrets.is_named(after, spec.name):
+            what = f"change secret {spec.name}, which the swarm's settings name"
+            self._refuse(what, UserRole.ADMINISTER)
+        for service in after.services().values():
             found = (
                 find_secret(view, stack_of(stored.spec), name)
                 for stored in after.specs_of(service.id).values()

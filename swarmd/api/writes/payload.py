@@ -11,6 +11,7 @@ import msgspec
 
 from swarmd.api.cluster import Decide
 from swarmd.api.writes.levels import check_level
+from swarmd.api.writes.swarm_secrets import why_needed
 from swarmd.dispatcher.control.revisions import ahead_since
 from swarmd.errors import (
     InvalidArgumentError,
@@ -23,8 +24,6 @@ from swarmd.model.ids import RequestID, id_from
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
 from swarmd.model.payload import Payload, PayloadSpec, Secret, has_data, has_same_data
-from swarmd.model.routes import ACME_BINDING, ACME_CA, ACME_EMAIL
-from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, BACKUP_SECRET, BACKUP_TO
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutConfig, PutSecret
 from swarmd.store.find import check_new, find_payload
@@ -154,23 +153,8 @@ def remove(kind: Kind, reference: str) -> Decide:
                 f"{kind} '{payload.spec.name}' is in use by the following {services}: "
                 f"{', '.join(users)}"
             )
-        labels = view.cluster.spec.labels if view.cluster and kind is Kind.SECRET else {}
-        if labels.get(BACKUP_TO) and labels.get(BACKUP_SECRET) == payload.spec.name:
-            raise InvalidArgumentError(
-                f"secret '{payload.spec.name}' opens the swarm's backups: first name another one "
-                "with `swarmd swarm update --backup-secret`"
-            )
-        if labels.get(API_LISTEN) and labels.get(API_CERTIFICATE) == payload.spec.name:
-            raise InvalidArgumentError(
-                f"secret '{payload.spec.name}' has the API's certificate: first name another one "
-                "with `swarmd swarm update --api-certificate`"
-            )
-        for label in (ACME_CA, ACME_BINDING) if labels.get(ACME_EMAIL) else ():
-            if labels.get(label) == payload.spec.name:
-                raise InvalidArgumentError(
-                    f"secret '{payload.spec.name}' is needed to order certificates: first name "
-                    f"another one with `swarmd swarm update --{label.partition('.')[2]}`"
-                )
+        if kind is Kind.SECRET and (why := why_needed(view, payload.spec.name)):
+            raise InvalidArgumentError(why)
         return [Delete(kind=kind, id=identity) for identity in view.revisions(payload)]
 
     return decide

@@ -2,6 +2,7 @@
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from swarmd.api.access.admission import OWN_SETTINGS
 from swarmd.api.access.grants import covers, parse_grant
@@ -11,7 +12,7 @@ from swarmd.errors import BadRequestError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import SETTINGS
 from swarmd.model.spec import ContainerSpec
-from swarmd.store.entry import Delete, Kind, PutNode
+from swarmd.store.entry import Delete, Kind, PutCluster, PutNode
 from tests.unit.api.access.parts import Client, owned, spec
 from tests.unit.api.fake_cluster import worker
 
@@ -234,6 +235,22 @@ async def test_a_secret_of_another_stacks_route_is_not_the_callers_to_change(
     await ci.ok(create, owned("shop_other", Data="eA=="))
     await root.ok("DELETE /services/bank_web")
     await ci.ok("DELETE /secrets/shop_users")
+
+
+@pytest.mark.parametrize("setting", ["backup-secret", "api-certificate", "acme-ca", "acme-binding"])
+async def test_a_secret_that_the_swarms_settings_name_is_not_the_callers_to_change(
+    root: Client, setting: str
+) -> None:
+    ci, create, said = root.of(), "POST /secrets/create", "which the swarm's settings name"
+    cluster = root.api.cluster.view().cluster
+    named = replace(cluster.spec, labels={f"swarmd.{setting}": "shop_swarm"})
+    await root.api.cluster.commit(PutCluster(record=replace(cluster, spec=named)))
+    body = owned("shop_swarm", Data="eA==")
+    assert said in await ci.refused(create, body)
+    await root.ok(create, body)
+    new = body | {"Data": "eQ=="}
+    assert said in await ci.refused("POST /secrets/shop_swarm/update", new, version=ci.version)
+    assert said in await ci.refused("DELETE /secrets/shop_swarm")
 
 
 async def test_a_swarm_without_workers_says_so_at_once(root: Client) -> None:

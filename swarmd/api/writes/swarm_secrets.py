@@ -1,0 +1,29 @@
+"""The secrets that the swarm's own settings name."""
+
+from swarmd.model.routes import ACME_BINDING, ACME_CA, ACME_EMAIL
+from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, BACKUP_SECRET, BACKUP_TO
+from swarmd.store.view import View
+
+#: The setting that names a secret → the one that puts it to use, and what the secret does then.
+_USES = {
+    BACKUP_SECRET: (BACKUP_TO, "opens the swarm's backups"),
+    API_CERTIFICATE: (API_LISTEN, "has the API's certificate"),
+    ACME_CA: (ACME_EMAIL, "is needed to order certificates"),
+    ACME_BINDING: (ACME_EMAIL, "is needed to order certificates"),
+}
+
+
+def is_named(view: View, secret: str) -> bool:
+    """Whether a setting names it, in use or not."""
+    labels = view.cluster.spec.labels if view.cluster else {}
+    return any(labels.get(label) == secret for label in _USES)
+
+
+def why_needed(view: View, secret: str) -> str:
+    """Why it cannot be removed; empty if no setting has it in use."""
+    labels = view.cluster.spec.labels if view.cluster else {}
+    for label, (switch, use) in _USES.items():
+        if labels.get(switch) and labels.get(label) == secret:
+            command = f"swarmd swarm update --{label.partition('.')[2]}"
+            return f"secret '{secret}' {use}: first name another one with `{command}`"
+    return ""
