@@ -1,6 +1,7 @@
 """Certificates for the hosts of routes: those of the swarm's own CA, and those that users bring."""
 
 import functools
+import math
 import re
 from datetime import datetime
 
@@ -69,7 +70,7 @@ def facts(text: str) -> SiteFacts:
     return found
 
 
-# Checking an RSA key takes 50 ms and more, and each change of a service asks for all of them.
+# Each change of a service asks for all of them.
 @functools.lru_cache(maxsize=2048)
 def _facts_or_fault(text: str) -> SiteFacts | str:
     try:
@@ -101,7 +102,6 @@ def _read(text: str) -> SiteFacts:
 def _key_of(
     certificate: x509.Certificate, pem: bytes
 ) -> ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey:
-    """The test of an RSA key's primes comes last, because its cost grows steeply with their size."""
     if len(pem) > _MOST_KEY_KIB << 10:
         raise InvalidArgumentError(_OTHER_KEY)
     key = load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=True)
@@ -114,10 +114,25 @@ def _key_of(
         isinstance(key, rsa.RSAPrivateKey) and _LEAST_RSA_BITS <= key.key_size <= _MOST_RSA_BITS
     ):
         raise InvalidArgumentError(_OTHER_KEY)
-    numbers = key.private_numbers()
-    if numbers.p * numbers.q != numbers.public_numbers.n:  # the size says nothing of other primes
-        raise ValueError("the primes are not those of the key")
-    return numbers.private_key()
+    if not _is_consistent(key.private_numbers()):
+        raise ValueError("the key's numbers do not belong together")
+    return key
+
+
+def _is_consistent(key: rsa.RSAPrivateNumbers) -> bool:
+    """OpenSSL's validation without the test of the primes, which takes up to seconds.
+
+    A new leader reads all keys at once.  With a false prime, only that host's handshakes fail.
+    """
+    p, q, d, n, e = key.p, key.q, key.d, key.public_numbers.n, key.public_numbers.e
+    return (
+        p * q == n
+        and n % 2 == 1
+        and min(p, q) > 1
+        and max(d, e) < n
+        and d * e % math.lcm(p - 1, q - 1) == 1
+        and (key.dmp1, key.dmq1, key.iqmp) == (d % (p - 1), d % (q - 1), pow(q, -1, p))
+    )
 
 
 def _bundle(

@@ -107,7 +107,7 @@ def _without_primes(bits: int) -> rsa.RSAPrivateKey:
     return numbers.private_key(unsafe_skip_rsa_key_validation=True)
 
 
-def test_an_rsa_key_is_validated_only_if_it_has_a_usual_size_and_is_the_certificates():
+def test_an_rsa_key_must_have_a_usual_size_and_be_the_certificates():
     crypto, good = X509Crypto(), rsa.generate_private_key(65537, 2048)
     text = _with_certificate(good, good.public_key())
     assert crypto.site_facts(text).pem == text
@@ -117,3 +117,20 @@ def test_an_rsa_key_is_validated_only_if_it_has_a_usual_size_and_is_the_certific
         key = _without_primes(bits)
         with pytest.raises(InvalidArgumentError, match=said):
             crypto.site_facts(_with_certificate(key, key.public_key()))
+
+
+@pytest.mark.parametrize("name", ["p", "q", "d", "dmp1", "dmq1", "iqmp"])
+def test_an_rsa_key_with_one_wrong_number_is_damaged(name: str):
+    good = rsa.generate_private_key(65537, 2048)
+    number = getattr(good.private_numbers(), name)
+    der = good.private_bytes(
+        serialization.Encoding.DER,
+        serialization.PrivateFormat.TraditionalOpenSSL,
+        serialization.NoEncryption(),
+    )
+    old, new = (n.to_bytes(256).lstrip(b"\0") for n in (number, number - 2))
+    key = serialization.load_der_private_key(
+        der.replace(old, new), None, unsafe_skip_rsa_key_validation=True
+    )
+    with pytest.raises(InvalidArgumentError, match="damaged"):
+        X509Crypto().site_facts(_with_certificate(key, good.public_key()))
