@@ -112,7 +112,7 @@ def files(
     ]
     for route in table.routes:
         lines += _backend(route, servers.get(route.service_id, {}), folder)
-    hosts = dict.fromkeys(route.host for route in table.routes)
+    hosts = dict.fromkeys((*(route.host for route in table.routes), *table.reserved))
     # The first prefix that matches counts.
     routes = sorted(table.routes, key=lambda route: -len(path_key(route.path)))
     found = {
@@ -246,7 +246,8 @@ def _servers(route: ProxyRoute, tasks: Tasks) -> Iterator[str]:
         # Its value follows from the task's address, so it holds on every node.
         yield f"cookie {route.cookie} insert indirect nocache httponly dynamic"
         yield f"dynamic-cookie-key {route.service_id}"
-    protocol = " proto h2" * route.is_h2c
+    # Few servers take a WebSocket by HTTP/2.
+    protocol = " proto h2 ws h1" * route.is_h2c
     for name, slot in _slots(route, tasks).items():
         address, state = (slot[0], f"weight {slot[1]}") if slot else ("127.0.0.1", "disabled")
         yield f"server {name} {address}:{route.port} {state}{protocol}"

@@ -75,6 +75,8 @@ class ProxyTable(msgspec.Struct, frozen=True, kw_only=True):
 
     routes: tuple[ProxyRoute, ...] = ()
     certificates: tuple[SiteCertificate, ...] = ()
+    #: hosts whose routes found no room: they get 404, also if a wildcard matches them
+    reserved: tuple[str, ...] = ()
     #: networks whose forwarded headers are believed
     trusted: tuple[str, ...] = ()
     #: the hosts whose ACME challenges the proxy answers, and the thumbprint of the account's key

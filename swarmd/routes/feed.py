@@ -122,7 +122,7 @@ class RouteFeed:
         served = tuple(entry.route for entry in found.entries if entry.is_served)
         hosts = dict.fromkeys(route.host for route in served)
         ca = await self._ca() if hosts else None
-        table = ProxyTable(trusted=trusted_proxies(view))
+        table = ProxyTable(trusted=trusted_proxies(view), reserved=found.reserved)
         if ca is not None:
             self._issued = {host: pem for host, pem in self._issued.items() if host in hosts}
             self._ordered = self._ordered or (records_of(view), self._store.now())

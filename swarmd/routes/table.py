@@ -69,6 +69,8 @@ class Routes(msgspec.Struct, frozen=True):
 
     entries: tuple[Entry, ...]
     certificates: Mapping[str, OwnCertificate]
+    #: as in `ProxyTable`
+    reserved: tuple[str, ...] = ()
 
 
 def all_routes(view: View, crypto: Crypto) -> Routes:
@@ -128,7 +130,8 @@ def _fitted(view: View, found: Routes) -> Routes:
         else one
         for one in found.entries
     )
-    return Routes(tuple(entries), {h: one for h, one in found.certificates.items() if h not in out})
+    certificates = {host: one for host, one in found.certificates.items() if host not in out}
+    return Routes(tuple(entries), certificates, room.reserved(sizes, out))
 
 
 def addresses(view: View, service: Service) -> tuple[str, ...]:
