@@ -67,24 +67,6 @@ print(dict(struct.iter_unpack("!HI", settings))[4])  # SETTINGS_INITIAL_WINDOW_S
     assert int(swarm.lab.run(swarm.host(OUTSIDE), argv)) == 512 * 1024
 
 
-def test_grpc_gets_its_answers_streams_and_trailers_through_an_h2c_route(client: Client):
-    swarm, packages = client.swarm, sysconfig.get_path("platlib")
-    grpcio = (f"--mount=type=bind,src={packages},dst=/packages,ro", "--env=PYTHONPATH=/packages")
-    route = ("--route=rpc.test:8000", "--route-protocol=h2c")
-    create(swarm, "rpc", *grpcio, *route, server="route_grpc.py")
-    as_grpc = ("-H", "Content-Type: application/grpc", "-H", "TE: trailers", "-d", "")
-    client.awaits(200, "https://rpc.test/Shop/None", *as_grpc)
-    argv = [sys.executable, "-m", "tests.real.route_grpc", str(client.ca), swarm.ip(2), "rpc.test"]
-    seen = json.loads(swarm.lab.run(swarm.host(OUTSIDE), argv))
-    swarm.docker(1, "service", "rm", "rpc")
-    assert seen == {
-        "unary": ["hello", "OK", "", {"client": swarm.ip(OUTSIDE)}],
-        "stream": ["one", "two", "OK", "", {}],
-        "refused": ["NOT_FOUND", "no such cart", {"cart": "7"}],
-        "broken off": ["one", "NOT_FOUND", "no such cart", {"cart": "7"}],
-    }
-
-
 def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: Client):
     swarm = client.swarm
     with asking(client) as seen, idle_connection(client) as ask:
@@ -107,6 +89,24 @@ def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: 
     assert seen.lost == []
     assert min(seen.answered[kind] for kind in ("HTTP/1.1", "HTTP/2", "WebSocket")) > 100
     assert seen.answered["reconnection"] >= 5
+
+
+def test_grpc_gets_its_answers_streams_and_trailers_through_an_h2c_route(client: Client):
+    swarm, packages = client.swarm, sysconfig.get_path("platlib")
+    grpcio = (f"--mount=type=bind,src={packages},dst=/packages,ro", "--env=PYTHONPATH=/packages")
+    route = ("--route=rpc.test:8000", "--route-protocol=h2c")
+    create(swarm, "rpc", *grpcio, *route, server="route_grpc.py")
+    as_grpc = ("-H", "Content-Type: application/grpc", "-H", "TE: trailers", "-d", "")
+    client.awaits(200, "https://rpc.test/Shop/None", *as_grpc)
+    argv = [sys.executable, "-m", "tests.real.route_grpc", str(client.ca), swarm.ip(2), "rpc.test"]
+    seen = json.loads(swarm.lab.run(swarm.host(OUTSIDE), argv))
+    swarm.docker(1, "service", "rm", "rpc")
+    assert seen == {
+        "unary": ["hello", "OK", "", {"client": swarm.ip(OUTSIDE)}],
+        "stream": ["one", "two", "OK", "", {}],
+        "refused": ["NOT_FOUND", "no such cart", {"cart": "7"}],
+        "broken off": ["one", "NOT_FOUND", "no such cart", {"cart": "7"}],
+    }
 
 
 def test_options_guard_a_route_and_a_bad_one_leaves_the_others_alone(
