@@ -133,12 +133,13 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
     state = status.state if status is not None else None
     blocked = _blocked(view, service, waiting)
     troubled = [task for task in tasks if not task.is_running and task.status.err != blocked]
+    is_stopped = status and status.shown_state.is_paused and status.awaits is not Awaited.PROMOTION
     return Explanation(
         service=service.name,
         wanted=len(wanted),
         running=sum(task.is_running for task in wanted),
         waiting=len(waiting),
-        update=status.message if status is not None and status.shown_state.is_paused else "",
+        update=status.message if status is not None and is_stopped else "",
         canary=_canary(service),
         is_rolled_back=state is UpdateState.ROLLBACK_COMPLETED,
         completed=_completed(view, service),
@@ -279,7 +280,7 @@ def _canary(service: Service) -> str:
     status = service.update_status
     if status is None or status.failure:
         return ""
-    waits = status.message if status.awaits is Awaited.VERDICT else ""
+    waits = status.message if status.awaits in (Awaited.VERDICT, Awaited.PROMOTION) else ""
     return "; ".join(filter(None, (waits, status.trial.text if status.trial else "")))
 
 

@@ -113,7 +113,8 @@ def test_an_abort_touches_no_old_task_and_fails_the_deployment() -> None:
     assert waiting.state is State.WAITING
     assert "swarmd service promote web" in waiting.text
     lines = told(msgspec.to_builtins(explain(scene.tables, scene.service())))
-    assert "canary gets 50% of connections" in " ".join(lines)
+    assert "Its canary: gets 50% of connections" in " ".join(lines)
+    assert "has stopped" not in " ".join(lines)
     scene.say("abort")
     assert [task.id for task in scene.running()] == before
     assert (
