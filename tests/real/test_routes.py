@@ -205,6 +205,15 @@ def test_a_request_waits_for_a_service_at_zero(client: Client):
     assert int(row.split()[6]) >= 4
 
 
+def test_a_websocket_reaches_the_task_of_an_h2c_route_by_http1(client: Client):
+    swarm, key = client.swarm, "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=="
+    create(swarm, "chat", "--route=chat.test:8000", "--route-protocol=h2c")  # it has no HTTP/2
+    headers = ("Connection: Upgrade", "Upgrade: websocket", key)
+    upgrade = ("--http1.1", "-m3", *(f"-H{one}" for one in headers))
+    swarm.eventually("it is open", lambda: client.ask("https://chat.test/", *upgrade)[0] == 101)
+    swarm.docker(1, "service", "rm", "chat")
+
+
 def test_the_proxy_comes_back_after_a_crash_and_ends_with_the_last_route(client: Client):
     swarm = client.swarm
     listening = swarm.lab.run(swarm.host(3), ["ss", "-Htlnp", "sport = :443"])
