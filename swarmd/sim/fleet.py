@@ -1,4 +1,4 @@
-"""The fleet workload: a schedule, autoscaling, rebalancing, slot volumes, topology, priorities."""
+"""The fleet workload: a schedule, autoscaling, rebalancing, volumes, hooks, topology, priorities."""
 
 import json
 from random import Random
@@ -6,7 +6,9 @@ from typing import Any
 
 from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
 from swarmd.model import settings
+from swarmd.model.container_options import POST_START, PRE_STOP
 from swarmd.model.per_slot import PER, expand_per_slot
+from swarmd.model.volumes import SHARED_HOME
 from swarmd.sim.client import Client
 from swarmd.sim.data import MODES, DataClient
 from swarmd.sim.engine_state import WORK
@@ -15,11 +17,17 @@ from swarmd.sim.world import World
 
 CRON, ELASTIC, MOBILE, DATABASE = "cron", "elastic", "mobile", "database"
 PICKY, URGENT, FILLER = "picky", "urgent", "filler"
+#: They share a volume, and have the home of the first.  Every fourth seed has them.
+SHARERS = ("writer", "reader")
 FLEET = (CRON, ELASTIC, MOBILE, DATABASE, PICKY, URGENT, FILLER)
 #: Virtual seconds of faults: enough for two due times, and for moves to a node that returns.
 FLEET_S = 140.0
 QUERY = "load"
 VOLUME = "data"
+_HOOKS = {
+    POST_START: '[{"command": "warm"}, {"command": "register"}]',
+    PRE_STOP: '[{"command": "leave"}]',
+}
 _CONSTRAINTS = (
     ["node.hostname UNIQUE"],
     ["node.hostname UNIQUE", "node.labels.zone !in (west)"],
@@ -40,8 +48,9 @@ class Fleet:
         chance = self._chance = Random(f"fleet {world.seed}")
         self._constraints = chance.choice(_CONSTRAINTS)
         self._data = DataClient(world, client, DATABASE)
-        self._versions = dict.fromkeys(FLEET, 0)
-        self._uncreated = chance.sample(FLEET, len(FLEET))
+        names = self._names = (*FLEET, *SHARERS) if world.seed % 4 == 3 else FLEET
+        self._versions = dict.fromkeys(names, 0)
+        self._uncreated = chance.sample(names, len(names))
         self._labels: dict[str, dict[str, str]] = {
             CRON: {
                 settings.SCHEDULE: "* * * * *",
@@ -58,6 +67,7 @@ class Fleet:
                 **chance.choice(MODES),
                 settings.BACKUP: "* * * * *",
             },
+            **{name: {settings.STICKY: "yes", SHARED_HOME: SHARERS[0]} for name in SHARERS},
             PICKY: {},
             URGENT: {settings.PRIORITY: "100"},
             FILLER: {settings.PRIORITY: chance.choice("05")},
@@ -71,7 +81,7 @@ class Fleet:
             if self._uncreated:
                 await self._change(self._uncreated.pop())
             elif roll < 0.25:
-                await self._change(chance.choice(FLEET))
+                await self._change(chance.choice(self._names))
             elif roll < 0.33:
                 results[QUERY] = chance.choice((0, 1, 2, 4, 50))
             elif roll < 0.35:
@@ -116,6 +126,9 @@ class Fleet:
             container["Mounts"] = [
                 {"Type": "volume", "Source": VOLUME, "Target": "/d", PER: "slot"}
             ]
+        elif name in SHARERS:
+            container["Mounts"] = [{"Type": "volume", "Source": "shared", "Target": "/s"}]
+            container["Labels"] = _HOOKS
         elif name == PICKY:
             task["Placement"] = {"Constraints": self._constraints}
         elif name in (URGENT, FILLER):

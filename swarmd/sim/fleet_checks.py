@@ -16,7 +16,18 @@ from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Container
 from swarmd.sim.data import DataChecks
-from swarmd.sim.fleet import CRON, DATABASE, ELASTIC, FILLER, MOBILE, PICKY, QUERY, URGENT, VOLUME
+from swarmd.sim.fleet import (
+    CRON,
+    DATABASE,
+    ELASTIC,
+    FILLER,
+    MOBILE,
+    PICKY,
+    QUERY,
+    SHARERS,
+    URGENT,
+    VOLUME,
+)
 from swarmd.sim.room import fits, may_be_on, value_on
 from swarmd.sim.world import Machine, World
 from swarmd.store.view import View
@@ -50,6 +61,7 @@ class FleetChecks:
             MOBILE: _moves,
             DATABASE: self._homes,
             PICKY: _topology,
+            **dict.fromkeys(SHARERS, _together),
         }
         for name, check in checks.items():
             if service := view.service_named(name):
@@ -151,6 +163,8 @@ class FleetChecks:
             is_next = all(other.is_running for other in others if other.slot < task.slot)
             is_home = self._volumes.get(task.slot, node.id) == node.id
             return is_home and (is_next or not settings.is_ordered(view.spec(service).labels))
+        if service.name in SHARERS:
+            return _shared_homes(view) in ([], [node.id])
         return fits(view, node, task) and _allows(view, view.spec_of(task), task, node)
 
 
@@ -220,6 +234,21 @@ def _gain(tasks: Sequence[Task], old: Task, new: Task) -> int:
     newest = {(t.service_id, t.slot): t for t in sorted(tasks, key=lambda t: t.created_at)}
     counts = Counter(task.node_id for task in newest.values())
     return counts[old.node_id] - counts[new.node_id] - 1
+
+
+def _shared_homes(view: View) -> list[str]:
+    label = settings.home_label(SHARERS[0], 1)
+    return [node.id for node in view.nodes().values() if label in node.spec.labels]
+
+
+def _together(before: View, view: View, service: Service) -> Iterator[str]:
+    """Each task of the services that share a volume is placed on their one home."""
+    found = _shared_homes(view)
+    if found[1:]:
+        yield f"the shared volume has {len(found)} homes"
+    for task in _placed(before, view, service):
+        if task.node_id not in (*found, *_shared_homes(before)):
+            yield f"task {task.id} was placed away from the shared volume"
 
 
 def _topology(before: View, view: View, service: Service) -> Iterator[str]:

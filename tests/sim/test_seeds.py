@@ -15,7 +15,7 @@ ALONE = Mix(managers=1, workers=4, faults=("stall",))
 APPLICATION = Mix(application=True, workers=0)
 RUNS = {
     **{f"seed {seed}": partial(run, seed) for seed in range(30)},
-    **{f"fleet {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in range(3)},
+    **{f"fleet {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in range(4)},
     **{f"application {seed}": partial(run, seed, mix=APPLICATION) for seed in range(6)},
     **{f"routes {seed}": partial(run, seed, mix=Mix(routes=True)) for seed in range(2)},
     **{f"tenant {seed}": partial(run, seed, mix=Mix(tenant=True)) for seed in range(2)},
