@@ -118,6 +118,14 @@ class Booted:
             host.run("ip", "addr", "add", f"{address}/24", "dev", "up0")
             host.run("ip", "link", "set", "up0", "up")
 
+    def plug(self, switch: int, address: str) -> None:
+        """A cable to the bridge `lan` in the network namespace of process `switch`, until it fails."""
+        enter, port = ("nsenter", "--net", "--target", str(switch)), f"p{self.init()}"
+        self.run("ip", "link", "del", "up0")
+        cable = f"ip link add {port} master lan up type veth peer name up0 netns {self.init()}"
+        subprocess.run([*enter, *cable.split()], check=True)
+        self.run("sh", "-ec", f"ip addr add {address}/24 dev up0; ip link set up0 up")
+
     def fail(self) -> None:
         """As without power; it may boot again."""
         if self._process is not None:

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Literal
 
 from tests.real.registry import PASSWORD, USER, outside_registry
-from tests.real.shop_load import PORT, SITE, Load, ask, outside
+from tests.real.shop_load import PORT, SITE, Load, ask, outside, street_of
 from tests.real.swarm import RealSwarm
 from tools.images import bases, oci
 
@@ -66,7 +66,7 @@ class Shop:
 
     def __init__(self, swarm: RealSwarm, folder: Path, registry: str) -> None:
         self.swarm, self.registry = swarm, registry
-        self.load = Load(swarm)
+        self.load = Load(street_of(swarm))
         #: stack.yml, settings.toml and db_password, for a test to edit
         self.files = Path(shutil.copytree(EXAMPLE, folder / "shop"))
         (self.files / "db_password").write_text(secrets.token_hex(16) + "\n")

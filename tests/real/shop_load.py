@@ -8,17 +8,18 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, NamedTuple
 
+from tests.real.polling import attempts
 from tests.real.swarm import RealSwarm
 from tools.lab.linux import CLONE_NEWNET, setns
 
 PORT, SITE = 8088, "shop.localhost"
 #: Five orders a second, each on a new connection.
 _PAUSE_S = 0.2
-_PATIENCE_S = 10.0
+_PATIENCE_S, _LONGEST_S = 10.0, 120.0
 
 
 class Seen(NamedTuple):
@@ -45,10 +46,38 @@ class Seen(NamedTuple):
         return self.order, f"item-{self.number}"
 
 
+class Street(NamedTuple):
+    """Where the customers are, and what they know of the swarm."""
+
+    #: the path of their network namespace
+    namespace: str
+    #: the hosts to ask now: their addresses by their numbers
+    hosts: Callable[[], dict[int, str]]
+    #: the certificate of the routes' CA
+    authority: Callable[[], str]
+
+    def threads(self, count: int = 1) -> ThreadPoolExecutor:
+        """Threads whose connections come from there."""
+        return ThreadPoolExecutor(count, initializer=setns, initargs=(self.namespace, CLONE_NEWNET))
+
+
+def street_of(swarm: RealSwarm) -> Street:
+    """The host outside.  As a load balancer would, it leaves out hosts that are off."""
+
+    def hosts() -> dict[int, str]:
+        on = [n for n in swarm.numbers if swarm.lab.init_pid(swarm.host(n)) is not None]
+        return {number: swarm.ip(number) for number in on or swarm.numbers}
+
+    def authority() -> str:
+        routes: Any = swarm.daemons[1].get("/swarmd/routes")
+        return str(routes["CACertificate"])
+
+    return Street(f"/run/netns/{swarm.host(swarm.numbers[-1] + 1)}", hosts, authority)
+
+
 def outside(swarm: RealSwarm, threads: int = 1) -> ThreadPoolExecutor:
     """Threads whose connections come from the host outside."""
-    namespace = f"/run/netns/{swarm.host(swarm.numbers[-1] + 1)}"
-    return ThreadPoolExecutor(threads, initializer=setns, initargs=(namespace, CLONE_NEWNET))
+    return street_of(swarm).threads(threads)
 
 
 def ask(
@@ -68,13 +97,10 @@ def ask(
 
 
 class Load:
-    """Orders from each host in turn: half by the published port, and half by HTTPS.
+    """Orders from each host in turn: half by the published port, and half by HTTPS."""
 
-    As a load balancer would, it leaves out hosts that are off.
-    """
-
-    def __init__(self, swarm: RealSwarm) -> None:
-        self._swarm = swarm
+    def __init__(self, street: Street) -> None:
+        self._street = street
         self._trust: ssl.SSLContext | None = None
         self._orders: list[Future[Seen]] = []
 
@@ -82,10 +108,9 @@ class Load:
     def running(self) -> Iterator[None]:
         """Order until the block ends.  It may run again; the orders add up."""
         stop = threading.Event()
-        routes: Any = self._swarm.daemons[1].get("/swarmd/routes")
-        self._trust = ssl.create_default_context(cadata=routes["CACertificate"])
+        self._trust = ssl.create_default_context(cadata=self._street.authority())
         threads = int(_PATIENCE_S / _PAUSE_S)
-        with outside(self._swarm, threads) as customers, ThreadPoolExecutor(1) as clock:
+        with self._street.threads(threads) as customers, ThreadPoolExecutor(1) as clock:
             ticking = clock.submit(self._tick, customers, stop)
             try:
                 yield
@@ -108,24 +133,22 @@ class Load:
     def next(self, count: int = 15) -> list[Seen]:
         """The next so many orders: enough for each replica to take some."""
         since = self.mark()
-        self._swarm.eventually("more orders are sent", lambda: self.mark() >= since + count)
+        assert any(self.mark() >= since + count for _ in attempts(_LONGEST_S)), "no orders are sent"
         return self.seen(since)
 
     def _tick(self, customers: ThreadPoolExecutor, stop: threading.Event) -> None:
-        swarm = self._swarm
         for turn in itertools.count():
             if stop.wait(_PAUSE_S):
                 return
-            on = [n for n in swarm.numbers if swarm.lab.init_pid(swarm.host(n)) is not None]
-            places = on or swarm.numbers
-            order = customers.submit(self._order, self.mark(), places[turn % len(places)])
+            places = list(self._street.hosts().items())
+            order = customers.submit(self._order, self.mark(), *places[turn % len(places)])
             self._orders.append(order)
 
-    def _order(self, number: int, place: int) -> Seen:
+    def _order(self, number: int, place: int, address: str) -> Seen:
         sent = Seen(number, time.perf_counter(), 0, place)
         trust = self._trust if number % 4 < 2 else None  # with two hosts, each gets both kinds
         try:
-            status, body = ask(self._swarm.ip(place), "POST", sent.row[1], trust)
+            status, body = ask(address, "POST", sent.row[1], trust)
         except (OSError, http.client.HTTPException) as error:
             status, body = 0, {"error": repr(error)}
         told = {key: body[key] for key in ("version", "banner", "error") if key in body}

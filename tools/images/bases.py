@@ -44,6 +44,12 @@ def python() -> Image:
     return Image((_busybox(), debian.layer(recipe)), {"Env": [_PATH], "Cmd": ["python3"]})
 
 
+def python_to_build_on() -> Image:
+    """The same for the shop's Dockerfile.  Its `pip` fetches nothing, and finds both libraries."""
+    pip = "#!/bin/sh\nexec python3 -c 'import gunicorn, psycopg2'\n"
+    return python().derived({"/usr/local/bin/pip": pip})
+
+
 @functools.cache
 def postgres() -> Image:
     """The server and its clients.  It sets up an empty data directory at its first start."""

@@ -85,6 +85,20 @@ def push(image: Image, name: str, registry: HTTPConnection, login: str) -> None:
     ask("PUT", f"/v2/{repository}/manifests/{tag}", body, f"{_TYPE}.manifest.v1+json")
 
 
+def archive(image: Image, name: str) -> bytes:
+    """What `docker load` reads as the image `REPOSITORY:TAG`."""
+    layers = {f"{number}.tar.gz": layer.packed for number, layer in enumerate(image.layers)}
+    manifest = [{"Config": "config.json", "RepoTags": [name], "Layers": list(layers)}]
+    described = {"config.json": _config(image), "manifest.json": json.dumps(manifest).encode()}
+    out = io.BytesIO()
+    with tarfile.open(fileobj=out, mode="w") as tar:
+        for path, data in (layers | described).items():
+            entry = tarfile.TarInfo(path)
+            entry.size = len(data)
+            tar.addfile(entry, io.BytesIO(data))
+    return out.getvalue()
+
+
 def _config(image: Image) -> bytes:
     architecture = sh("dpkg", "--print-architecture").strip()
     described = {
