@@ -102,11 +102,27 @@ def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path:
     assert "4 services unchanged" in said(*up)
     assert within("proxy", "cat /www/index.html") == "second"
 
-    (home,) = {task.place for task in swarm.settled("site_worker", 2)}
-    said("node", "drain", "--move-data", swarm.host(home))
+    def drain(service: str, count: int = 1) -> int:
+        (home,) = {task.place for task in swarm.settled(f"site_{service}", count)}
+        said("node", "drain", "--move-data", swarm.host(home))
+        assert home not in {task.place for task in swarm.settled(f"site_{service}", count)}
+        return home
+
+    def row_at(address: str) -> str:
+        curl = ["curl", "-sm5", "--noproxy", "*", f"http://{address}:8473/row"]
+        return swarm.lab.run(swarm.host(1), curl, is_checked=False)
+
+    (database,) = swarm.settled("site_db", 1)
+    drained = [drain("worker", 2)]
+    if swarm.settled("site_db", 1)[0].place == database.place:
+        drained.append(drain("db"))
+    for number in drained:
+        swarm.docker(1, "node", "update", "--availability", "active", swarm.host(number))
     (app,) = swarm.settled("site_app", 1)
-    assert {task.place for task in swarm.settled("site_worker", 2)} == {app.place} != {home}
-    swarm.docker(1, "node", "update", "--availability", "active", swarm.host(home))
+    assert {task.place for task in swarm.settled("site_worker", 2)} == {app.place}
+    assert within("proxy", "cat /www/index.html") == "second"
+    swarm.eventually("the loopback port has the row", lambda: "room/" in row_at("127.0.0.1"))
+    assert row_at(swarm.ip(1)) == ""
 
     said("down", "-p", "site")
     (tmp_path / "compose.yaml").write_text(COMPOSE.replace("  db:", "  store:"))
