@@ -10,7 +10,14 @@ def is_scheduled(spec: Json) -> bool:
     return bool((spec.get("Labels") or {}).get(SCHEDULE))
 
 
-def warnings_of(answer: object, warning: str) -> list[str]:
-    """The warnings of a create's or update's answer, and the client's own if there is one."""
+def warnings_of(answer: object, warning: str, *, about: str = "") -> list[str]:
+    """The warnings of a create's or update's answer, and the client's own if there is one.
+
+    A command that writes several services gives `about`, the name that each warning must show.
+    """
     warnings = answer.get("Warnings") if isinstance(answer, dict) else None
-    return [*map(one_line, warnings or ()), *([in_lines(warning)] if warning else ())]
+    named = (
+        f"service {about}: {text}" if about and about not in text.split() else text
+        for text in warnings or ()
+    )
+    return [*map(one_line, named), *([in_lines(warning)] if warning else ())]

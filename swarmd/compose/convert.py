@@ -138,7 +138,9 @@ class _Converter:
         """The ServiceSpec.  Raises ComposeError."""
         full_name = name_in(self.stack, self.name)
         if problem := dns_name_problem(full_name):
-            raise self._at().refusal(f'"{full_name}": {problem}')
+            is_stacks = len(self.stack) > len(self.name) and "fewer" in problem
+            advice = ": give the stack a shorter name, for `up` with -p" if is_stacks else ""
+            raise self._at().refusal(f'"{full_name}": {problem}{advice}')
         deploy = self._service.get("deploy", {})
         image = self._image()
         self._check_constraints(deploy.get("placement", {}).get("constraints", []))

@@ -54,8 +54,8 @@ class Mended:
 
 def mended(text: str) -> Mended:
     """Repair characters that would break the text's YAML structure."""
-    found = Mended(text)
-    if _SUSPICIOUS.search(text):
+    found = Mended(text.removeprefix("\ufeff"))  # editors on Windows begin a file with this mark
+    if _SUSPICIOUS.search(found.text):
         _Mender(found).mend()
     return found
 

@@ -99,6 +99,7 @@ class _Carrier:
         for name, service in self._loaded.model["services"].items():
             for mount in service.get("volumes", []):
                 use = _Use(service, mount, self._loaded.place("services", name, "volumes"))
+                _check_target(use)
                 source = posixpath.normpath(mount.get("source", ""))
                 is_own = self._folder != "/" and is_within(source, self._folder)
                 if mount.get("type") == "bind" and (is_own or mount.get("is_relative")):
@@ -119,7 +120,8 @@ class _Carrier:
         volume = DATA_DIRECTORY + _slug(posixpath.relpath(path, self._folder))
         writer = next((use for use in uses if not use.mount.get("read_only")), None)
         at = (writer or uses[0]).at
-        if writer and is_inside and self._has_volume(f"{self._stack}_{volume}"):
+        is_kept = writer and is_inside and self._has_volume(f"{self._stack}_{volume}")
+        if is_kept and not self._is_file(path):
             self._keep(shown, volume, uses, "; nothing in it is uploaded")
             return True
         try:
@@ -146,6 +148,13 @@ class _Carrier:
             self._upload(path, (), uses)
             self._lines.append(f"{shown} has no files, and is mounted as an empty directory")
         return writer is not None
+
+    def _is_file(self, path: str) -> bool:
+        """A file that was missing at an earlier deployment has left a volume of its name."""
+        try:
+            return any(not one.name for one in self._look(path) or ())
+        except InvalidArgumentError:
+            return False  # a folder with the data of a local run
 
     def _keep(self, shown: str, volume: str, uses: Sequence[_Use], more: str) -> None:
         self._loaded.model["volumes"][volume] = {}
@@ -207,6 +216,17 @@ class _Carrier:
             volume = UNNAMED + _slug(posixpath.normpath(f"{name}/{target}"))
             self._loaded.model["volumes"][volume] = {}
             use.mount["source"] = volume
+
+
+def _check_target(use: _Use) -> None:
+    """A manager takes such a mount, and then no engine does."""
+    if (target := use.mount.get("target", "")).startswith("/"):
+        return
+    is_drive = re.match(r"[A-Za-z]:", target)
+    advice = "one letter is read as a drive: give the volume a longer name"
+    raise use.at.refusal(
+        f'"{target}" is no absolute path in the container; {advice if is_drive else "begin it with /"}'
+    )
 
 
 def _check_travel(shown: str, files: Sequence[LocalFile], at: Place, *, is_written: bool) -> None:

@@ -200,8 +200,8 @@ class _Deployer:
         prepared = self._prepared.get(id(operation))
         write, warning = prepared or self._write(operation)
         answer = self._client.post(write.path, write.body, write.query, write.headers)
-        if _is_for_service(operation):
-            for text in warnings_of(answer, warning):
+        if isinstance(operation, compose.CreateService | compose.UpdateService):
+            for text in warnings_of(answer, warning, about=operation.name):
                 self._messages.warn(text)
         return answer if isinstance(answer, dict) else {}
 

@@ -19,6 +19,7 @@ from swarmd.model.names import BUILT, NAMESPACE_LABEL, built_name
 from swarmd.model.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.settings import home_label
+from swarmd.ship.docker import check_sources
 from swarmd.ship.platforms import architecture_of, node_platforms
 from swarmd.ship.recipes import recipes
 from swarmd.ship.steps import with_images
@@ -124,6 +125,7 @@ def unbuilt(project: Project, loaded: compose.Loaded, swarm: Swarm) -> compose.L
     wanted = recipes(loaded, str(project.folder), node_platforms(swarm.nodes.values()))
     names = {}
     for one in wanted:
+        check_sources(one)
         labels = swarm.services.get(name_in(project.name, one.service), {}).get("Labels", {})
         stand_in = built_name(project.name, one.service, architecture_of(one.platform), "0" * 64)
         is_built = labels.get(IMAGE_LABEL, "").startswith(BUILT)

@@ -28,8 +28,7 @@ class Docker:
 
     def check(self, recipe: Recipe) -> None:
         """Raises ComposeError if the build cannot even start."""
-        if not (recipe.is_remote or Path(recipe.context).is_dir()):
-            raise recipe.at.refusal(f"the context {recipe.context} is no folder: correct the path")
+        check_sources(recipe)
         if recipe.of_buildx and not self._has_buildx:
             raise recipe.at.refusal(
                 f"{recipe.of_buildx[0]} needs buildx: install that plugin of docker"
@@ -60,6 +59,18 @@ class Docker:
             _, errors = saving.communicate()
         if saving.returncode:
             raise _failure("save", errors.decode(errors="replace"))
+
+
+def check_sources(recipe: Recipe) -> None:
+    """Raises ComposeError if the context or the Dockerfile is missing.  It needs no `docker`."""
+    if recipe.is_remote:
+        return
+    if not os.path.isdir(recipe.context):  # noqa: PTH112 - Path's raises for a closed folder
+        raise recipe.at.refusal(f"the context {recipe.context} is no folder: correct the path")
+    usual = [f"{recipe.context}/{name}" for name in ("Dockerfile", "dockerfile")]
+    files = [recipe.file] if recipe.file else usual
+    if not (recipe.dockerfile or any(map(os.path.exists, files))):
+        raise recipe.at.refusal(f"there is no {files[0]}: name the file with `dockerfile`")
 
 
 def _run(*arguments: str) -> "subprocess.CompletedProcess[str]":

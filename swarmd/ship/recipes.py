@@ -64,6 +64,8 @@ class Recipe:
     flags: tuple[str, ...] = field(repr=False)
     #: a Dockerfile for the standard input; empty if the flags name one
     dockerfile: str
+    #: the Dockerfile's path; "-" for `dockerfile`, and empty for the builder's default
+    file: str
     #: for `docker`, with the values of secrets
     variables: Mapping[str, str] = field(repr=False)
     #: the stack's secrets that it reads
@@ -112,9 +114,10 @@ class _Reading:
                 chosen(self._platform(), nodes),
                 self._path(build.get("context", ".")),
             )
+            file = self._file(context)
             flags = (
                 f"--platform={platform}",
-                *self._file(context),
+                *([f"--file={file}"] if file else ()),
                 *self._flags(),
                 *self._inputs(),
             )
@@ -127,6 +130,7 @@ class _Reading:
             context=context,
             flags=flags,
             dockerfile=build.get("dockerfile_inline", ""),
+            file=file,
             variables=self._variables,
             secrets=tuple(one["source"] for one in build.get("secrets", ())),
             of_buildx=tuple(key for key in _OF_BUILDX if key in build),
@@ -147,14 +151,13 @@ class _Reading:
             return text
         return absolute(text, folder=self._folder, environment=self._loaded.environment)
 
-    def _file(self, context: str) -> Iterator[str]:
-        name = self._build.get("dockerfile")
+    def _file(self, context: str) -> str:
+        name: str = self._build.get("dockerfile", "")
         if "dockerfile_inline" in self._build:
             if name:
                 raise ValueError("it has dockerfile and dockerfile_inline: remove one")
-            yield "--file=-"
-        elif name:
-            yield f"--file={name if _REMOTE.match(context) else posixpath.join(context, name)}"
+            return "-"
+        return posixpath.join(context, name) if name and not _REMOTE.match(context) else name
 
     def _flags(self) -> Iterator[str]:
         build = self._build

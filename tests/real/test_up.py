@@ -46,6 +46,7 @@ services:
     command: httpd -f -h /www
     read_only: true
     tmpfs: [/run]
+    labels: [swarmd.route=site.test]
     security_opt: ["no-new-privileges:true"]
     ports: ["8472:80"]
     volumes: [./www:/www]
@@ -90,6 +91,7 @@ def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path:
     shown = said(*up)
     assert "app, setup, worker stay together on one node, with site_media, site_queue" in shown
     assert "site_proxy has a volume without a name" in shown
+    assert "service site_proxy: these labels have no effect on a container" in shown
     assert "Nothing had to change" in said(*up)
     assert f"proxy  {swarm.ip(1)}:8472 → 80/tcp" in shown
     assert within("db", 'echo "$TOPIC" | tee /data/row') == "room/{{ .Room }}\n"

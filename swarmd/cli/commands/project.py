@@ -14,9 +14,8 @@ from swarmd.cli.commands.stack.manage import remove_stacks
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.flags.parse import positive_duration
-from swarmd.cli.plan.run import record, show
+from swarmd.cli.plan.run import show
 from swarmd.cli.registry import auth_header
-from swarmd.client.http import Client
 from swarmd.client.planned import PlannedClient
 from swarmd.compose.selection import chosen
 from swarmd.deploy.down import external_objects, forget_homes, own_volumes, remove_volumes
@@ -108,17 +107,16 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
         is_awaited=True,
     )
 
-    def rehearse(planned: Client, messages: Messages, how: Options) -> None:
+    def rehearse(messages: Messages, how: Options) -> None:
         plan.set_homes(planned)
         send(planned, specs, how, messages)
 
+    planned = PlannedClient(client.host)
     if flags["dry_run"]:
-        planned = record(session, lambda dry: rehearse(dry.client, PRINTED, options), is_json=False)
+        rehearse(_SILENT._replace(warn=PRINTED.warn), options)
         return show(planned.outcome(), is_json=False)
     # What the leader would refuse must not stop it half way.
-    rehearse(
-        PlannedClient(client.host), _SILENT, dataclasses.replace(options, resolve_image="never")
-    )
+    rehearse(_SILENT, dataclasses.replace(options, resolve_image="never"))
     built = build_and_ship(client, project.name, plan.files.loaded, project.folder, PRINTED)
     specs = plan.specs(built)
     sender = DeploymentClient(client.host, terms, PRINTED.warn)

@@ -119,6 +119,14 @@ def test_the_home_is_where_the_current_data_is(tmp_path: Path, there: Swarm, nod
     assert [one.node_id for one in planned(tmp_path, there, a="volumes: [one:/d]").groups] == [node]
 
 
+def test_a_file_that_was_missing_at_first_is_uploaded_once_it_is_there(tmp_path: Path) -> None:
+    mount = "volumes: [./app.toml:/app.toml]"
+    there = swarm(services=specs_of(planned(tmp_path, a=mount)))
+    fill(tmp_path, {"app.toml": b"x = 1"})
+    plan = planned(tmp_path, there, a=mount)
+    assert (list(plan.files.data.values()), plan.groups) == ([b"x = 1"], [])
+
+
 def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> None:
     deployed = specs_of(planned(tmp_path, b="volumes: [one:/d, ./data:/e]"))
     fill(tmp_path, {"data/of-a-local-run": b"x"})
@@ -145,6 +153,8 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
         ("volumes: [/srv/media:/d]", swarm(), "/srv/media is another directory on each node"),
         ("volumes: [one:/d], deploy: {mode: replicated-job}", swarm(), "cannot be kept with s_one"),
         ("volumes: [../missing:/d]", swarm(), "../missing is outside the project"),
+        ("volumes: [one:data]", swarm(), '"data" is no absolute path in the container'),
+        ("volumes: ['d:/data']", swarm(), "give the volume a longer name"),
         ("volumes: [./data:/d, ./data/in:/e]", swarm(), "./data/in overlaps the data directory"),
         ("volumes: [./empty.json:/d]", swarm(), "seems to be for the service to write to"),
         ("volumes: [./db:/d]", swarm(), "./db/a.db seems to be for the service to write to"),

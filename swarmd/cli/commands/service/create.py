@@ -106,14 +106,14 @@ def _update(client: Client, service: Json, flags: dict[str, Any]) -> Json:
     if flags["image"]:
         spec, warning = _resolved(client, spec, headers, flags)
     query = {} if headers else {"registryAuthFrom": "spec"}
-    post_update(client, service, spec, query, headers, warning)
+    show_warnings(post_update(client, service, spec, query, headers), warning)
     return spec
 
 
 def _roll_back(client: Client, service: Json) -> Json:
     """Roll back, and return the restored spec."""
     query = {"registryAuthFrom": "spec", "rollback": "previous"}
-    post_update(client, service, service["Spec"], query)
+    show_warnings(post_update(client, service, service["Spec"], query), "")
     restored: Json = service.get("PreviousSpec") or {}
     return restored
 

@@ -321,7 +321,7 @@ def _scale(client: Client, reference: str, replicas: int) -> Json:
     else:
         raise InvalidArgumentError("scale can only be used with replicated or replicated-job mode")
     scaled = {**spec, "Mode": mode}
-    post_update(client, service, scaled)
+    show_warnings(post_update(client, service, scaled), "", about=spec["Name"])
     return scaled
 
 
@@ -331,19 +331,17 @@ def post_update(
     spec: Json,
     query: Mapping[str, str] | None = None,
     headers: Mapping[str, str] | None = None,
-    warning: str = "",
-) -> None:
-    """Write a service's new spec; the daemon's warnings and `warning` go to standard error."""
-    answer = client.post(
+) -> object:
+    """Write a service's new spec, and return the answer for `show_warnings`."""
+    return client.post(
         path("services", service["ID"], "update"),
         spec,
         {"version": str(service["Version"]["Index"]), **(query or {})},
         headers,
     )
-    show_warnings(answer, warning)
 
 
-def show_warnings(answer: object, warning: str) -> None:
+def show_warnings(answer: object, warning: str, *, about: str = "") -> None:
     """Print the warnings of a create's or update's answer, and the client's own if there is one."""
-    for text in warnings_of(answer, warning):
+    for text in warnings_of(answer, warning, about=about):
         click.echo(text, err=True)

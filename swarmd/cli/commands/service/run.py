@@ -5,7 +5,7 @@ import shlex
 import click
 
 from swarmd.cli.command import Session, command, switch
-from swarmd.cli.commands.service.manage import post_update
+from swarmd.cli.commands.service.manage import post_update, show_warnings
 from swarmd.cli.commands.service.spec import JOB_MODES
 from swarmd.cli.format.progress import run_of
 from swarmd.cli.format.tables import Json, age, capitalized, short_id, table, utc_now
@@ -48,7 +48,8 @@ def _start(client: Client, service: Json, args: list[str]) -> None:
             raise
         template = service["Spec"]["TaskTemplate"]
         template["ForceUpdate"] = template.get("ForceUpdate", 0) + 1
-        post_update(client, service, service["Spec"], {"registryAuthFrom": "spec"})
+        answer = post_update(client, service, service["Spec"], {"registryAuthFrom": "spec"})
+        show_warnings(answer, "")
 
 
 @command("runs", "JOB", count=(1, 1))

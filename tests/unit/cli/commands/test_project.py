@@ -50,6 +50,25 @@ def test_up_says_which_login_it_sends(
     assert (request["Path"], bool(request["Headers"])) == ("/services/create", is_sent)
 
 
+@pytest.mark.parametrize(
+    ("build", "words"),
+    [
+        ("./gone", "shop/gone is no folder"),
+        (".", "shop/Dockerfile: name the file"),
+        ("{dockerfile: Web.file}", "Web.file: name the file"),
+    ],
+)
+def test_a_dry_run_refuses_a_build_without_its_sources(cli: Cli, build: str, words: str) -> None:
+    Path("compose.yaml").write_text(f"services: {{web: {{build: {build}}}}}")
+    ran = cli("up", "--dry-run")
+    assert (ran.code, words in ran.err) == (1, True)
+
+
+def test_a_folder_with_a_long_name_is_refused_with_the_way_out(cli: Cli) -> None:
+    Path("compose.yaml").write_text(f"name: {'x' * 60}\nservices: {{web: {{image: a}}}}")
+    assert "give the stack a shorter name" in cli("up").err
+
+
 def test_down_leaves_what_is_external_though_it_has_the_stacks_label(cli: Cli) -> None:
     secrets = [{"ID": name, "Spec": {"Name": name}} for name in ("shop_key", "shop_made")]
     networks = [{"Id": name, "Name": name} for name in ("shop_net", "shop_default")]

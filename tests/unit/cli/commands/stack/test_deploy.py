@@ -51,6 +51,14 @@ def test_a_stack_is_deployed_networks_first(cli: Cli, compose_file: str) -> None
     assert posted["Labels"]["com.docker.stack.image"] == "nginx"
 
 
+def test_each_warning_names_its_service_once(cli: Cli, compose_file: str) -> None:
+    deployable(cli)
+    answer = {"ID": service()["ID"], "Warnings": ["mind the gap", "shop_web is odd"]}
+    cli.answers({"POST /services/create": Answer(answer, 201)})
+    ran = cli("stack", "deploy", "-c", compose_file, "--resolve-image", "never", "shop")
+    assert "\nservice shop_web: mind the gap\nshop_web is odd\n" in ran.err
+
+
 def test_a_deployment_is_waited_for_when_asked_to(cli: Cli, compose_file: str) -> None:
     deployable(cli)
     cli.answers(
@@ -191,9 +199,10 @@ def test_files_are_read_as_windows_saves_them(cli: Cli, tmp_path: Path, encoding
     file.write_bytes((mark + text).encode(encoding))
     variables.write_bytes(f"{mark}GREETING=grüße\r\n".encode(encoding))
     (tmp_path / ".env").write_bytes(f"{mark}IMAGE=busybox\r\n".encode(encoding))
-    out = cli("stack", "config", "-c", str(file)).out
-    assert "image: busybox\n" in out
-    assert "GREETING: grüße\n" in out
+    ran = cli("stack", "config", "-c", str(file))
+    assert "image: busybox\n" in ran.out
+    assert "GREETING: grüße\n" in ran.out
+    assert not ran.err
 
 
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
