@@ -99,7 +99,7 @@ class _Carrier:
         for name, service in self._loaded.model["services"].items():
             for mount in service.get("volumes", []):
                 use = _Use(service, mount, self._loaded.place("services", name, "volumes"))
-                _check_target(use)
+                _check_paths(use)
                 source = posixpath.normpath(mount.get("source", ""))
                 is_own = self._folder != "/" and is_within(source, self._folder)
                 if mount.get("type") == "bind" and (is_own or mount.get("is_relative")):
@@ -218,8 +218,12 @@ class _Carrier:
             use.mount["source"] = volume
 
 
-def _check_target(use: _Use) -> None:
-    """A manager takes such a mount, and then no engine does."""
+def _check_paths(use: _Use) -> None:
+    """A manager takes such a mount, which then fails or is empty on each node."""
+    if re.search(r"^[A-Za-z]:|(?:^|/)\.\.?\\", use.mount.get("source", "")):
+        raise use.at.refusal(
+            "a mount has a path of Windows: write it from the project's folder and with /, as ./conf"
+        )
     if (target := use.mount.get("target", "")).startswith("/"):
         return
     is_drive = re.match(r"[A-Za-z]:", target)

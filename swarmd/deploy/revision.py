@@ -68,6 +68,8 @@ class DeploymentClient(Client):
             yield
         except (SwarmError, KeyboardInterrupt) as error:
             self._report(stack, {"Files": files, "Error": str(error) or "it was interrupted"})
+            if isinstance(error, KeyboardInterrupt) and self._has_written:
+                self._warn(f"Only a part of stack {stack} was sent: run the command again")
             raise
         self._report(stack, {"Files": files})
 

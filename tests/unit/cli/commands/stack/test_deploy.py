@@ -59,6 +59,18 @@ def test_each_warning_names_its_service_once(cli: Cli, compose_file: str) -> Non
     assert "\nservice shop_web: mind the gap\nshop_web is odd\n" in ran.err
 
 
+def test_ctrl_c_between_two_writes_says_that_a_part_was_sent(
+    cli: Cli, compose_file: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupt(_spec: object) -> None:
+        raise KeyboardInterrupt
+
+    deployable(cli)
+    monkeypatch.setattr("swarmd.deploy.steps.tagged", interrupt)
+    ran = cli("stack", "deploy", "-c", compose_file, "--resolve-image", "never", "shop")
+    assert (ran.code, "Only a part of stack shop was sent" in ran.err) == (130, True)
+
+
 def test_a_deployment_is_waited_for_when_asked_to(cli: Cli, compose_file: str) -> None:
     deployable(cli)
     cli.answers(
