@@ -125,7 +125,6 @@ def unbuilt(project: Project, loaded: compose.Loaded, swarm: Swarm) -> compose.L
     wanted = recipes(loaded, str(project.folder), node_platforms(swarm.nodes.values()))
     names = {}
     for one in wanted:
-        check_sources(one)
         labels = swarm.services.get(name_in(project.name, one.service), {}).get("Labels", {})
         stand_in = built_name(project.name, one.service, architecture_of(one.platform), "0" * 64)
         is_built = labels.get(IMAGE_LABEL, "").startswith(BUILT)
@@ -168,6 +167,13 @@ def _check_others(stack: str, part: compose.Loaded, whole: compose.Loaded, swarm
                     f"{name} needs {'the image of ' * is_same}{other}, which is not deployed: "
                     f"name {other} too"
                 )
+
+
+def check_builds(project: Project, plan: DataPlan) -> None:
+    """Raises ComposeError if a build of the plan lacks its sources."""
+    platforms = node_platforms(plan.swarm.nodes.values())
+    for recipe in recipes(plan.files.loaded, str(project.folder), platforms):
+        check_sources(recipe)
 
 
 def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:

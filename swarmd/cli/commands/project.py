@@ -23,7 +23,15 @@ from swarmd.deploy.messages import Messages
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.revision import Deployment, DeploymentClient, terms_of
 from swarmd.deploy.steps import Options, send
-from swarmd.deploy.up import DataPlan, addresses, look_at, plan_data, unbuilt, unnamed_volumes
+from swarmd.deploy.up import (
+    DataPlan,
+    addresses,
+    check_builds,
+    look_at,
+    plan_data,
+    unbuilt,
+    unnamed_volumes,
+)
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.names import registry_of
@@ -113,6 +121,7 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
 
     planned = PlannedClient(client.host)
     if flags["dry_run"]:
+        check_builds(project, plan)
         rehearse(_SILENT._replace(warn=PRINTED.warn), options)
         return show(planned.outcome(), is_json=False)
     # What the leader would refuse must not stop it half way.
