@@ -108,6 +108,8 @@ class _Carrier:
                     self._name_volume(name, use)
         for path in [path for path, uses in paths.items() if self._is_data(path, uses)]:
             self._check_apart(path, paths)
+        for name, service in self._loaded.model["services"].items():
+            _check_targets(service, self._loaded.place("services", name, "volumes"))
         return Carried(replace(self._loaded, notes=tuple(self._notes)), self._data, self._lines)
 
     def _shown(self, path: str) -> str:
@@ -231,6 +233,15 @@ def _check_paths(use: _Use) -> None:
     raise use.at.refusal(
         f'"{target}" is no absolute path in the container; {advice if is_drive else "begin it with /"}'
     )
+
+
+def _check_targets(service: model.Service, at: Place) -> None:
+    """For an engine, /data and /data/ are one place."""
+    seen = set()
+    for mount in service.get("volumes", ()):
+        if (target := posixpath.normpath(mount.get("target", ""))) in seen:
+            raise at.refusal(f"two mounts are at {target}: remove one")
+        seen.add(target)
 
 
 def _check_travel(shown: str, files: Sequence[LocalFile], at: Place, *, is_written: bool) -> None:

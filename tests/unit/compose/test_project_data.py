@@ -155,6 +155,7 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
         ("volumes: [../missing:/d]", swarm(), "../missing is outside the project"),
         (r"volumes: ['.\conf:/c']", swarm(), "a path of Windows"),
         (r"volumes: ['C:\conf:/c:ro']", swarm(), "a path of Windows"),
+        ("volumes: [one:/d, two:/d/]", swarm(), "two mounts are at /d"),
         ("volumes: [one:data]", swarm(), '"data" is no absolute path in the container'),
         ("volumes: ['d:/data']", swarm(), "give the volume a longer name"),
         ("volumes: [./data:/d, ./data/in:/e]", swarm(), "./data/in overlaps the data directory"),
