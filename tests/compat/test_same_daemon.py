@@ -105,7 +105,7 @@ WRITES = [
     "service create -d --name web busybox", "service create -d --name 'a b' busybox",
     "service create -d --name x -p 8080:1 busybox", "service create -d --name x --network nope busybox",
     "service create -d --name x --network ingress busybox", "service create -d --name x ''",
-    "service create -d --name x --network none busybox", "service create -d --name x --network mine busybox",
+    "service create -d --name x --network mine busybox",
     "service create -d --name x --constraint foo busybox", "service create -d --name x 'BAD:image:x'",
     "service create -d --name x --limit-memory 1 busybox", "service create -d --name x --config no busybox",
     "service create -d --name x --limit-cpu 0.0000001 busybox", "service create -d -p 90:80 -p 90:81 busybox",

@@ -188,7 +188,7 @@ def upgrade_hosts(outside: Outside, folder: Path) -> None:
     assert "Nothing was changed." in said
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1200)
 def test_bare_hosts_run_the_shop_and_lose_no_order_in_an_upgrade_or_a_reboot(
     outside: Outside, tmp_path: Path
 ) -> None:

@@ -480,10 +480,9 @@ async def test_words_that_nobody_knows_are_refused(
     assert refused == (status, message)
 
 
-async def test_of_the_engines_networks_services_join_two(api: Api) -> None:
+async def test_a_service_may_have_the_network_none_which_docker_refuses(api: Api) -> None:
     template = {"ContainerSpec": {"Image": "busybox"}, "Networks": [{"Target": "none"}]}
-    refused = await api.refused("service_create", body=service(TaskTemplate=template))
-    assert refused == (500, "network none not found")
+    assert (await api.ask("service_create", body=service(TaskTemplate=template))).status == 201
 
 
 async def test_published_ports_and_the_hosts_network_exclude_each_other(api: Api) -> None:
