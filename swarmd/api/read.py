@@ -3,6 +3,7 @@
 Source: moby api/server/httputils/httputils.go, api/types/filters/parse.go.
 """
 
+import re
 from collections.abc import Callable, Collection, Mapping
 from typing import TypeVar
 
@@ -11,6 +12,8 @@ import msgspec
 from swarmd.api.message import Request
 from swarmd.errors import BadRequestError
 from swarmd.lib.decoding import UNREADABLE
+from swarmd.ports import Timestamp
+from swarmd.wire.times import parse_rfc3339
 
 T = TypeVar("T")
 
@@ -19,6 +22,8 @@ Filters = Mapping[str, tuple[str, ...]]
 
 _UINT64_END = 2**64
 _UINT64_DIGITS = 20
+_UNIX_TIME = re.compile(r"(-?\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)
+_LATEST = (1 << 63) - 1
 
 
 def read_json(request: Request, decode: Callable[[bytes], T], absent: T) -> T:
@@ -89,3 +94,24 @@ def read_object_version(request: Request, kind: str) -> int:
     raise BadRequestError(
         f"invalid {kind} version '{text}': strconv.ParseUint: parsing \"{text}\": {reason}"
     )
+
+
+def read_number(request: Request, key: str) -> int | None:
+    """A positive number of the query; None if it is absent.  Raises BadRequestError."""
+    text = request.query.get(key, "")
+    if text and not re.fullmatch(r"[1-9][0-9]{0,17}", text):
+        raise BadRequestError(f"invalid {key} {text}: use a positive whole number")
+    return int(text) if text else None
+
+
+def read_time(request: Request, key: str) -> Timestamp | None:
+    """A time of the query; None if it is absent.  Raises BadRequestError."""
+    text = request.query.get(key, "")
+    if not text:
+        return None
+    unix = _UNIX_TIME.fullmatch(text)
+    try:
+        at = int(unix[1] + (unix[2] or "").ljust(9, "0")) if unix else parse_rfc3339(text)
+    except ValueError as error:
+        raise BadRequestError(f"invalid {key} {text}: use Unix seconds or RFC 3339") from error
+    return min(max(at, 0), _LATEST)

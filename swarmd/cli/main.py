@@ -105,6 +105,7 @@ node = LazyGroup(
             "Display detailed information on one or more nodes",
         ),
         "list": ("swarmd.cli.commands.node:ls", ""),
+        "logs": ("swarmd.cli.commands.node_logs:logs", "Show the log of a node's swarmd"),
         "ls": ("swarmd.cli.commands.node:ls", "List nodes in the swarm"),
         "promote": (
             "swarmd.cli.commands.node:promote",

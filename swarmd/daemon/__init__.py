@@ -4,7 +4,7 @@ main            real ports, signals, the API's sockets
 preflight       checks before anything is changed
 daemon          the object behind the API
 node_runner     starts and stops the node
-logs            the format of the log
+logs            the format of the log, and its copy on disk
 systemd         readiness and watchdog notifications
 metrics_server  serves `/metrics`
 task_api        serves the socket for tasks

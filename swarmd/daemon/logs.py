@@ -1,14 +1,22 @@
 """The daemon's log: one line per event, with variable data as key-value pairs."""
 
+import contextlib
 import logging
 import sys
+from collections.abc import Iterator
 
 import msgspec
 
+import swarmd
+from swarmd.doctor.log_files import Entry, LogWriter
+from swarmd.errors import SwarmError
 from swarmd.lib.printable import one_line
+from swarmd.lib.tasks import leaves
 
 #: Attributes of every record; all others were given as `extra`.
 _PLAIN = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+#: The copy on disk has so much of each text, and of a traceback.
+_TEXT_CHARS, _TRACEBACK_CHARS = 2_000, 20_000
 
 
 def _extras(record: logging.LogRecord) -> dict[str, str]:
@@ -58,3 +66,63 @@ def set_up(level: str, layout: str) -> None:
     root.setLevel(level.upper())
     for noisy in ("acme", "asyncio", "aiohttp", "pysyncobj"):
         logging.getLogger(noisy).setLevel(logging.WARNING)
+
+
+class _Copy(logging.Handler):
+    """Hands each record to the files."""
+
+    def __init__(self, writer: LogWriter) -> None:
+        super().__init__()
+        self._writer = writer
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            self._writer.add(_entry(record))
+        except Exception:  # as in every handler, a bad record must not fail who logs it
+            self.handleError(record)
+
+    def note(self, level: int, event: str, error: Exception | None = None, **fields: str) -> None:
+        """Write what the service manager's log tells in its own way."""
+        raised = (type(error), error, error.__traceback__) if error else None
+        record = logging.LogRecord(__name__, level, "", 0, event, None, raised)
+        vars(record).update(fields)
+        self.handle(record)
+
+
+def _entry(record: logging.LogRecord) -> Entry:
+    traceback = logging.Formatter().formatException(record.exc_info) if record.exc_info else ""
+    return Entry(
+        time_nano=int(record.created * 1e9),
+        level=record.levelname.lower(),
+        event=_cut(record.getMessage(), _TEXT_CHARS),
+        is_fixed=record.name.partition(".")[0] == swarmd.__name__ and not record.args,
+        fields={key: _cut(text, _TEXT_CHARS) for key, text in _extras(record).items()},
+        traceback=_cut(traceback, _TRACEBACK_CHARS),
+    )
+
+
+def _cut(text: str, most: int) -> str:
+    """Without its middle if it is too long, and without surrogates, which JSON lacks."""
+    if len(text) > most:
+        text = f"{text[: most // 2]} … {text[-most // 2 :]}"
+    return text.encode(errors="backslashreplace").decode()
+
+
+@contextlib.contextmanager
+def keeping(state_dir: str) -> Iterator[None]:
+    """Copy the log into the state directory, with the error that ends the block, if one does."""
+    writer = LogWriter(state_dir)
+    copy = _Copy(writer)
+    copy.note(logging.INFO, "swarmd starts", version=swarmd.__version__)
+    logging.getLogger().addHandler(copy)
+    try:
+        yield
+    except Exception as error:
+        if all(isinstance(leaf, SwarmError | OSError) for leaf in leaves(error)):
+            copy.note(logging.ERROR, "swarmd ends", reason="; ".join(map(str, leaves(error))))
+        else:
+            copy.note(logging.ERROR, "swarmd ends with an internal error", error)
+        raise
+    finally:
+        logging.getLogger().removeHandler(copy)
+        writer.close()

@@ -23,6 +23,7 @@ from swarmd.api.connections import check_aiohttp
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.extensions.doctor import Doctor
+from swarmd.api.extensions.node_logs import NodeLogs
 from swarmd.api.extensions.vacate import vacating
 from swarmd.api.proxy.containers import MergedContainers
 from swarmd.api.proxy.events import MergedEvents
@@ -42,7 +43,7 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.config import AgentConfig, DaemonConfig
 from swarmd.daemon import systemd
 from swarmd.daemon.daemon import Daemon
-from swarmd.daemon.logs import set_up
+from swarmd.daemon.logs import keeping, set_up
 from swarmd.daemon.metrics_server import exporting
 from swarmd.daemon.task_api import api_folder, serve_tasks
 from swarmd.dataplane.nameservers import nameservers
@@ -125,11 +126,14 @@ async def run(config: DaemonConfig, held: Sequence[Inherited] = ()) -> None:
     check_aiohttp()
     async with asyncio.TaskGroup() as group:
         feeding = group.create_task(systemd.feed_watchdog())
-        await _run(config, held)
+        # The disk comes first: its lock keeps a second daemon from the log.
+        disk = FileDisk(Path(config.state_dir))
+        with contextlib.closing(disk), keeping(config.state_dir):
+            await _run(config, held, disk)
         feeding.cancel()
 
 
-async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
+async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) -> None:
     engine_path = _socket_path(config.engine)
     settings = NodeSettings(
         facts=NodeFacts(
@@ -144,7 +148,6 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
         upstreams=nameservers(),
         agent=AgentConfig(api_folder=str(api_folder(config.state_dir))),
     )
-    disk = FileDisk(Path(config.state_dir))
     memory_files = MountedFiles(root_for(config.state_dir))
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -187,7 +190,6 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited]) -> None:
         await upstream.close()
         memory_files.close()
         proxy.close()
-        disk.close()
 
 
 async def _has_started(daemon: Daemon, stop: asyncio.Event) -> bool:
@@ -216,6 +218,8 @@ async def _serve(
     merged = Merged(upstream, info, release=swarmd.__version__, limits=limits)
     known = KnownNetworks(daemon.networks_here)
     attaching = Attaching(upstream, daemon.standalone_containers)
+    visits = ApiTunnels(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))
+    node_logs = NodeLogs(config, daemon, visits.socket_of)
     front = RequestRouter(
         merged.handlers(),
         MergedContainers(upstream, known).handlers(),
@@ -223,6 +227,7 @@ async def _serve(
         attaching.handlers(),
         MergedEvents(upstream, daemon.nouns.events, known, SystemClock().wall).handlers(),
         Doctor(daemon, X509Crypto()).handlers(),
+        node_logs.handlers(),
         vacating(daemon.vacate),
         Backups(daemon).handlers(),
         daemon.usage.handlers(),
@@ -231,7 +236,6 @@ async def _serve(
         daemon.routes.handlers(),
         daemon.nouns.handlers(),
     )
-    visits = ApiTunnels(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))
     elsewhere = RemoteContainers(upstream, daemon, visits.socket_of)
     copies = SecretGuard(upstream, str(root_for(config.state_dir)), daemon.may_have_secrets)
     trace = Trace(front, daemon.own_id, SystemClock().monotonic)
@@ -243,6 +247,7 @@ async def _serve(
     info.more_warnings = remote.warnings
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
         stack.callback(visits.close)
+        stack.callback(node_logs.close)
         stack.push_async_callback(elsewhere.close)
         if config.metrics_addr:
             await stack.enter_async_context(exporting(daemon, config.metrics_addr))

@@ -7,6 +7,7 @@ limits          reads how full the kernel's tables are
 firewall        evaluates the host's iptables rules
 nftables        evaluates nftables rules that iptables does not list
 echo            tests whether packets of a given size arrive
+log_files       keeps the daemon's log on disk, and reads it
 host_findings   derives findings about one host
 swarm_findings  derives findings about each pair of nodes
 """

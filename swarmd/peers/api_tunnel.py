@@ -22,6 +22,8 @@ from swarmd.peers import methods
 from swarmd.ports import Connection, Peer, Seconds
 
 _CHUNK_BYTES = 256 * 1024
+#: Begins the answer if no connection is made; the reason follows.
+UNREACHED = "the node of this container cannot be reached: "
 #: A node that does not know of visits ends the connection without a word.
 _OLD = "its swarmd is older than this one, or is stopping: try again after its upgrade"
 #: A visitor's role is checked so often.
@@ -77,7 +79,7 @@ class ApiTunnels:
                 connection.close()
                 raise UnavailableError(refusal)
         except SwarmError as error:
-            writer.write(_refused(f"the node of this container cannot be reached: {error}"))
+            writer.write(_refused(f"{UNREACHED}{error}"))
             writer.close()
             return
         await carry(connection, reader, writer, is_visitor=True)

@@ -31,13 +31,13 @@ IO = {
     "agent": "executor homes logs loop node_local observe prober pulls session waiting",
     "api": "audit connections leader listen listing remote server socket_activation",
     "api.access": "discovery gate pacing task_socket",
-    "api.extensions": "history images leadership logins plan rebalance saved_plans volumes whatif",
+    "api.extensions": "history images leadership logins node_logs plan rebalance saved_plans volumes whatif",
     "api.proxy": "events hijack remote_containers upstream",
     "autoscale": "loop",
     "ca": "acme acme_calls",
     "cli": "main registry wait",
     "cli.commands": (
-        "background backup completion console_run docker_cli doctor front importing pipe project rebuild "
+        "background backup completion console_run docker_cli doctor front importing node_logs pipe project rebuild "
         "stats token user user_context volume_operations"
     ),
     "cli.commands.hosts": "checkout remote rolling",
@@ -55,7 +55,7 @@ IO = {
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",
     "dns": "forward probe server sockets standby",
-    "doctor": "checks collect echo limits",
+    "doctor": "checks collect echo limits log_files",
     "engine": "calls content registries",
     "gossip": "loop",
     "haproxy": "process",

@@ -71,11 +71,11 @@ class Alone:
         return Ended(done.returncode, done.stdout + done.stderr)
 
     def files(self) -> Mapping[str, str]:
-        """A digest of each file in the state directory, without the lock."""
+        """A digest of each file in the state directory, without the lock and the log."""
         return {
             str(path.relative_to(self.state_dir)): hashlib.sha256(path.read_bytes()).hexdigest()
             for path in sorted(self.state_dir.rglob("*"))
-            if path.is_file() and path.name != ".lock"
+            if path.is_file() and path.name != ".lock" and path.parent.name != "log"
         }
 
     def spoil(self, name: str, change: Callable[[bytes], bytes]) -> None:

@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -229,3 +230,18 @@ def test_a_stack_that_is_not_healthy_yet_has_logs_and_a_cause(swarm: RealSwarm) 
     assert texts("stack", "logs", "--follow", "--until=-1s", "slow") == both
     explain = ("service", "explain", "slow_db")
     swarm.eventually("it says why", lambda: "; the health check on" in swarmd(swarm, *explain))
+
+
+def test_a_nodes_log_outlasts_its_daemon(swarm: RealSwarm) -> None:
+    asking, victim = ("node", "logs", swarm.host(3)), swarm.daemons[3]
+    before = swarmd(swarm, *asking)
+    assert " INFO serving " in before
+    victim.end(signal.SIGKILL)
+    try:
+        assert "run `swarmd node logs` on that host" in ran(swarm, *asking).stderr
+    finally:
+        swarm.start(3)
+    swarm.eventually("it answers again", lambda: ran(swarm, *asking).returncode == 0)
+    after = swarmd(swarm, *asking)
+    assert after.startswith(before)
+    assert " INFO swarmd starts " in after.removeprefix(before)

@@ -19,6 +19,7 @@ usage metrics  what nodes and services use, as JSON and for Prometheus
 state_index    tells pollers whether anything has changed
 users tokens   accounts, and the credentials of the remote API
 doctor         diagnoses hosts, also outside a swarm
+node_logs      the log of a node's daemon
 vacate         stops this node's tasks before its engine or host stops
 leadership     transfers leadership
 backup         exports and restores the swarm's state

@@ -2,7 +2,6 @@
 
 import asyncio
 import heapq
-import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -13,6 +12,7 @@ from swarmd.api import respond
 from swarmd.api.access.ownership import sees_event
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Request, Response
+from swarmd.api.read import read_number, read_time
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError
 from swarmd.explain.event_text import ShownEvent, shown
@@ -35,22 +35,20 @@ from swarmd.store.entry import Change, Kind, PatchTask, PutNode
 from swarmd.store.find import find_node, find_task
 from swarmd.store.recording import SUMMARIES
 from swarmd.store.view import View
-from swarmd.wire.times import parse_rfc3339, rfc3339
+from swarmd.wire.times import rfc3339
 
 DEFAULT_LIMIT = 100
 MAX_LIMIT = 1_000
 #: Events and objects described between two turns of the loop.
 _EVENTS_PER_TURN = 25
 _OBJECTS_PER_TURN = 2_000
-_UNIX_TIME = re.compile(r"(-?\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)
 _REFUSAL_CHARS = 400
-_LATEST = (1 << 63) - 1
 
 
 async def events(call: Call) -> Response:
     """Respond with the newest events that the query selects, oldest first."""
     view = _recording(call.view)
-    limit = _number(call.request, "limit") or DEFAULT_LIMIT
+    limit = read_number(call.request, "limit") or DEFAULT_LIMIT
     if limit > MAX_LIMIT:
         raise BadRequestError(f"limit is at most {MAX_LIMIT}: use before to get older events")
     query = _query(call.request)
@@ -83,7 +81,7 @@ async def newest(view: View, query: EventQuery, limit: int) -> list[Event]:
 
 async def state(call: Call) -> Response:
     """Respond with the objects that existed at the time `at`."""
-    view, at, query = _recording(call.view), _time(call.request, "at"), _query(call.request)
+    view, at, query = _recording(call.view), read_time(call.request, "at"), _query(call.request)
     if at is None:
         raise BadRequestError("name a time with the parameter at")
     start = view.object_history.complete_since or view.time
@@ -210,29 +208,10 @@ def _query(request: Request) -> EventQuery:
         object=request.query.get("object", "").lower(),
         node=request.query.get("node", "").lower(),
         kinds=kinds,
-        since=_time(request, "since") or 0,
-        until=_time(request, "until"),
-        before=_number(request, "before"),
+        since=read_time(request, "since") or 0,
+        until=read_time(request, "until"),
+        before=read_number(request, "before"),
     )
-
-
-def _number(request: Request, key: str) -> int | None:
-    text = request.query.get(key, "")
-    if text and not re.fullmatch(r"[1-9][0-9]{0,17}", text):
-        raise BadRequestError(f"invalid {key} {text}: use a positive whole number")
-    return int(text) if text else None
-
-
-def _time(request: Request, key: str) -> Timestamp | None:
-    text = request.query.get(key, "")
-    if not text:
-        return None
-    unix = _UNIX_TIME.fullmatch(text)
-    try:
-        at = int(unix[1] + (unix[2] or "").ljust(9, "0")) if unix else parse_rfc3339(text)
-    except ValueError as error:
-        raise BadRequestError(f"invalid {key} {text}: use Unix seconds or RFC 3339") from error
-    return min(max(at, 0), _LATEST)
 
 
 HANDLERS: Mapping[str, CallHandler] = {

@@ -3,6 +3,7 @@
 service/ stack/ swarm/           the large groups
 hosts/                           `node add`, `upgrade` and `reboot`, by ssh
 node network config secret user  the other groups
+node_logs                        the log of a node's daemon
 project                          up and down
 registry                         the swarm's logins at registries
 token user_context               credentials of the remote API

@@ -383,6 +383,7 @@ class Api:
             "stack_layers",
             "stack_image",
             "stack_image_nodes",
+            "node_logs",
         )
         others = {*routes.names(routes.Kind.MERGED), *local}
         backups = Backups(cluster).handlers()

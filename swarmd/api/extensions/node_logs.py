@@ -1,0 +1,161 @@
+"""`GET /swarmd/nodes/{id}/logs`: the log of a node's daemon, with its versions and flags.
+
+Every daemon answers for itself.  A manager asks another node's API, and finds that node in its own
+copy of the state, so no leader is needed.
+"""
+
+import asyncio
+import platform
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from http import HTTPStatus
+from typing import Any, Protocol
+from urllib.parse import urlencode
+
+import msgspec
+
+import swarmd
+from swarmd.api import respond
+from swarmd.api.message import Handler, Request, Response
+from swarmd.api.proxy.upstream import Upstream
+from swarmd.api.read import read_number, read_time
+from swarmd.config import DaemonConfig
+from swarmd.doctor import log_files
+from swarmd.errors import EngineError, NotManagerError, UnavailableError
+from swarmd.lib.decoding import UNREADABLE
+from swarmd.linux.thread import CallThread
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node, NodeState
+from swarmd.peers.api_tunnel import UNREACHED
+from swarmd.ports import Seconds
+from swarmd.store.find import find_node
+from swarmd.store.view import View
+
+_SELF = "self"
+#: For the own disk, and for another node.
+_READ_S: Seconds = 10.0
+_ASK_S: Seconds = 15.0
+#: Of another node's answer: its two files, and room for the rest.
+_MOST_BYTES = 3 * log_files.FILE_BYTES
+_REASON_CHARS = 500
+_THERE = "run `journalctl -u swarmd` on that host"
+
+
+class Records(Protocol):
+    """What `NodeLogs` needs from the daemon."""
+
+    def view(self) -> View:
+        """Committed state.  Raises NotManagerError."""
+        ...
+
+    def own_id(self) -> NodeID:
+        """This node's id; empty outside a swarm."""
+        ...
+
+
+class NodeLog(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """The response."""
+
+    hostname: str
+    versions: dict[str, str]
+    settings: dict[str, Any]
+    entries: list[log_files.Entry]
+
+
+class NodeLogs:
+    """The handler, until `close`.  `socket_of` gives the path that leads to another node's API."""
+
+    def __init__(
+        self, config: DaemonConfig, records: Records, socket_of: Callable[[NodeID], Awaitable[str]]
+    ) -> None:
+        self._config, self._records, self._socket_of = config, records, socket_of
+        #: not the disk's own thread, in which Raft's writes would wait
+        self._thread = CallThread("log reader", skips_cancelled=True)
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """The handlers by route name."""
+        return {"node_logs": self.logs}
+
+    def close(self) -> None:
+        """Let the thread end."""
+        self._thread.stop()
+
+    async def logs(self, request: Request) -> Response:
+        """Respond with the entries that `since`, `after` and `tail` select."""
+        read = partial(
+            log_files.read,
+            self._config.state_dir,
+            after=read_number(request, "after") or 0,
+            since=read_time(request, "since") or 0,
+            tail=read_number(request, "tail"),
+        )
+        node = self._other(request.params["id"])
+        return respond.json(await (self._ask(node, request) if node else self._own(read)))
+
+    def _other(self, reference: str) -> Node | None:
+        own = self._records.own_id()
+        if reference in (_SELF, own):
+            return None
+        try:
+            node = find_node(self._records.view(), reference)
+        except NotManagerError as error:
+            if reference == platform.node():
+                return None
+            raise NotManagerError(
+                f"only a manager can ask {reference} for its log: run the command on a manager, or "
+                "on that host"
+            ) from error
+        return None if node.id == own else node
+
+    async def _own(self, read: Callable[[], list[log_files.Entry]]) -> NodeLog:
+        try:
+            async with asyncio.timeout(_READ_S):
+                entries = await self._thread.run(read)
+        except OSError as error:
+            reason = str(error) or "the disk does not answer"
+            raise UnavailableError(f"the log cannot be read ({reason}): {_THERE}") from error
+        return NodeLog(
+            hostname=platform.node(),
+            versions={
+                "swarmd": swarmd.__version__,
+                "Python": platform.python_version(),
+                "Kernel": platform.release(),
+            },
+            settings=msgspec.structs.asdict(self._config),
+            entries=entries,
+        )
+
+    async def _ask(self, node: Node, request: Request) -> NodeLog:
+        name = node.hostname or node.id
+        upstream = Upstream(await self._socket_of(node.id), _MOST_BYTES)
+        await upstream.open()
+        try:
+            async with asyncio.timeout(_ASK_S):
+                target = f"/swarmd/nodes/{_SELF}/logs?{urlencode(request.query)}"
+                answer = await upstream.ask("GET", target)
+        except (EngineError, TimeoutError) as error:
+            raise _silent(node, "no complete answer came") from error
+        finally:
+            await upstream.close()
+        assert isinstance(answer.body, bytes)
+        if answer.status == HTTPStatus.NOT_FOUND:
+            raise UnavailableError(
+                f"the swarmd of {name} is too old to send its log: upgrade it, or {_THERE}"
+            )
+        try:
+            if answer.status == HTTPStatus.OK:
+                return msgspec.json.decode(answer.body, type=NodeLog)
+            reason = msgspec.json.decode(answer.body, type=dict[str, str]).get("message", "")
+        except UNREADABLE as error:
+            raise _silent(node, "its answer cannot be read") from error
+        if reason.startswith(UNREACHED):
+            raise _silent(node, reason.removeprefix(UNREACHED)[:_REASON_CHARS])
+        raise UnavailableError(f"{name}: {reason[:_REASON_CHARS]}")
+
+
+def _silent(node: Node, reason: str) -> UnavailableError:
+    state = "is down" if node.status.state is NodeState.DOWN else "does not answer"
+    return UnavailableError(
+        f"node {node.hostname or node.id} {state} ({reason}): run `swarmd node logs` on that host, "
+        "which works without its daemon"
+    )

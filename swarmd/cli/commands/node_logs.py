@@ -1,0 +1,129 @@
+"""`swarmd node logs`: the log of a node's daemon.  Following it is asking again each second."""
+
+import json
+import re
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import UTC, datetime
+
+import click
+
+from swarmd.cli.command import Session, command, switch
+from swarmd.cli.flags import parse
+from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
+from swarmd.lib.printable import one_line
+
+SELF = "self"
+_AGAIN_S = 1.0
+_UNAVAILABLE = 503
+_NANO = 10**9
+
+
+@command("logs", "[NODE]", count=(0, 1))
+@switch("-f", "--follow", text="Follow log output, also across restarts")
+@click.option("--since", default="", help=f"Show logs since a time, {parse.MOMENTS}")
+@click.option("-n", "--tail", default="all", help="Number of entries to show from the end")
+def logs(session: Session, args: list[str], *, follow: bool, since: str, tail: str) -> None:
+    """Show the log of a node's swarmd, by default of this one.
+
+    Any manager can ask any node, also without a leader.  The log includes earlier runs of the
+    daemon.  On the node itself, root can read it while the daemon does not run.
+    """
+    if not re.fullmatch("all|[0-9]{1,9}", tail):
+        raise InvalidArgumentError(f"invalid --tail {tail}: use a whole number, or all")
+    client, node, count = session.client, args[0] if args else SELF, tail.lstrip("0")
+    query = {"since": parse.moment("since", since)} if since else {}
+    # With `--tail 0`, the newest entry tells where to go on.
+    found = fetch(client, node, query if tail == "all" else {**query, "tail": count or "1"})
+    if note := found.get("Note"):
+        click.echo(note, err=True)
+    entries = found["Entries"]
+    _print(lines(entries if count else ()))
+    if follow:
+        _follow(client, node, query, entries[-1]["Number"] if entries else 0)
+
+
+def _follow(client: Client, node: str, query: Mapping[str, str], last: int) -> None:
+    is_away = False
+    while True:
+        time.sleep(_AGAIN_S)
+        try:
+            entries = fetch(client, node, {"after": str(last)} if last else query)["Entries"]
+        except (ApiError, UnavailableError) as error:
+            if isinstance(error, ApiError) and error.status != _UNAVAILABLE:
+                raise
+            if not is_away:
+                click.echo(one_line(f"Waiting for the node. {error}"), err=True)
+            is_away = True
+            continue
+        _print(lines(entries, last))
+        is_away, last = False, entries[-1]["Number"] if entries else last
+
+
+def _print(text: Iterable[str]) -> None:
+    click.echo("".join(text), nl=False)
+
+
+def fetch(client: Client, node: str, query: Mapping[str, str]) -> Json:
+    """A node's log as the API gives it.  If this host's daemon is away, `Entries` and a `Note`."""
+    try:
+        return client.get(path("swarmd", "nodes", node, "logs"), query)
+    except SwarmError as error:
+        if isinstance(error, ApiError) and error.message.startswith("page not found"):
+            raise PreconditionError(
+                "this daemon is too old to show logs: upgrade it, or run `journalctl -u swarmd` on "
+                "the node"
+            ) from error
+        if node == SELF and is_away(client, error) and (found := _from_files(query)):
+            return found
+        raise
+
+
+def is_away(client: Client, error: SwarmError) -> bool:
+    """Whether the error means that no daemon runs on this host."""
+    is_refused = isinstance(error, ApiError) and error.message.startswith("swarmd does not run")
+    return client.host.startswith("unix://") and (is_refused or isinstance(error, UnavailableError))
+
+
+def _from_files(query: Mapping[str, str]) -> Json | None:
+    """None if the usual state directory has no log."""
+    import msgspec  # noqa: PLC0415 - other commands are quicker without
+
+    from swarmd.config import DaemonConfig  # noqa: PLC0415
+    from swarmd.doctor import log_files  # noqa: PLC0415
+
+    state_dir = DaemonConfig().state_dir
+    try:
+        if not log_files.read(state_dir, tail=1):
+            return None
+        entries = log_files.read(
+            state_dir,
+            after=int(query.get("after", 0)),
+            since=int(min(float(query.get("since", 0)), _NANO**2) * _NANO),
+            tail=int(query["tail"]) if "tail" in query else None,
+        )
+    except PermissionError as error:
+        raise PreconditionError(
+            "swarmd does not answer, and only root can read its files: sudo swarmd node logs"
+        ) from error
+    note = f"swarmd does not answer. This is the log that it left in {state_dir}."
+    return {"Entries": json.loads(msgspec.json.encode(entries)), "Note": note}
+
+
+def lines(entries: Iterable[Json], last: int = 0) -> Iterator[str]:
+    """The entries as printable lines.  `last` is the number of the entry before them."""
+    for entry in entries:
+        if last and (lost := entry["Number"] - last - 1) > 0:
+            yield f"({lost} lost here: the disk was full or slow, or the log grew too fast)\n"
+        last = entry["Number"]
+        fields = "".join(f" {key}={value}" for key, value in entry["Fields"].items())
+        level = entry["Level"].upper()
+        yield one_line(f"{_time(entry['TimeNano'])} {level} {entry['Event']}{fields}") + "\n"
+        if entry["Traceback"]:  # indented, so that no line of it looks like an entry
+            yield from (f"    {one_line(line)}\n" for line in entry["Traceback"].split("\n"))
+
+
+def _time(at_ns: int) -> str:
+    seconds, nanos = divmod(min(max(at_ns, 0), 1 << 63), _NANO)
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{nanos // 10**6:03}Z"
