@@ -8,6 +8,7 @@
     wait          waits until a service runs
     remove        what all `rm` commands have in common
 
+    bundle/    the archive for a bug report
     commands/  a module or folder for each command
     flags/     parses the values of flags
     format/    tables, templates and progress

@@ -30,6 +30,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     severity: Severity
     text: str
     remedy: str = ""
+    #: the text may quote a label, a command or its output, so a bug report gets only its gist
+    may_quote: bool = False
 
 
 class Taken(msgspec.Struct, frozen=True):

@@ -234,9 +234,9 @@ def _kept(facts: HostFacts) -> Iterator[Finding]:
 
 
 def _of_info(warning: str) -> Finding:
-    """A warning of `docker info` as a finding."""
+    """A warning of `docker info` as a finding.  The proxy's may quote its configuration."""
     text = warning.removeprefix("WARNING: ").rstrip(".")
-    return _warning(f"{text[:1].upper()}{text[1:]}.")
+    return Finding(severity=Severity.WARNING, text=f"{text[:1].upper()}{text[1:]}.", may_quote=True)
 
 
 def _limits(facts: HostFacts) -> Iterator[Finding]:

@@ -36,6 +36,7 @@ IO = {
     "autoscale": "loop",
     "ca": "acme acme_calls",
     "cli": "main registry wait",
+    "cli.bundle": "archive gist",
     "cli.commands": (
         "background backup completion console_run docker_cli doctor front importing node_logs pipe project rebuild "
         "stats token user user_context volume_operations"

@@ -16,7 +16,8 @@ pytestmark = pytest.mark.real
 
 #: Each section of the page → the test that does what it says; empty for one that others use.
 TESTED: Mapping[str, str] = {
-    "A node's log": "test_swarmd_command.py::test_a_nodes_log_outlasts_its_daemon",
+    "A node's log": "test_swarmd_command.py::test_a_nodes_log_outlasts_its_daemon_and_a_report_has_no_secret",
+    "Report a bug": "test_swarmd_command.py::test_a_nodes_log_outlasts_its_daemon_and_a_report_has_no_secret",
     "Back up": "test_operations.py::test_everything_is_lost_and_the_swarm_comes_back_elsewhere",
     "Restore": "test_operations.py::test_everything_is_lost_and_the_swarm_comes_back_elsewhere",
     "Most managers are lost": "test_way_back.py::test_two_of_three_managers_are_lost_and_the_third_goes_on",

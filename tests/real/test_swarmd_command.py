@@ -12,6 +12,7 @@ import pytest
 
 from swarmd.cli.format.tables import parse_time
 from tests.real.swarm import BRIEFLY, COMMAND_S, SLEEP, RealSwarm
+from tests.unit.cli.test_bundle import unpacked
 
 pytestmark = pytest.mark.real
 
@@ -232,16 +233,34 @@ def test_a_stack_that_is_not_healthy_yet_has_logs_and_a_cause(swarm: RealSwarm) 
     swarm.eventually("it says why", lambda: "; the health check on" in swarmd(swarm, *explain))
 
 
-def test_a_nodes_log_outlasts_its_daemon(swarm: RealSwarm) -> None:
+def test_a_nodes_log_outlasts_its_daemon_and_a_report_has_no_secret(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    # The engine quotes the command in its error, which goes to the task, the history and the log.
+    on_third = ("--constraint", f"node.hostname=={swarm.host(3)}", "--restart-condition", "none")
+    swarmd(swarm, "service", "create", "-d", "--name", "db", *on_third, SLEEP[0], "/sesame")
+    swarm.eventually(
+        "it has failed",
+        lambda: "sesame" in json.dumps([task["Status"] for task in swarm.get(1, "/tasks")]),
+    )
     asking, victim = ("node", "logs", swarm.host(3)), swarm.daemons[3]
     before = swarmd(swarm, *asking)
     assert " INFO serving " in before
     victim.end(signal.SIGKILL)
     try:
         assert "run `swarmd node logs` on that host" in ran(swarm, *asking).stderr
+        swarmd(swarm, "doctor", "--bundle", str(tmp_path / "without"))
     finally:
         swarm.start(3)
     swarm.eventually("it answers again", lambda: ran(swarm, *asking).returncode == 0)
     after = swarmd(swarm, *asking)
     assert after.startswith(before)
     assert " INFO swarmd starts " in after.removeprefix(before)
+    swarmd(swarm, "doctor", "--bundle", str(tmp_path / "whole"))
+    without, whole = unpacked(tmp_path / "without"), unpacked(tmp_path / "whole")
+    assert f"Missing:\n- the log of {swarm.host(3)}-" in without["README.txt"]
+    assert "Missing:\n- nothing" in whole["README.txt"]
+    assert sum(" INFO serving " in text for text in whole.values()) == 3
+    assert "starting container failed" in whole["tasks.json"]
+    assert "sesame" in after
+    assert not re.search("sesame|SWMTKN", str(whole))

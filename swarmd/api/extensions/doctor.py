@@ -131,7 +131,7 @@ def _waiting(view: View, node: Node) -> list[str]:
 
 
 def report(nodes: Sequence[Answered], more: Sequence[Told] = ()) -> Mapping[str, object]:
-    """Build the response document, with problems before warnings."""
+    """Build the response document, with problems before warnings.  `more` may quote records."""
     own = [
         _of(node.hostname, finding)
         for node in nodes
@@ -139,7 +139,7 @@ def report(nodes: Sequence[Answered], more: Sequence[Told] = ()) -> Mapping[str,
         for finding in host_findings.findings(node.examined.host)
     ]
     shared = [_of("", finding) for finding in swarm_findings.findings(nodes)]
-    others = [_of(hostname, finding) for hostname, finding in more]
+    others = [_of(name, msgspec.structs.replace(one, may_quote=True)) for name, one in more]
     return {
         "Nodes": [node.hostname for node in nodes],
         "InLine": [node.hostname for node in nodes if _is_in_line(node)],

@@ -7,10 +7,11 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session, command, switch
+from swarmd.cli.commands.node_logs import is_away
 from swarmd.cli.format.tables import Json
-from swarmd.client.http import Client
+from swarmd.client.http import ApiError, Client
 from swarmd.defaults import ENGINE_HOST
-from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
 
 PROBLEM = "problem"
@@ -20,6 +21,7 @@ _PATIENCE_S = 5.0
 @command("doctor")
 @switch("--local", text="Check only this node")
 @switch("--json", text="Print what was found as JSON")
+@click.option("--bundle", help="Write this archive for a bug report, without secrets")
 @click.option(
     "--engine",
     default=ENGINE_HOST,
@@ -32,21 +34,49 @@ def doctor(session: Session, args: list[str], /, **flags: Any) -> int:
     On a manager it checks all nodes and the network between them.  Anywhere else it checks this
     host, even without a daemon.  It changes nothing.  The exit status is 1 if there is a problem,
     and 0 if there are warnings only.
+
+    With --bundle it writes a .tar.gz with the findings, the swarm's objects and each node's log.
+    The exit status is then 0 if the file was written.
     """
     del args
-    try:
-        report = session.client.get("/swarmd/doctor", {"local": "1"} if flags["local"] else None)
-    except UnavailableError as error:
-        if not session.client.host.startswith("unix://") or _is_swarmd(flags["engine"]):
-            raise  # the wrong address: a check of this host would blame the swarmd that runs here
-        if os.geteuid():  # an engine and a kernel that refuse this user would look ill
-            raise PreconditionError("only root can check this host: sudo swarmd doctor") from error
-        report = _of_this_host(flags["engine"], str(error))
+    if flags["bundle"] is not None:
+        return _bundle(session.client, flags)
+    report = _examine(session.client, flags)
     if flags["json"]:
         click.echo(json.dumps(report, indent=4, ensure_ascii=False))
     else:
         click.echo(told(report), nl=False)
     return int(any(finding["Severity"] == PROBLEM for finding in report["Findings"]))
+
+
+def _examine(client: Client, flags: Json) -> Json:
+    try:
+        return client.get("/swarmd/doctor", {"local": "1"} if flags["local"] else None)
+    except (UnavailableError, ApiError) as error:
+        # systemd's socket refuses for a daemon that cannot start.  That reason is the diagnosis, but
+        # a bug report needs the host's check too.
+        if isinstance(error, ApiError) and not (flags["bundle"] and is_away(client, error)):
+            raise
+        if not client.host.startswith("unix://") or _is_swarmd(flags["engine"]):
+            raise  # the wrong address: a check of this host would blame the swarmd that runs here
+        if os.geteuid():  # an engine and a kernel that refuse this user would look ill
+            raise PreconditionError("only root can check this host: sudo swarmd doctor") from error
+        return _of_this_host(flags["engine"], str(error))
+
+
+def _bundle(client: Client, flags: Json) -> int:
+    from swarmd.cli.bundle.gather import write_bundle  # noqa: PLC0415 - seldom wanted
+
+    if flags["json"] or flags["local"]:
+        raise InvalidArgumentError("--bundle writes all that it can get: omit --json and --local")
+    missing = write_bundle(client, flags["bundle"], lambda: _examine(client, flags))
+    for what, why in missing.items():
+        click.echo(one_line(f"WARNING: it lacks {what}: {why}"), err=True)
+    click.echo(
+        f"Wrote {one_line(flags['bundle'])}. It has no secrets, but it has names and IP addresses: "
+        "read its README.txt before you send it."
+    )
+    return 0
 
 
 def told(report: Json) -> str:

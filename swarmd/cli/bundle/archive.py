@@ -1,0 +1,59 @@
+"""Writes a compressed tar file: for its owner alone, whole or not at all, and over no other file."""
+
+import contextlib
+import errno
+import io
+import os
+import tarfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+
+from swarmd.cli.format.tables import utc_now
+from swarmd.errors import InvalidArgumentError
+
+#: The one folder that unpacking makes.
+_FOLDER = "swarmd-report"
+
+
+@contextlib.contextmanager
+def writing(name: str) -> Iterator[Callable[[str, str], None]]:
+    """Yield a function that adds a text under a name.  Raises InvalidArgumentError or OSError."""
+    file = Path(name)
+    if name in ("", "-"):
+        raise InvalidArgumentError("--bundle needs the name of a file, such as report.tar.gz")
+    _check_free(file)
+    if not os.access(file.parent, os.W_OK) or not file.parent.is_dir():
+        raise InvalidArgumentError(f"cannot write {name}: choose a directory that you can write to")
+    with NamedTemporaryFile(dir=file.parent, prefix=".swarmd-report.", delete=False) as new:
+        try:
+            with tarfile.open("", "w:gz", new, compresslevel=6) as archive:
+                yield lambda member, text: _add(archive, member, text)
+            new.flush()
+            os.fsync(new.fileno())
+            _publish(Path(new.name), file)
+        finally:
+            Path(new.name).unlink(missing_ok=True)
+
+
+def _check_free(file: Path) -> None:
+    if os.path.lexists(file):
+        raise InvalidArgumentError(f"{file} exists: remove it, or name another file")
+
+
+def _publish(new: Path, file: Path) -> None:
+    """Unlike a rename, a link fails if the name was taken meanwhile."""
+    try:
+        os.link(new, file)
+    except OSError as error:
+        _check_free(file)
+        if error.errno not in (errno.EPERM, errno.EOPNOTSUPP):
+            raise
+        new.rename(file)  # the file system has no links, as on a memory stick
+
+
+def _add(archive: tarfile.TarFile, name: str, text: str) -> None:
+    data = text.encode(errors="backslashreplace")
+    member = tarfile.TarInfo(f"{_FOLDER}/{name}")
+    member.size, member.mode, member.mtime = len(data), 0o600, int(utc_now())
+    archive.addfile(member, io.BytesIO(data))
