@@ -48,6 +48,8 @@ _LINKS, _FORWARDING = Path("/sys/class/net"), Path("/proc/sys/net/ipv4/ip_forwar
 _ENGINE_PID = Path("/run/docker.pid")
 #: In the engine's flags or in its daemon.json.
 _NO_IPTABLES = re.compile(r'--iptables=(false|0)|"iptables"\s*:\s*false')
+#: Reserved for documentation, so it is in no network of the host.
+_FAR_AWAY = "203.0.113.1"
 #: A datagram may be lost.
 _ASKED, _ANSWER_S = 2, Seconds(1.5)
 
@@ -116,6 +118,7 @@ async def _look(
         has_ufw="ufw-user-input" in rules,
         has_proxy=has_proxy,
         is_forwarding=info is None or _is_forwarding(),
+        has_route_out=await has_route_out(kernel),
         taken=() if missing else await _taken(kernel, overlay_port),
         overlay_port=overlay_port or VXLAN_PORT,
         node_port=node_port,
@@ -128,6 +131,14 @@ async def _look(
         limits=limits(),
         pool_holder="" if overlay_port or missing else pool_holder(await _subnets(kernel)),
     )
+
+
+async def has_route_out(kernel: Kernel) -> bool | None:
+    """The kernel's own lookup, which sends nothing, and counts policy rules and the routes of VPNs."""
+    try:
+        return bool(await kernel.output("ip", "route", "get", _FAR_AWAY)) or None
+    except OSError as error:
+        return False if "Network is unreachable" in str(error) else None
 
 
 async def _lacks_engine_rules(info: EngineInfo | None, kernel: Kernel) -> bool:

@@ -109,6 +109,8 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     has_proxy: bool = False
     #: the kernel passes packets on, between containers and other hosts
     is_forwarding: bool = True
+    #: it has a route to IPv4 addresses outside its own networks; None = unknown
+    has_route_out: bool | None = None
     taken: tuple[Taken, ...] = ()
     rooms: tuple[Room, ...] = ()
     #: whether the clock is synchronised; None = unknown

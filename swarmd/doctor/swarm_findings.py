@@ -49,6 +49,16 @@ def down(hostname: str, node_id: str, waiting: Sequence[str], *, is_manager: boo
     )
 
 
+def no_route_out(services: Sequence[str], entry: str) -> Finding:
+    """The warning for a node whose tasks cannot answer all clients that the node `entry` lets in."""
+    return Finding(
+        severity=Severity.WARNING,
+        text=f"This host has no default route, and {entry} has one. So its tasks of "
+        f"{', '.join(services)} cannot answer clients from other networks that enter at {entry}. Add "
+        "a route to those clients, or keep the tasks off this node with a constraint.",
+    )
+
+
 def unheard(node_id: str) -> Finding:
     """The warning for a node that joined but has not described itself to the leader."""
     return Finding(

@@ -19,7 +19,9 @@ from swarmd.api.message import Handler, Request, Response
 from swarmd.dispatcher.scheduler.stateful import doubt, homes
 from swarmd.doctor import host_findings, swarm_findings
 from swarmd.doctor.facts import Answered, Finding, Severity
+from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
+from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.task import TaskState
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.report import route_problems
@@ -81,7 +83,7 @@ class Doctor:
             for text in route_problems(view, self._crypto, now)
         ]
         found = [*down(view), *doubts(view), *backups(view, now), *routes]
-        return respond.json(report(nodes, found))
+        return respond.json(report(nodes, found, without_route(view, nodes)))
 
 
 def doubts(view: View) -> list[Told]:
@@ -92,6 +94,31 @@ def doubts(view: View) -> list[Told]:
         for slot in sorted({t.slot for t in view.tasks_of(service.id).values() if t.is_wanted})
         if (why := doubt(view, service, slot))
     ]
+
+
+def without_route(view: View, nodes: Sequence[Answered]) -> list[Told]:
+    """A finding for each node whose tasks get clients from the mesh, and have no route to them.
+
+    If no node has a default route, the clients are near.  So are those of a port on chosen addresses.
+    """
+    routed = [(node, node.examined.host.has_route_out) for node in nodes if node.examined]
+    entry = next((node.hostname for node, has_route in routed if has_route), None)
+    return [
+        (node.hostname, swarm_findings.no_route_out(services, entry))
+        for node, has_route in routed
+        if entry and has_route is False and (services := _published_on(view, node.node_id))
+    ]
+
+
+def _published_on(view: View, node_id: str) -> list[str]:
+    tasks = (t for t in view.tasks_on(NodeID(node_id)).values() if t.state is TaskState.RUNNING)
+    return sorted(
+        {
+            spec.name
+            for spec in map(view.spec_of, tasks)
+            if PUBLISH_ON not in spec.labels and any(port.is_ingress for port in spec.ports)
+        }
+    )
 
 
 def backups(view: View, now: Timestamp) -> list[Told]:
@@ -130,8 +157,10 @@ def _waiting(view: View, node: Node) -> list[str]:
     return sorted(t.short_name(view.spec_of(t).name) for t in pending if node in homes(view, t))
 
 
-def report(nodes: Sequence[Answered], more: Sequence[Told] = ()) -> Mapping[str, object]:
-    """Build the response document, with problems before warnings.  `more` may quote records."""
+def report(
+    nodes: Sequence[Answered], more: Sequence[Told] = (), plain: Sequence[Told] = ()
+) -> Mapping[str, object]:
+    """Build the response document, with problems before warnings.  `more` may quote records, `plain` not."""
     own = [
         _of(node.hostname, finding)
         for node in nodes
@@ -139,6 +168,7 @@ def report(nodes: Sequence[Answered], more: Sequence[Told] = ()) -> Mapping[str,
         for finding in host_findings.findings(node.examined.host)
     ]
     shared = [_of("", finding) for finding in swarm_findings.findings(nodes)]
+    shared += [_of(name, one) for name, one in plain]
     others = [_of(name, msgspec.structs.replace(one, may_quote=True)) for name, one in more]
     return {
         "Nodes": [node.hostname for node in nodes],

@@ -1,9 +1,11 @@
 """What the doctor adds to what nodes say: from the swarm's records."""
 
 import msgspec
+import pytest
 
-from swarmd.api.extensions.doctor import down
+from swarmd.api.extensions.doctor import down, without_route
 from swarmd.dispatcher import nodes
+from swarmd.doctor.facts import Answered, Examined, HostFacts
 from swarmd.model.node import NodeState
 from swarmd.model.spec import SECOND
 from swarmd.store.entry import PutNode
@@ -42,3 +44,32 @@ async def test_a_node_that_never_reached_the_leader_is_not_passed_over(api: Api)
     await api.cluster.commit(PutNode(record=fresh))
     ((_, finding),) = down(api.cluster.view())
     assert finding.text.startswith("Node n2 has not reached the leader yet")
+
+
+@pytest.mark.parametrize(
+    ("routes", "mode", "labels", "is_warned"),
+    [
+        ((True, False), "ingress", {}, True),
+        ((False, False), "ingress", {}, False),
+        ((True, None), "ingress", {}, False),
+        ((True, False), "host", {}, False),
+        ((True, False), "ingress", {"swarmd.publish-on": "192.0.2.1:80"}, False),
+    ],
+    ids=["behind a gateway", "a closed network", "an older node", "no mesh", "chosen addresses"],
+)
+async def test_a_node_without_a_route_is_named_only_if_far_clients_can_reach_its_tasks(
+    api: Api, routes: tuple[bool, bool | None], mode: str, labels: dict[str, str], is_warned: bool
+) -> None:
+    await api.cluster.commit(PutNode(record=worker("n2")))
+    ports = {"Ports": [{"TargetPort": 80, "PublishedPort": 80, "PublishMode": mode}]}
+    await api.create(service("web", None, EndpointSpec=ports, Labels=labels))
+    await api.create(service("db", None))
+    await api.cluster.settle()
+    asked = [
+        Answered(node_id=name, hostname=name, examined=Examined(host=HostFacts(has_route_out=has)))
+        for name, has in zip(("n1", "n2"), routes, strict=True)
+    ]
+    found = without_route(api.cluster.view(), asked)
+    assert [(name, "tasks of web cannot" in one.text) for name, one in found] == [
+        ("n2", True)
+    ] * is_warned
