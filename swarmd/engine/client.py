@@ -10,7 +10,7 @@ generator is collected.
 import contextlib
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
-from typing import Self
+from typing import Self, TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -33,6 +33,8 @@ _PULL_SILENCE_S = 600.0
 _LOADED = re.compile(rf"{DIGEST.pattern}|(?<=Loaded image: )[\w./:-]+")
 #: How the line of a pull's progress begins that tells what was pulled.
 _DIGEST = "Digest: "
+
+_T = TypeVar("_T")
 
 
 class DockerEngine:
@@ -66,6 +68,15 @@ class DockerEngine:
             return msgspec.structs.replace(found, containerd_dir=await containerd_dir())
         return found
 
+    async def _inspected(self, path: str, read: Callable[[bytes], _T]) -> _T | None:
+        """The object at `path`; None if the engine has none."""
+        try:
+            return read(await self._calls.call("GET", path))
+        except EngineError as error:
+            if error.status == 404:
+                return None
+            raise
+
     # -- containers
 
     async def list_containers(self, label: str) -> Sequence[str]:
@@ -86,13 +97,7 @@ class DockerEngine:
 
     async def inspect_container(self, reference: str) -> Container | None:
         """Inspect a container by id or name; None if it does not exist."""
-        try:
-            data = await self._calls.call("GET", f"/containers/{_quoted(reference)}/json")
-        except EngineError as error:
-            if error.status == 404:
-                return None
-            raise
-        return observe.container(data)
+        return await self._inspected(f"/containers/{_quoted(reference)}/json", observe.container)
 
     async def create_container(self, name: str, body: bytes) -> str:
         """Create a container and return its id.
@@ -139,13 +144,7 @@ class DockerEngine:
 
     async def inspect_exec(self, exec_id: str) -> Exec | None:
         """Inspect a command; None if the engine does not know it."""
-        try:
-            data = await self._calls.call("GET", f"/exec/{_quoted(exec_id)}/json")
-        except EngineError as error:
-            if error.status == 404:
-                return None
-            raise
-        return observe.execution(data)
+        return await self._inspected(f"/exec/{_quoted(exec_id)}/json", observe.execution)
 
     async def logs(
         self,
@@ -227,13 +226,7 @@ class DockerEngine:
 
     async def inspect_image(self, reference: str) -> EngineImage | None:
         """Inspect an image by name or id; None if it does not exist."""
-        try:
-            data = await self._calls.call("GET", f"/images/{_quoted(reference)}/json")
-        except EngineError as error:
-            if error.status == 404:
-                return None
-            raise
-        return observe.image(data)
+        return await self._inspected(f"/images/{_quoted(reference)}/json", observe.image)
 
     async def keep_image(self, reference: str) -> str:
         """As `Engine.keep_image`.  In the containerd store, BuildKit drops the image that had a tag."""
@@ -282,12 +275,7 @@ class DockerEngine:
 
     async def inspect_volume(self, name: str) -> Volume | None:
         """Inspect a volume; None if it does not exist."""
-        try:
-            return volumes.inspected(await self._calls.call("GET", f"/volumes/{_quoted(name)}"))
-        except EngineError as error:
-            if error.status == 404:
-                return None
-            raise
+        return await self._inspected(f"/volumes/{_quoted(name)}", volumes.inspected)
 
     async def create_volume(self, name: str, labels: Mapping[str, str]) -> Volume:
         """Create a local volume, unless there is one of that name."""
@@ -316,12 +304,7 @@ class DockerEngine:
 
     async def inspect_network(self, reference: str) -> bytes | None:
         """The JSON of any of the engine's networks, by id or name; None if it does not exist."""
-        try:
-            return await self._calls.call("GET", f"/networks/{_quoted(reference)}")
-        except EngineError as error:
-            if error.status == 404:
-                return None
-            raise
+        return await self._inspected(f"/networks/{_quoted(reference)}", bytes)
 
     async def create_network(self, body: bytes) -> str:
         """Create a network and return its id.
