@@ -26,7 +26,7 @@ from swarmd.compose.single_host import privileges
 from swarmd.defaults import UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nano_cpus, nanoseconds
-from swarmd.model.names import NAMESPACE_LABEL, dns_name_problem, is_image
+from swarmd.model.names import MAX_DNS_NAME, NAMESPACE_LABEL, dns_name_problem, is_image
 from swarmd.model.per_slot import expand_per_slot
 from swarmd.model.port_addresses import HOST_IP, to_label
 from swarmd.model.settings import PUBLISH_ON
@@ -138,7 +138,7 @@ class _Converter:
         """The ServiceSpec.  Raises ComposeError."""
         full_name = name_in(self.stack, self.name)
         if problem := dns_name_problem(full_name):
-            is_stacks = len(self.stack) > len(self.name) and "fewer" in problem
+            is_stacks = len(full_name) > MAX_DNS_NAME and len(self.stack) > len(self.name)
             advice = ": give the stack a shorter name, for `up` with -p" if is_stacks else ""
             raise self._at().refusal(f'"{full_name}": {problem}{advice}')
         deploy = self._service.get("deploy", {})

@@ -12,7 +12,7 @@ PROTOCOLS = ("tcp", "udp", "sctp")
 
 #: Swarmkit's rule for names that end up in DNS, without its nested repetition.
 _DNS_NAME = re.compile(r"[a-zA-Z0-9](?:[-_a-zA-Z0-9]*[a-zA-Z0-9])?")
-_MAX_DNS_NAME = 63
+MAX_DNS_NAME = 63
 #: The same for secrets and configs.
 _PAYLOAD_NAME = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]*[a-zA-Z0-9])?")
 _MAX_PAYLOAD_NAME = 64
@@ -63,7 +63,7 @@ def dns_name_problem(text: str) -> str:
     """Docker's error text for an invalid service or network name; otherwise empty."""
     if _DNS_NAME.fullmatch(text) is None:
         return "name must be valid as a DNS name component"
-    return "" if len(text) <= _MAX_DNS_NAME else "name must be 63 characters or fewer"
+    return "" if len(text) <= MAX_DNS_NAME else "name must be 63 characters or fewer"
 
 
 def payload_name_problem(text: str) -> str:
