@@ -27,6 +27,7 @@ Inside, in the order in which a file goes through them:
     single_host   keys that only Compose's dialect honours  differences   of the two, for a file
     project_mounts  what `swarmd up` makes of `./paths`     project_data  who stays with which data
     selection     the services that `swarmd up` is asked for
+    unstartable   paths with which no engine starts a container
 
 There are two dialects, and one way through.  Each `Document` knows whether it means what it means
 to `docker stack deploy` or to `docker compose`, and each step that differs asks it.

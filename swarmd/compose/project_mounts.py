@@ -20,6 +20,7 @@ from swarmd.compose.document import Place
 from swarmd.compose.load import Loaded
 from swarmd.compose.notes import Severity
 from swarmd.compose.payloads import SECTIONS, Kind
+from swarmd.compose.unstartable import check_startable
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import size_text
 from swarmd.model.limits import PAYLOAD_BYTES
@@ -65,6 +66,7 @@ class Carried:
 
 def carried(loaded: Loaded, stack: str, look: Look, has_volume: Callable[[str], bool]) -> Carried:
     """Replace those mounts.  `has_volume` tells whether the swarm has one.  Raises ComposeError."""
+    check_startable(loaded)
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
     return _Carrier(loaded, stack, look, has_volume).carried()
 
@@ -99,7 +101,6 @@ class _Carrier:
         for name, service in self._loaded.model["services"].items():
             for mount in service.get("volumes", []):
                 use = _Use(service, mount, self._loaded.place("services", name, "volumes"))
-                _check_paths(use)
                 source = posixpath.normpath(mount.get("source", ""))
                 is_own = self._folder != "/" and is_within(source, self._folder)
                 if mount.get("type") == "bind" and (is_own or mount.get("is_relative")):
@@ -108,8 +109,6 @@ class _Carrier:
                     self._name_volume(name, use)
         for path in [path for path, uses in paths.items() if self._is_data(path, uses)]:
             self._check_apart(path, paths)
-        for name, service in self._loaded.model["services"].items():
-            _check_targets(service, self._loaded.place("services", name, "volumes"))
         return Carried(replace(self._loaded, notes=tuple(self._notes)), self._data, self._lines)
 
     def _shown(self, path: str) -> str:
@@ -218,30 +217,6 @@ class _Carrier:
             volume = UNNAMED + _slug(posixpath.normpath(f"{name}/{target}"))
             self._loaded.model["volumes"][volume] = {}
             use.mount["source"] = volume
-
-
-def _check_paths(use: _Use) -> None:
-    """A manager takes such a mount, which then fails or is empty on each node."""
-    if re.search(r"^[A-Za-z]:|(?:^|/)\.\.?\\", use.mount.get("source", "")):
-        raise use.at.refusal(
-            "a mount has a path of Windows: write it from the project's folder and with /, as ./conf"
-        )
-    if (target := use.mount.get("target", "")).startswith("/"):
-        return
-    is_drive = re.match(r"[A-Za-z]:", target)
-    advice = "one letter is read as a drive: give the volume a longer name"
-    raise use.at.refusal(
-        f'"{target}" is no absolute path in the container; {advice if is_drive else "begin it with /"}'
-    )
-
-
-def _check_targets(service: model.Service, at: Place) -> None:
-    """For an engine, /data and /data/ are one place."""
-    seen = set()
-    for mount in service.get("volumes", ()):
-        if (target := posixpath.normpath(mount.get("target", ""))) in seen:
-            raise at.refusal(f"two mounts are at {target}: remove one")
-        seen.add(target)
 
 
 def _check_travel(shown: str, files: Sequence[LocalFile], at: Place, *, is_written: bool) -> None:

@@ -9,3 +9,7 @@ class Messages(NamedTuple):
 
     progress: Callable[[str], None]
     warn: Callable[[str], None]
+
+
+#: For a rehearsal: the deployment itself says it all.
+SILENT = Messages(lambda _: None, lambda _: None)

@@ -1,8 +1,9 @@
 """The steps of a deployment: `compose` decides them, and the calls are here."""
 
 import contextlib
+import json
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import groupby
 from typing import Any
@@ -15,12 +16,16 @@ from swarmd.client.planned import PlannedClient, Write
 from swarmd.client.services import is_scheduled, warnings_of
 from swarmd.compose.data_notes import placement_notes
 from swarmd.compose.payloads import ReadData
-from swarmd.deploy.messages import Messages
+from swarmd.compose.unstartable import start_notes
+from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.remove import remove_all
 from swarmd.deploy.revision import has_progress
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.names import NAMESPACE_LABEL
+
+#: A request has at most 16 MiB, and the writes add their headers to the specs.
+_PLANNED_BYTES = 12 << 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +47,7 @@ def prepare(
 ) -> compose.StackSpecs:
     """The stack's specs for this swarm.  Each key without effect, or unsafe volume, gets a warning."""
     loaded = compose.within_grants(loaded, lambda: _grants(client))
-    for note in loaded.notes:
+    for note in (*loaded.notes, *start_notes(loaded)):
         messages.warn(in_lines(str(note)))
     specs = compose.specs(loaded, stack, read_data=read_data)
     notes = placement_notes(specs)
@@ -75,6 +80,18 @@ def send(
         deployer.foresee(batch)
         service_ids += [found for one in batch if (found := _carried_out(deployer, one, plan))]
     return service_ids
+
+
+def rehearse(client: Client, specs: compose.StackSpecs, options: Options) -> None:
+    """Raise what the leader would refuse, so that `send` does not stop half way.
+
+    Docker and earlier versions of swarmd are not asked.  Nor is the leader if the secrets and configs
+    are too large for one request.
+    """
+    payloads = (*specs.secrets.specs.values(), *specs.configs.specs.values())
+    size = len(json.dumps([*payloads, *specs.services.values()]))
+    if size < _PLANNED_BYTES and has_progress(client, specs.stack):
+        send(PlannedClient(client.host), specs, replace(options, resolve_image="never"), SILENT)
 
 
 def _carried_out(

@@ -19,7 +19,7 @@ from swarmd.cli.registry import auth_header
 from swarmd.client.planned import PlannedClient
 from swarmd.compose.selection import chosen
 from swarmd.deploy.down import external_objects, forget_homes, own_volumes, remove_volumes
-from swarmd.deploy.messages import Messages
+from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.revision import Deployment, DeploymentClient, terms_of
 from swarmd.deploy.steps import Options, send
@@ -37,7 +37,6 @@ from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.names import registry_of
 from swarmd.ship import build_and_ship
 
-_SILENT = Messages(lambda _: None, lambda _: None)
 #: `--pull` → `Options.resolve_image`
 _PULL = {"missing": "changed", "always": "always", "never": "never"}
 
@@ -122,10 +121,10 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     planned = PlannedClient(client.host)
     if flags["dry_run"]:
         check_builds(project, plan)
-        rehearse(_SILENT._replace(warn=PRINTED.warn), options)
+        rehearse(SILENT._replace(warn=PRINTED.warn), options)
         return show(planned.outcome(), is_json=False)
     # What the leader would refuse must not stop it half way.
-    rehearse(_SILENT, dataclasses.replace(options, resolve_image="never"))
+    rehearse(SILENT, dataclasses.replace(options, resolve_image="never"))
     built = build_and_ship(client, project.name, plan.files.loaded, project.folder, PRINTED)
     specs = plan.specs(built)
     sender = DeploymentClient(client.host, terms, PRINTED.warn)

@@ -17,6 +17,7 @@ from swarmd.cli.commands.stack import wait as stack_wait
 from swarmd.cli.main import run
 from swarmd.client.http import ApiError, Client, Response
 from swarmd.client.planned import JsonResponse
+from swarmd.deploy.steps import rehearse
 from swarmd.errors import SwarmError
 from swarmd.model.spec import ServiceSpec
 from swarmd.sim.client import answer
@@ -37,6 +38,8 @@ class Shop:
         self.missing: set[str] = set()
         #: whether to send only what the docker CLI sends
         self.is_docker = False
+        #: whether `stack deploy` learns of a refusal beforehand; it cannot if another client causes it
+        self.rehearses = True
         #: called while a command waits
         self.meanwhile: Callable[[], object] = lambda: None
         self.wait(2)
@@ -177,6 +180,10 @@ def simulated(seed: int, folder: Path) -> Iterator[Shop]:
             clock = SimpleNamespace(sleep=shop.sleep, perf_counter=lambda: shop.swarm.loop.now)
             for waiting in (stack_wait, wait):
                 patch.setattr(waiting, "time", clock)
+            patch.setattr(
+                "swarmd.cli.commands.stack.deploy.rehearse",
+                lambda *args: rehearse(*args) if shop.rehearses else None,
+            )
             patch.setenv("DOCKER_CONFIG", str(folder))
             yield shop
         assert (shop.swarm.world.violations, shop.swarm.loop.unhandled) == ([], [])

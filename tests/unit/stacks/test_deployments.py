@@ -178,6 +178,7 @@ def test_a_command_that_is_killed_while_it_sends_leaves_no_half_of_a_release(
 
 
 def test_what_the_daemon_refuses_half_way_is_taken_back_too(running: Shop) -> None:
+    running.rehearses = False
     before, port = running.state(), {"ports": ["80:80"]}
     assert deploy(running, stack(a=port, b=port), "--atomic").code == 1
     running.wait(10)

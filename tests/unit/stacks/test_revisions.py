@@ -53,7 +53,16 @@ def test_files_are_kept_as_written_and_without_files_of_variables(shop: Shop) ->
     assert ("${A}" in kept, "# base" in kept, "sesame" in kept) == (True, True, False)
 
 
+def test_a_port_of_another_service_stops_a_deployment_before_its_first_write(shop: Shop) -> None:
+    shop.ok("service create -d --no-resolve-image --name other -p 80:80 busybox")
+    before = shop.state()
+    ran = shop(f"stack deploy -d {shop.write({'a': {}, 'b': {'ports': ['80:80']}})}")
+    assert (ran.code, ran.out, shop.state()) == (1, "", before)
+    assert "failed to create service shop_b" in ran.err
+
+
 def test_a_deployment_that_is_refused_halfway_has_failed(shop: Shop) -> None:
+    shop.rehearses = False
     port = {"ports": ["80:80"]}
     assert shop(f"stack deploy -d {shop.write({'a': port, 'b': port})}").code == 1
     (outcome,) = shop.history("Outcome")

@@ -11,6 +11,7 @@ from swarmd.cli.commands.stack.files import load
 from swarmd.client.files import payload_data
 from swarmd.compose.check import checked
 from swarmd.compose.data_notes import placement_notes, writer_notes
+from swarmd.compose.unstartable import check_startable
 from swarmd.lib.printable import in_lines
 
 #: Any: what is checked is deployed under another.
@@ -30,6 +31,7 @@ def check(
     loaded = load([*compose_file, *args], profile)
     specs = compose.specs(loaded, _STACK, read_data=payload_data)  # refuses what `deploy` would
     rehearse(specs)
+    check_startable(loaded)
     loaded = replace(loaded, notes=(*loaded.notes, *placement_notes(specs), *writer_notes(specs)))
     for part in checked(loaded):
         click.echo(in_lines(str(part)))

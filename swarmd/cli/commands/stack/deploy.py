@@ -1,6 +1,5 @@
 """`swarmd stack deploy` and `plan`: their flags and output.  The steps are in `swarmd.deploy`."""
 
-import dataclasses
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -28,7 +27,7 @@ from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.revision import Deployment, DeploymentClient, apply_plan, has_progress, terms_of
-from swarmd.deploy.steps import Options, prepare, send
+from swarmd.deploy.steps import Options, prepare, rehearse, send
 from swarmd.errors import InvalidArgumentError, PreconditionError
 
 _WITH_A_PLAN = {"plan", "detach", "quiet", "atomic", "timeout", "message"}
@@ -169,12 +168,6 @@ def _deploy(
         logins=auth_header if flags["with_registry_auth"] else None,
         is_awaited=flags["detach"] is False,
     )
-    if isinstance(client, DeploymentClient) and client.is_limited():
-        # A missing grant must not stop it half way.
-        unresolved = dataclasses.replace(options, resolve_image="never")
-        send(PlannedClient(client.host), specs, unresolved, Messages(_ignore, _ignore))
+    if not isinstance(client, PlannedClient):
+        rehearse(client, specs, options)
     return send(client, specs, options, PRINTED)
-
-
-def _ignore(_message: str) -> None:
-    """The deployment itself says it."""

@@ -351,3 +351,29 @@ def test_a_volume_that_a_task_can_leave_is_warned_of_among_several_nodes(
     ran = cli("stack", "deploy", "-c", str(path), "--resolve-image", "never", "shop")
     assert (ran.code, "a task that moves finds it empty" in ran.err) == (0, nodes > 1)
     assert "a task that moves finds it empty" in cli("stack", "check", str(path)).out
+
+
+@pytest.mark.parametrize(
+    ("keys", "problem"),
+    [
+        ("volumes: ['one:data']", '"data" is no absolute path in the container'),
+        ("volumes: [data]", '"data" is no absolute path in the container'),
+        ("volumes: ['one:/d', '/srv://d/']", "two mounts are at /d"),
+        ("volumes: ['one:/run/secrets/pw'], secrets: [pw]", "two mounts are at /run/secrets/pw"),
+        ("volumes: ['one:/']", "a mount is at /"),
+        (r"volumes: ['C:\conf:/c']", "a mount has a path of Windows"),
+        ("working_dir: app", '"app" is no absolute path in the container'),
+    ],
+)
+def test_a_path_with_which_no_task_starts_fails_the_check_and_is_deployed_with_a_warning(
+    cli: Cli, tmp_path: Path, keys: str, problem: str
+) -> None:
+    path = tmp_path / "compose.yml"
+    rest = "volumes: {one: }\nsecrets: {pw: {external: true}}"
+    path.write_text(f"services: {{db: {{image: x, {keys}}}}}\n{rest}")
+    checked = cli("stack", "check", str(path))
+    assert (checked.code, problem in checked.err) == (1, True)
+    deployable(cli)
+    cli.answers({"GET /secrets": [{"ID": "p", "Spec": {"Name": "pw"}}]})
+    ran = cli("stack", "deploy", "-c", str(path), "--resolve-image", "never", "shop")
+    assert (ran.code, f"no task can start, because {problem}" in ran.err) == (0, True)
