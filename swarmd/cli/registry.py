@@ -7,7 +7,7 @@ import os
 import click
 
 from swarmd.errors import UnavailableError
-from swarmd.model.names import registry_of
+from swarmd.model.names import BUILT, registry_of
 
 #: What an engine reads of them.
 _CREDENTIALS = ("username", "password", "identitytoken", "serveraddress")
@@ -21,6 +21,8 @@ def auth_header(image: str) -> dict[str, str]:
 
     Raises UnavailableError if they cannot be read, as when the program that keeps them is missing.
     """
+    if image.startswith(BUILT):  # no registry has it
+        return {}
     from docker import auth, errors  # noqa: PLC0415 - 150 ms, and only wanted with --with-registry-auth
 
     registry = registry_of(image)
