@@ -86,12 +86,14 @@ class BuiltVerifier(Rewriter):
         # The containerd store takes two uploads of one file name for the same file.
         super().__init__(most_bytes, prefix=f"{digest[-16:]}-")
         self._name, self._digest, self._known = name, digest, known
+        #: after `finish`: how many of the lowest layers the engine had
+        self.known_count = 0
 
     def _last_files(self) -> dict[str, bytes]:
         if self._digest not in self._documents:
             raise WireError("the archive does not match the image's name")
         layers = _layers_for_engine(self._documents[self._digest])
-        count = count_known(layers, self._known)
+        self.known_count = count = count_known(layers, self._known)
         if missing := [one for one in layers[count:] if one not in self._names]:
             raise WireError(f"the archive lacks the layer {missing[0]:.19}")
         # The classic store opens only the files of layers that it lacks.

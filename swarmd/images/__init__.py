@@ -5,6 +5,7 @@ copies    verified copies between any two nodes
 sources   a manager's answers about where images are
 pre_pull  the leader has nodes pull an image before an update
 built     the images that clients have built: loads missing layers, and removes unneeded ones
+arrivals  the archives in which they have lately arrived, to pass on without an export
 keeping   a manager keeps each of them on several nodes
 renewal   the leader renews the swarm's logins with credential programs
 prune     removes unneeded images when the disk fills

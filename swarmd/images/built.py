@@ -14,6 +14,7 @@ from swarmd.dispatcher.images import short_name
 from swarmd.engine.archive import layer_sizes
 from swarmd.engine.built import BuiltVerifier, chains
 from swarmd.errors import EngineError, InvalidArgumentError, SwarmError
+from swarmd.images.arrivals import MOST_BYTES, Arrivals
 from swarmd.images.copies import Wanted, in_time, load_verified
 from swarmd.images.sources import Source
 from swarmd.lib.bell import Bell
@@ -38,9 +39,14 @@ class BuiltImages:
     """One node's built images.  `ask_leader` calls `sources.answer_needed`."""
 
     def __init__(
-        self, ports: Ports, peers: ConnectionPool, ask_leader: Callable[[bytes], Awaitable[bytes]]
+        self,
+        ports: Ports,
+        peers: ConnectionPool,
+        ask_leader: Callable[[bytes], Awaitable[bytes]],
+        arrivals: Arrivals,
     ) -> None:
         self._ports, self._engine, self._peers, self._ask = ports, ports.engine, peers, ask_leader
+        self._arrivals = arrivals
         #: by name, which never stands for other content
         self._layers: dict[str, dict[str, int]] = {}
         self._unneeded_since: dict[str, Seconds] = {}
@@ -99,11 +105,18 @@ class BuiltImages:
                 await self._load(image, known, chunks)
 
     async def _load(self, image: str, known: dict[str, int], chunks: AsyncIterator[bytes]) -> None:
-        parts = _parts(image)
+        parts, archive = _parts(image), bytearray()
+
+        async def recorded() -> AsyncIterator[bytes]:
+            async for chunk in chunks:
+                if len(archive) <= MOST_BYTES:
+                    archive.extend(chunk)
+                yield chunk
+
         self._loading.append(parts.prefix)
         try:
             verifier = BuiltVerifier(image, parts.digest, known, await self._room())
-            await load_verified(self._engine, verifier, chunks)
+            await load_verified(self._engine, verifier, recorded())
         except EngineError:
             # The containerd store names an image before it unpacks it.
             with contextlib.suppress(EngineError):
@@ -112,6 +125,8 @@ class BuiltImages:
         finally:
             self._loading.remove(parts.prefix)
             self._bell.ring()
+        if len(archive) <= MOST_BYTES:
+            self._arrivals.add(image, verifier.known_count, bytes(archive))
         log.info("loaded a built image", extra={"image": image, "bytes": verifier.bytes_fed})
 
     async def _room(self) -> int:
@@ -124,7 +139,8 @@ class BuiltImages:
         """Prune once a period while there are built images, until cancelled."""
         has_any = True
         while True:
-            await self._bell.wait(PERIOD_S if has_any else None)
+            if not await self._bell.wait(PERIOD_S if has_any else None):
+                self._arrivals.clear()  # no image has arrived for a period
             try:
                 has_any = await self._prune()
             except SwarmError as error:

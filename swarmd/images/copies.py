@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 import msgspec
 
 from swarmd.engine.archive import ArchiveVerifier, Rewriter, is_foreign, pinned_digest
-from swarmd.engine.built import without_known
+from swarmd.engine.built import count_known, without_known
 from swarmd.errors import (
     EngineError,
     NotFoundError,
@@ -21,6 +21,7 @@ from swarmd.errors import (
     UnavailableError,
     WireError,
 )
+from swarmd.images.arrivals import Arrivals
 from swarmd.model.names import built_parts
 from swarmd.ports import Engine, Peer, Seconds
 from swarmd.ports.bundle import Ports
@@ -78,6 +79,7 @@ class Copies:
         #: oldest first.  Two services with one image may each have an offer for the same node.
         self._offers: list[_Unused] = []
         self._writing = asyncio.Lock()
+        self.arrivals = Arrivals()
 
     async def offer(self, offer: Offer) -> bool:
         """Let the node copy the image.  False if it is not here, or could not be verified."""
@@ -131,6 +133,10 @@ class Copies:
         held = self._use(Offer(image=wanted.image, node_id=peer.node_id))
         if (image := await self._engine.inspect_image(held.image_id)) is None:
             raise NotFoundError("image", wanted.image)
+        if arrived := self.arrivals.chunks(wanted.image, count_known(image.layers, wanted.chains)):
+            for chunk in arrived:
+                yield chunk
+            return
         rewriter = without_known(image.layers, wanted.chains)
         async with contextlib.aclosing(self._engine.save_image(image.id)) as chunks:
             async for chunk in chunks:

@@ -63,7 +63,7 @@ class Images:
         self._managers, self._peers, self.copies = managers, peers, Copies(ports)
         needed = partial(ask_leader, methods.NEEDED_IMAGES)
         self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed)
-        self.built = BuiltImages(ports, peers, needed)
+        self.built = BuiltImages(ports, peers, needed, self.copies.arrivals)
         self.keeping = Keeping(self.built, identity, peers, self.offer_on)
         #: the calls of other nodes
         self.handlers: dict[str, Handler] = {

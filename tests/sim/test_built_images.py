@@ -11,12 +11,13 @@ import pytest
 from swarmd.api.message import Request, Upload
 from swarmd.engine.archive import digest_of
 from swarmd.errors import BadRequestError, NotFoundError, NotPermittedError
-from swarmd.images import built, keeping
+from swarmd.images import arrivals, built, keeping
 from swarmd.model.names import NAMESPACE_LABEL, built_name
 from swarmd.model.node import Role
 from swarmd.model.task import Task
 from swarmd.ports import DiskSpace
 from swarmd.sim.client import API, Client, answer
+from swarmd.sim.engine import SimEngine
 from swarmd.sim.engine_state import archive_of
 from swarmd.sim.meters import IdleMeters
 from swarmd.sim.world import Machine
@@ -80,6 +81,42 @@ def test_three_nodes_keep_an_image_and_get_only_the_layers_that_they_lack(swarm:
         assert [size > len(BASE) for size in machine.engine.loaded] == [True, False]
 
 
+def test_a_small_change_is_passed_on_without_an_export_for_a_while(
+    swarm: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    exports: list[str] = []
+    save = SimEngine.save_image
+    monkeypatch.setattr(SimEngine, "save_image", lambda e, one: exports.append(one) or save(e, one))
+    monkeypatch.setattr(built, "MOST_BYTES", len(BASE) // 2)
+    monkeypatch.setattr(built, "PERIOD_S", 20)
+
+    def count(image: str, *machines: Machine) -> int:
+        """The exports since the last call, once the image runs on these machines."""
+        for machine in machines:
+            assert swarm.run(f"shop_{machine.name}{image[-8:]}", image, machine).is_running
+        found, exports[:] = len(exports), []
+        return found
+
+    first = swarm.ship(BASE, b"1")
+    early, late = (one for one in swarm.world.machines if one not in swarm.having(first))
+    assert count(first, late) == 3  # it is too large
+    second = swarm.ship(BASE, b"2")
+    assert (len(swarm.having(second)), count(second)) == (3, 0)
+    assert count(second, early) == 1  # which lacks the base too
+    third = swarm.ship(BASE, b"3")
+    assert count(third, early) == 0
+    swarm.do(asyncio.sleep(2 * built.PERIOD_S))
+    assert count(third, late) == 1
+    assert late.engine.loaded[-1] < len(BASE)
+
+
+def test_the_oldest_archives_make_room_for_a_new_one() -> None:
+    kept, half = arrivals.Arrivals(), bytes(arrivals.MOST_BYTES // 2)
+    for image in "abc":
+        kept.add(image, 1, half)
+    assert [b"".join(kept.chunks(image, 1) or ()) for image in "abc"] == [b"", half, half]
+
+
 def test_any_other_node_gets_it_with_a_task_and_asks_no_registry(swarm: Hosts) -> None:
     image = swarm.ship(BASE, b"1")
     other = next(one for one in swarm.world.machines if one not in swarm.having(image))
@@ -90,7 +127,10 @@ def test_any_other_node_gets_it_with_a_task_and_asks_no_registry(swarm: Hosts) -
     assert "deploy with --build" in swarm.run("shop_b", lost, other).status.err
 
 
-def test_the_leader_replaces_a_lost_copy_and_passes_over_a_wrong_one(swarm: Hosts) -> None:
+def test_the_leader_replaces_a_lost_copy_and_passes_over_a_wrong_one(
+    swarm: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(built, "MOST_BYTES", 0)  # each copy comes from an engine
     image = swarm.ship(BASE, b"1")
     swarm.run("shop_a", image, swarm.first)
     manager, lost, _ = swarm.having(image)
