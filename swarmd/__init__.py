@@ -21,6 +21,7 @@ Each package's `__init__.py` lists its modules.
     usage       measures what tasks and nodes use
     images      pulls, copies and prunes images
     volumes     lists the volumes of all nodes, and who uses them
+    kept_logs   keeps the logs of ended tasks, and searches logs
     routes      HTTP routes and their certificates, for each node's proxy
 
     dataplane   applies a node's networks, with the next three

@@ -60,6 +60,14 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True):
     log_queue_lines: int = 1024
 
 
+class KeptLogsConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """How much of the logs of ended tasks a node keeps."""
+
+    #: compressed, for all services together; 0 keeps none
+    size_bytes: int = 1 << 30
+    days: int = 14
+
+
 class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The flags of `swarmd daemon`."""
 
@@ -83,5 +91,6 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     grants: tuple[str, ...] = ()
     #: `docker cp` may copy the secrets of tasks
     allow_secret_copies: bool = False
+    kept_logs: KeptLogsConfig = KeptLogsConfig()
     #: UDP port of the WireGuard tunnel
     encrypted_port: int = TUNNEL_PORT

@@ -8,12 +8,12 @@ the state writer run beside it.  All share the worker, on one thread and never a
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 import msgspec
 
-from swarmd.agent.actions import Lost
+from swarmd.agent.actions import Lost, Remove
 from swarmd.agent.description import NodeFacts, describe
 from swarmd.agent.executor import Executor, NodeNetworks
 from swarmd.agent.files import TaskFiles
@@ -92,6 +92,8 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     on_engine: Callable[[], None]
     #: called when a standalone container is created, removed, started or stopped
     on_standalone: Callable[[], None]
+    #: awaited before a container is removed, with its id; returns within half a minute
+    before_removal: Callable[[str], Awaitable[None]]
 
 
 class Agent:
@@ -179,6 +181,10 @@ class Agent:
     def spec_of(self, task_id: TaskID) -> ServiceSpec | None:
         """The spec of a task; None unless it is assigned to this node."""
         return self._running[0].spec_of(task_id) if self._running else None
+
+    def tasks(self) -> list[Local]:
+        """See `Worker.tasks`."""
+        return self._running[0].tasks() if self._running else []
 
     def manager_heard(self) -> None:
         """Notify the session that an unreachable manager is reachable again."""
@@ -268,6 +274,11 @@ class Agent:
     async def _carry_out(
         self, worker: Worker, executor: Executor, clock: SteadyClock, order: Order
     ) -> None:
+        if isinstance(order.action, Remove):
+            try:
+                await self._hooks.before_removal(order.action.container_id)
+            except Exception:  # its bug must not end the agent, nor keep the container
+                log.exception("internal error before a removal", extra={"key": order.key})
         outcome = await executor.carry_out(order)
         if isinstance(outcome, Lost):
             self._watch.suspect()

@@ -473,6 +473,10 @@ class Worker:
         task = self._assigned.tasks.get(task_id)
         return self._assigned.spec_of(task).spec if task else None
 
+    def tasks(self) -> list[Local]:
+        """All tasks that are assigned, or whose containers are yet to be removed."""
+        return list(self._tasks.values())
+
     def container_of(self, task_id: TaskID) -> str | None:
         """The container of a task on this node, if it was made."""
         local = self._tasks.get(task_id)

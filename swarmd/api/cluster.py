@@ -16,6 +16,8 @@ from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import check_quotas
 from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
 from swarmd.errors import BadRequestError
+from swarmd.kept_logs.gather import Gathering
+from swarmd.kept_logs.query import Query
 from swarmd.lib.golang import nanoseconds
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.dataplane import PlaneNetwork
@@ -127,6 +129,10 @@ class Cluster(Protocol):
         Yields at least one batch a second, possibly empty, so that the reader can check for
         changes.  Raises NoLeaderError when this manager loses leadership.
         """
+        ...
+
+    async def search_logs(self, query: Query) -> Gathering:
+        """Prepare a search of the nodes' logs.  Raises InvalidArgumentError for a bad pattern."""
         ...
 
 

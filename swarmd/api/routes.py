@@ -114,6 +114,7 @@ _OURS = """
     GET    /swarmd/usage                           usage                read        swarm
     GET    /swarmd/services/{id}/usage             service_usage        read        service
     GET    /swarmd/logs                            any_logs             read        own
+    GET    /swarmd/logs/search                     search_logs          read        own
     GET    /swarmd/history                         history              read        own
     GET    /swarmd/history/state                   history_state        read        swarm
     POST   /swarmd/history/exec/{id}               history_exec         administer  swarm

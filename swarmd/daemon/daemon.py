@@ -30,6 +30,8 @@ from swarmd.errors import (
     StateError,
     UnavailableError,
 )
+from swarmd.kept_logs.gather import Gathering
+from swarmd.kept_logs.query import Query
 from swarmd.manager.export import export
 from swarmd.manager.hooks import ApiHooks
 from swarmd.manager.manager import Manager
@@ -347,6 +349,10 @@ class Daemon:
                 yield batch
         finally:
             await reading.aclose()
+
+    async def search_logs(self, query: Query) -> Gathering:
+        """See `Cluster`."""
+        return await self._managing().log_search.begin(query)
 
     async def reach_ca(self, url: str, root: str) -> None:
         """See `Cluster`."""

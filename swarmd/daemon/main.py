@@ -60,6 +60,7 @@ from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.core_dumps import dump_no_core
 from swarmd.linux.disk import FileDisk
 from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.log_files import HostLogFiles
 from swarmd.linux.memory_files import MountedFiles, proxy_root_for, root_for
 from swarmd.linux.meters import LinuxMeters
 from swarmd.linux.restic import Restic
@@ -147,7 +148,9 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) 
         api_socket=_own_socket([*config.hosts, *(one.host for one in held)]),
         upstreams=nameservers(),
         agent=AgentConfig(api_folder=str(api_folder(config.state_dir))),
+        kept_logs=config.kept_logs,
     )
+    log_files = HostLogFiles(Path(config.state_dir))
     memory_files = MountedFiles(root_for(config.state_dir))
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -164,6 +167,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) 
                 crypto=X509Crypto(),
                 disk=disk,
                 memory_files=memory_files,
+                log_files=log_files,
                 network=TLSNetwork(),
                 engine=engine,
                 kernel=kernel,
@@ -190,6 +194,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) 
         await upstream.close()
         memory_files.close()
         proxy.close()
+        log_files.close()
 
 
 async def _has_started(daemon: Daemon, stop: asyncio.Event) -> bool:

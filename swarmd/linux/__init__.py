@@ -1,6 +1,7 @@
 """The real ports to the local host: disk, clock, memory, and the kernel's networking.
 
     disk          the Disk port on a directory
+    log_files     the LogFiles port: a directory, and grep
     clock         the Clock and Random ports
     meters        the Meters port: /proc and cgroups
     memory_files  the MemoryFiles port: folders that no disk ever holds

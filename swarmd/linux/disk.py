@@ -20,6 +20,8 @@ from swarmd.ports.disk import FOLDERS
 
 T = TypeVar("T")
 
+#: Belongs to `log_files`.  It may have thousands of files, which must not slow a listing.
+LOGS_FOLDER = "task-logs"
 _LOCK = ".lock"
 #: Ends the names of files that are being written.
 _BESIDE = ".new"
@@ -60,23 +62,7 @@ class FileDisk:
 
     def write(self, name: str, data: bytes) -> None:
         """Replace the file as a whole, durably."""
-        path = self._path(name)
-        _make_folder(path.parent)
-        beside = path.parent / f".{path.name}{_BESIDE}"
-        descriptor = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-        try:
-            with closing(OpenFile(descriptor)) as file:
-                file.pwrite(data, 0)
-                os.fsync(descriptor)
-        except OSError:
-            beside.unlink()  # half a file would keep the room that others need on a full disk
-            raise
-        beside.replace(path)
-        try:
-            _sync_folder(path.parent)
-        except OSError as error:
-            # Never ENOSPC, which tells callers that the old file is still there.
-            raise OSError(errno.EIO, f"cannot sync {path.parent}: {error.strerror}") from error
+        replace_file(self._path(name), data)
 
     def rename(self, old: str, new: str) -> None:
         """Rename a file atomically and durably, replacing `new`."""
@@ -163,6 +149,26 @@ class OpenFile:
             os.close(self._descriptor)
 
 
+def replace_file(path: Path, data: bytes) -> None:
+    """Write a file (0600) and its folders (0700), atomically and durably."""
+    _make_folder(path.parent)
+    beside = path.parent / f".{path.name}{_BESIDE}"
+    descriptor = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+    try:
+        with closing(OpenFile(descriptor)) as file:
+            file.pwrite(data, 0)
+            os.fsync(descriptor)
+    except OSError:
+        beside.unlink()  # half a file would keep the room that others need on a full disk
+        raise
+    beside.replace(path)
+    try:
+        _sync_folder(path.parent)
+    except OSError as error:
+        # Never ENOSPC, which tells callers that the old file is still there.
+        raise OSError(errno.EIO, f"cannot sync {path.parent}: {error.strerror}") from error
+
+
 def _links(root: Path) -> list[Path]:
     """Those of our folders that are symbolic links; none if `root` cannot be read."""
     return list(filter(os.path.islink, (root / name for name in FOLDERS)))
@@ -180,8 +186,11 @@ def _check_links(root: Path) -> None:
 
 def _find(root: Path, pattern: str) -> Iterator[Path]:
     """Like `rglob`, but also in our linked folders.  Other links lead to the operator's files."""
-    for folder in (root, *_links(root)):
-        yield from folder.rglob(pattern)
+    yield from root.glob(pattern)
+    links = _links(root)
+    for folder in root.glob("*"):
+        if folder in links or not (folder.is_symlink() or folder.name == LOGS_FOLDER):
+            yield from folder.rglob(pattern)
 
 
 def _lock(root: Path) -> int:

@@ -9,6 +9,7 @@ import msgspec
 
 from swarmd.agent.description import NodeFacts
 from swarmd.agent.executor import NodeNetworks
+from swarmd.agent.local import Local
 from swarmd.agent.loop import Agent, AgentHooks, AgentPorts
 from swarmd.agent.presence import LocalContainer
 from swarmd.ca.rotate import needs_renewal
@@ -20,6 +21,8 @@ from swarmd.errors import UnavailableError
 from swarmd.gossip.keyring import keyring
 from swarmd.gossip.messages import GossipMember, Status
 from swarmd.images.fetch import Images
+from swarmd.kept_logs.gather import Gatherer
+from swarmd.kept_logs.keeper import Keeper
 from swarmd.manager.export import export
 from swarmd.manager.hooks import NodeHooks, RoleWatcherHooks
 from swarmd.manager.manager import Manager
@@ -106,6 +109,8 @@ class Node:
         self.checker = Checker(
             ports, own, self.peers, self.gossip.alive, self.planes, settings.state_dir
         )
+        self.keeper = Keeper(ports, settings.kept_logs, identity.cluster_id, self._tasks)
+        self.log_search = Gatherer(ports, own, self.peers, self.keeper)
         self.agent = self._new_agent()
         self._role_watcher = self._new_role_watcher()
 
@@ -148,6 +153,7 @@ class Node:
                 on_local=self._on_local,
                 on_engine=self._on_engine,
                 on_standalone=self._on_standalone,
+                before_removal=self.keeper.before_removal,
             ),
             settings.agent,
             node_id=identity.node_id,
@@ -182,6 +188,9 @@ class Node:
     def _manager(self) -> Manager | None:
         return self.manager
 
+    def _tasks(self) -> list[Local]:
+        return self.agent.tasks()
+
     def _leader(self) -> str:
         return self.manager_picker.leader
 
@@ -209,6 +218,7 @@ class Node:
                     ("inventory", self.inventory.run),
                     ("image pruning", self.images.prune),
                     ("volumes", self._runner.run),
+                    ("kept logs", self.keeper.run),
                 ):
                     group.create_task(self._ports.supervise(name, run))
         finally:
@@ -223,6 +233,7 @@ class Node:
     def _on_local(self, containers: tuple[LocalContainer, ...]) -> None:
         self.planes.on_local(containers)
         self.sampler.on_local(containers)
+        self.keeper.look()
 
     def _on_engine(self) -> None:
         self.planes.resync()
@@ -330,6 +341,7 @@ class Node:
             methods.SAMPLES: self.planes.proxy.answer_samples,
             methods.EXAMINE: self.checker.answer,
             methods.USAGE: self.sampler.answer,
+            methods.SEARCH_LOGS: self.log_search.own.answer,
             **self.volumes.answers(),
             methods.INVENTORY: self._listing.answer,
             **self.images.handlers,

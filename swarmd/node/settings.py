@@ -5,7 +5,7 @@ from collections.abc import Callable
 import msgspec
 
 from swarmd.agent.description import NodeFacts
-from swarmd.config import AgentConfig
+from swarmd.config import AgentConfig, KeptLogsConfig
 from swarmd.dns.upstreams import Upstreams
 from swarmd.gossip.settings import DEFAULTS, GossipSettings
 from swarmd.raft.interface import RaftConfig
@@ -23,4 +23,5 @@ class NodeSettings(msgspec.Struct, frozen=True, kw_only=True):
     upstreams: Callable[[], Upstreams] = Upstreams
     raft: RaftConfig = RaftConfig()
     agent: AgentConfig = AgentConfig()
+    kept_logs: KeptLogsConfig = KeptLogsConfig()
     gossip: GossipSettings = DEFAULTS

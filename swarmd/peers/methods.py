@@ -45,6 +45,7 @@ SAMPLES = "node.proxy_samples"
 WITHDRAWN = "node.withdrawn"
 EXAMINE = "node.examine"
 USAGE = "node.usage"
+SEARCH_LOGS = "node.search_logs"
 VOLUMES = "node.volumes"
 REMOVE_VOLUME = "node.remove-volume"
 INVENTORY = "node.inventory"
@@ -102,6 +103,7 @@ RULES: Mapping[str, Access] = {
     WITHDRAWN: Access.NODES,
     EXAMINE: Access.MANAGERS,
     USAGE: Access.MANAGERS,
+    SEARCH_LOGS: Access.MANAGERS,
     VOLUMES: Access.MANAGERS,
     REMOVE_VOLUME: Access.MANAGERS,
     INVENTORY: Access.MANAGERS,

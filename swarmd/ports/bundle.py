@@ -20,6 +20,7 @@ from swarmd.ports import (
     Signers,
 )
 from swarmd.ports.acme import Acme
+from swarmd.ports.log_files import LogFiles
 from swarmd.ports.proxy import Proxy
 from swarmd.ports.registries import Registries
 from swarmd.ports.resolver import Listen, Probe, StandbyResolver
@@ -35,6 +36,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     crypto: Crypto
     disk: Disk
     memory_files: MemoryFiles
+    log_files: LogFiles
     network: Network
     engine: Engine
     kernel: Kernel

@@ -2,9 +2,13 @@
 
 import asyncio
 import errno
-from collections.abc import Callable, Sequence
+import re
+from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import TypeVar
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.ports import DiskSpace
 
 T = TypeVar("T")
 
@@ -27,6 +31,8 @@ class DiskState:
 
     def __init__(self) -> None:
         self.files: dict[str, _Content] = {}
+        #: those of `SimLogFiles`, which are written whole
+        self.logs: dict[str, bytes] = {}
         #: syncs have no effect: planted by a test of the simulator
         self.lies = False
         #: writes that need room fail while it is set
@@ -161,3 +167,51 @@ class SimFile:
 
     def close(self) -> None:
         """Does nothing: a simulated file holds no resources."""
+
+
+class SimLogFiles:
+    """The LogFiles port of one process.  Its patterns are Python's."""
+
+    def __init__(self, state: DiskState, is_alive: Callable[[], bool]) -> None:
+        self._state, self._is_alive = state, is_alive
+
+    async def _files(self) -> dict[str, bytes]:
+        await asyncio.sleep(0)
+        while self._state.is_hanging:  # noqa: ASYNC110 - nothing announces its end
+            await asyncio.sleep(_LOOK_S)
+        if not self._is_alive():
+            raise asyncio.CancelledError
+        return self._state.logs
+
+    async def list(self) -> Mapping[str, int]:
+        """As `LogFiles.list`."""
+        return {name: len(data) for name, data in (await self._files()).items()}
+
+    async def read(self, name: str, offset: int, size: int) -> bytes:
+        """As `LogFiles.read`."""
+        if (data := (await self._files()).get(name)) is None:
+            raise FileNotFoundError(name)
+        return data[offset : offset + size]
+
+    async def write(self, name: str, data: bytes) -> None:
+        """As `LogFiles.write`."""
+        (await self._files())[name] = data
+
+    async def delete(self, names: Sequence[str]) -> None:
+        """As `LogFiles.delete`."""
+        files = await self._files()
+        for name in names:
+            files.pop(name, None)
+
+    async def space(self) -> DiskSpace:
+        """As `LogFiles.space`: empty or full."""
+        await self._files()
+        return DiskSpace(used_bytes=self._state.is_full << 40, total_bytes=1 << 40)
+
+    async def matching(self, pattern: str, text: bytes, *, ignores_case: bool) -> Sequence[int]:
+        """As `LogFiles.matching`."""
+        try:
+            search = re.compile(pattern.encode(), re.IGNORECASE if ignores_case else 0).search
+        except re.error as error:
+            raise InvalidArgumentError(f"grep refuses the pattern: {error}") from error
+        return [index for index, line in enumerate(text.split(b"\n")[:-1]) if search(line)]

@@ -11,6 +11,7 @@ import msgspec
 
 from swarmd.engine.archive import digest_of, layers_of
 from swarmd.errors import EngineError
+from swarmd.lib.golang import moment_ns
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import registry_of
 from swarmd.ports import (
@@ -89,6 +90,13 @@ class SimEngine:
 
     async def _call(self, low: float = 0.001, high: float = 0.01) -> EngineState:
         await asyncio.sleep(self._state.chance.uniform(low, high))
+        await self._reach()
+        if self._state.failures > 0:
+            self._state.failures -= 1
+            raise EngineError(500, "simulated failure")
+        return self._state
+
+    async def _reach(self) -> None:
         while self._state.is_hanging:
             self._state.failed_at = asyncio.get_running_loop().time()
             await asyncio.sleep(0.1)
@@ -98,10 +106,6 @@ class SimEngine:
             raise asyncio.CancelledError
         if not self._state.is_up:
             raise EngineError(0, "Cannot connect to the Docker daemon. Is it running?")
-        if self._state.failures > 0:
-            self._state.failures -= 1
-            raise EngineError(500, "simulated failure")
-        return self._state
 
     def _find(self, reference: str) -> Container | None:
         found = self._state.containers.get(reference)
@@ -352,13 +356,16 @@ class SimEngine:
         streams: tuple[bool, bool],
         details: bool = False,
     ) -> AsyncIterator[LogChunk]:
-        """As `Engine.logs`: one line."""
+        """As `Engine.logs`: one line from the container's start.  It takes no time."""
         del details
-        state = await self._call()
+        await self._reach()
         if (container := self._find(container_id)) is None:
             raise EngineError(404, f"No such container: {container_id}")
         text = f"{follow} {tail} {since}" if fate_of(container) != BROKEN else "it is broken\n"
-        yield LogChunk(stream=1 if streams[0] else 2, at=state.clock.wall(), data=text.encode())
+        if container.started_at >= (moment_ns(since, 0) if since else 0):
+            yield LogChunk(
+                stream=1 if streams[0] else 2, at=container.started_at, data=text.encode()
+            )
 
     async def list_networks(self, label: str) -> Sequence[EngineNetwork]:
         """As `Engine.list_networks`."""

@@ -20,7 +20,7 @@ from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import RaftConfig
 from swarmd.sim.chance import SimClock, SimRandom
 from swarmd.sim.crypto import SimCrypto
-from swarmd.sim.disk import SimDisk
+from swarmd.sim.disk import SimDisk, SimLogFiles
 from swarmd.sim.engine import SimEngine
 from swarmd.sim.engine_state import EngineState, Registry
 from swarmd.sim.host import Host, Process
@@ -151,6 +151,7 @@ class World:
             crypto=SimCrypto(random.token),
             disk=SimDisk(host.disk, lambda: process.is_alive, chance),
             memory_files=SimMemoryFiles(host.memory, lambda: process.is_alive),
+            log_files=SimLogFiles(host.disk, lambda: process.is_alive),
             network=SimNetwork(self.fabric, process),
             engine=SimEngine(machine.engine, lambda: process.is_alive),
             kernel=kernel,

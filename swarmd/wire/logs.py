@@ -20,6 +20,8 @@ MULTIPLEXED = "application/vnd.docker.multiplexed-stream"
 MULTIPLEXED_SINCE = (1, 42)
 #: The stream of errors that come after the 200.
 _SYSTEM_ERROR = 3
+#: The stream of warnings, which only a search has.
+_WARNING = 4
 _HEADER = struct.Struct(">BxxxI")
 
 
@@ -33,13 +35,18 @@ def error_frame(message: str) -> bytes:
     return frame(_SYSTEM_ERROR, f"Error grabbing logs: {message}\n".encode())
 
 
+def warning_frame(message: str) -> bytes:
+    """A frame that swarmd's client prints as a warning."""
+    return frame(_WARNING, f"{message}\n".encode())
+
+
 def line(message: LogMessage, task: Task | None, *, timestamps: bool, details: bool) -> bytes:
     """A log line, prefixed with its timestamp and details if requested."""
     head = ""
     if timestamps:
         head += f"{rfc3339_fixed(message.timestamp)} "
     if details and task is not None:
-        head += f"{_details(_context(task), message.details)} "
+        head += f"{details_text(_context(task), message.details)} "
     return head.encode() + message.data
 
 
@@ -52,7 +59,7 @@ def _context(task: Task) -> Mapping[str, str]:
     }
 
 
-def _details(attributes: Mapping[str, str], others: str) -> str:
+def details_text(attributes: Mapping[str, str], others: str = "") -> str:
     """All of them by name; `others` are written already."""
     pairs = [f"{quote_plus(key)}={quote_plus(value)}" for key, value in attributes.items()]
     return ",".join(sorted([*pairs, *filter(None, others.split(","))]))

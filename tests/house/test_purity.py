@@ -64,9 +64,10 @@ IO = {
     "ingress": "loop",
     "ingress.ipv6_relay": "connections main",
     "ingress.virtual_ips": "loop",
+    "kept_logs": "gather keeper lines search",
     "lib": "bell tasks",
     "linux": (
-        "background clock conntrack core_dumps disk kernel listings memory_files meters mounts "
+        "background clock conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables port_users programs restic rtnetlink thread "
         "task_probes volume_files"
     ),

@@ -209,6 +209,32 @@ def test_a_service_that_waits_is_explained_and_runs_after_the_command_that_is_ad
     swarmd(swarm, "node", "update", "--label-rm", "disk", advice[-1])
 
 
+def test_the_traceback_of_a_removed_service_is_found_on_every_node(swarm: RealSwarm) -> None:
+    crash = "echo serving; echo Traceback >&2; echo '  Timeout after 30 s' >&2; exit 3"
+    create = ("service", "create", "-d", "--no-resolve-image", "--mode=global", "--name=crash")
+    swarmd(swarm, *create, "--restart-condition=none", "busybox", "sh", "-c", crash)
+
+    def failed() -> list[str]:
+        return [
+            task["ID"] for task in swarm.get(1, "/tasks") if "(3)" in task["Status"].get("Err", "")
+        ]
+
+    swarm.eventually("it has failed everywhere", lambda: len(failed()) == len(swarm.numbers))
+    first = failed()[0]
+    swarmd(swarm, "service", "rm", "crash")
+    listing = ("ps", "-aq", "--filter=name=^crash")
+    swarm.eventually(
+        "its containers are gone", lambda: not any(swarm.docker(n, *listing) for n in swarm.numbers)
+    )
+    found = ran(swarm, "service", "logs", "-t", "--since=3d", "-i", "--grep=^ +timeout", "crash")
+    lines = found.stderr.splitlines()
+    assert (found.returncode, found.stdout, lines) == (0, "", sorted(lines))
+    assert [line.partition("| ")[2] for line in lines] == ["  Timeout after 30 s"] * len(
+        swarm.numbers
+    )
+    assert swarmd(swarm, "service", "logs", "--raw", first[:12]) == "serving\n"
+
+
 def test_a_stack_that_is_not_healthy_yet_has_logs_and_a_cause(swarm: RealSwarm) -> None:
     long_line = "head -c 40000 /dev/zero | tr '\\0' x; echo; sleep 900"
     check = {"test": "echo no quorum; false", "interval": "1s", "start_period": "10m"}

@@ -76,6 +76,14 @@ def read_options(request: Request) -> Asked:
     return Asked(options=options, timestamps=request.flag("timestamps"))
 
 
+def read_until(request: Request) -> Timestamp | None:
+    """The parameter that Docker's calls lack.  Raises InvalidArgumentError."""
+    until = request.query.get("until", "")
+    if until and not _UNIX_TIME.fullmatch(until):
+        raise InvalidArgumentError(f"could not parse until timestamp: {until}")
+    return golang.moment_ns(until, 0) if until else None
+
+
 def _check_tail(tail: str) -> None:
     if re.fullmatch(r"-\d+", tail):
         raise UnclassifiedError("negative tail values not supported")
@@ -100,15 +108,25 @@ async def task_logs(call: Call) -> Response:
 async def any_logs(call: Call) -> Response:
     """Stream the logs of a service, slot, task or stack, up to `until`; always in frames."""
     asked, query = read_options(call.request), call.request.query
-    if until := query.get("until", ""):
-        if not _UNIX_TIME.fullmatch(until):
-            raise InvalidArgumentError(f"could not parse until timestamp: {until}")
-        end = golang.moment_ns(until, 0)
+    if (end := read_until(call.request)) is not None:
         follows = asked.options.follow and end > await call.time()
         options = msgspec.structs.replace(asked.options, follow=follows)
         asked = msgspec.structs.replace(asked, options=options, until=end)
     reading = _Reading(call, asked, _source(call.view, call.rights, query))
     return respond.stream(reading.pieces(is_tty=False), wire.MULTIPLEXED)
+
+
+def read_tasks(
+    call: Call, asked: Asked, tasks: Sequence[Task], reasons: Iterable[str]
+) -> AsyncGenerator[bytes, None]:
+    """The frames with these tasks' logs.  `reasons` say what is known to be missing already."""
+    reading = _Reading(call, asked, _Source(lambda _: tasks, lambda _: False), reasons)
+    return reading.pieces(is_tty=False)
+
+
+def incomplete(reasons: Iterable[str]) -> bytes:
+    """The last frame of a stream that lacks lines."""
+    return wire.error_frame(_INCOMPLETE + ", ".join(reasons))
 
 
 HANDLERS: Mapping[str, CallHandler] = {
@@ -179,7 +197,9 @@ def _stream(call: Call, reading: "_Reading", spec: ServiceSpec) -> Response:
 class _Reading:
     """One reader, from the first line to the last word about what is missing."""
 
-    def __init__(self, call: Call, asked: Asked, source: _Source) -> None:
+    def __init__(
+        self, call: Call, asked: Asked, source: _Source, reasons: Iterable[str] = ()
+    ) -> None:
         self._call, self._cluster, self._asked = call, call.cluster, asked
 
         def select(view: View) -> Iterable[Task]:
@@ -192,7 +212,7 @@ class _Reading:
         self._may_grow = source.may_grow
         self._ended: set[TaskID] = set()
         #: why something is missing, in the order in which it was found out
-        self._reasons: dict[str, None] = {}
+        self._reasons = dict.fromkeys(reasons)
         #: selected tasks as last seen: what their lines are marked with
         self._tasks: dict[TaskID, Task] = {}
 
@@ -212,7 +232,7 @@ class _Reading:
             # The head is long gone; the client reads this as the stream's error.
             self._reasons[str(error)] = None
         if self._reasons:
-            yield wire.error_frame(_INCOMPLETE + ", ".join(self._reasons))
+            yield incomplete(self._reasons)
 
     def _in_time(self, batch: LogBatch) -> Sequence[LogMessage]:
         """The lines up to `until`.  A task that wrote a later one is not waited for any more."""

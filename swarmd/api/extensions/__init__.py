@@ -4,6 +4,7 @@ explain        why a service does not run
 whatif plan    predict the effect of changes, and of requests
 offline        the same predictions from a backup
 history        past events and past states
+log_search     the logs of present and past tasks, merged by time
 stacks         revisions of stacks, and their rollback
 logins         the swarm's logins at registries
 quotas         what stacks may take, and what they have booked

@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
+from swarmd.cli.flags import parse
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.grants import parse_grant
 
@@ -16,6 +17,19 @@ _FORMATS = ("text", "json")
 def _port(text: str) -> int:
     if not (text.isascii() and text.isdecimal() and 0 < int(text) < 1 << 16):
         raise InvalidArgumentError("must be a number from 1 to 65535")
+    return int(text)
+
+
+def _size(text: str) -> int:
+    size = parse.memory(text)
+    if size and size < 1 << 20:
+        raise InvalidArgumentError("must be 0, or at least 1m")
+    return size
+
+
+def _days(text: str) -> int:
+    if not (text.isascii() and text.isdecimal() and len(text) < 5 and int(text)):
+        raise InvalidArgumentError("must be a number from 1 to 9999")
     return int(text)
 
 
@@ -67,6 +81,16 @@ def _port(text: str) -> int:
     help="UDP port for the swarm's encrypted networks (default 51820)",
 )
 @click.option(
+    "--kept-logs-size",
+    type=Parsed("bytes", _size),
+    help="Disk space for the compressed logs of ended tasks; 0 keeps none (default 1g)",
+)
+@click.option(
+    "--kept-logs-days",
+    type=Parsed("int", _days),
+    help="Days for which the logs of ended tasks are kept (default 14)",
+)
+@click.option(
     "--metrics-addr",
     help="Serve /metrics for Prometheus on this address and port, such as 127.0.0.1:9324",
 )
@@ -74,11 +98,13 @@ def daemon(session: Session, args: list[str], *, host: tuple[str, ...], **flags:
     """Run the daemon beside this machine's engine."""
     del session, args
     # A second of imports, which no other command needs.
-    from swarmd.config import DaemonConfig  # noqa: PLC0415
+    from swarmd.config import DaemonConfig, KeptLogsConfig  # noqa: PLC0415
     from swarmd.daemon.main import main  # noqa: PLC0415
 
+    kept = {"size_bytes": flags.pop("kept_logs_size"), "days": flags.pop("kept_logs_days")}
+    kept_logs = KeptLogsConfig(**{name: one for name, one in kept.items() if one is not None})
     given = {name: value for name, value in {**flags, "hosts": host}.items() if value}
-    sys.exit(main(DaemonConfig(**given)))
+    sys.exit(main(DaemonConfig(**given, kept_logs=kept_logs)))
 
 
 def _one_of(text: str, choices: tuple[str, ...]) -> str:

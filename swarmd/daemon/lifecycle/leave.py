@@ -51,7 +51,7 @@ def _locked_node(runner: NodeRunner) -> Node | None:
 
 
 async def _clear_away(node: Node, ports: Ports) -> None:
-    """Containers and networks of the swarm that was left; what resists is told to the operator."""
+    """Containers, logs and networks of the swarm that was left; what resists is told to the operator."""
     cluster_id = node.identity.cluster_id
     try:
         await agent_leave(ports.engine, ports.disk, ports.memory_files, cluster_id)
@@ -60,6 +60,10 @@ async def _clear_away(node: Node, ports: Ports) -> None:
             "could not remove some containers or networks of the swarm that this node left",
             extra={"reason": error},
         )
+    try:
+        await node.keeper.erase()
+    except OSError as error:
+        log.error("could not delete the kept logs", extra={"reason": error})  # noqa: TRY400
     await node.planes.remove()
 
 

@@ -76,6 +76,7 @@ class World:
                 on_local=self._on_local,
                 on_engine=self._on_engine,
                 on_standalone=lambda: None,
+                before_removal=lambda _: asyncio.sleep(0),
             ),
             self.config,
             node_id=NODE,

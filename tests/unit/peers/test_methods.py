@@ -125,6 +125,7 @@ def test_the_calls_that_give_keys_or_control_are_for_managers() -> None:
     judge, worker = trust(records()), shown("w", "worker")
     assert {method for method in methods.RULES if not is_permitted(judge, method, worker)} >= {
         *(methods.LOCK, methods.EXAMINE, methods.USAGE, methods.SUMMON, methods.ENLIST),
+        methods.SEARCH_LOGS,
         *(methods.FORWARD, methods.STEP, methods.VISIT),
     }
 

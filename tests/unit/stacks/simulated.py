@@ -45,10 +45,12 @@ class Shop:
         self.wait(2)
 
     def __call__(self, line: str) -> Ran:
-        out, err = io.StringIO(), io.StringIO()
+        out, err = (io.TextIOWrapper(io.BytesIO(), "utf-8", newline="") for _ in range(2))
         with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
             code = run(["-H", f"unix://{self.folder}/unused", *line.split()])
-        return Ran(code, out.getvalue(), err.getvalue())
+        out.seek(0)
+        err.seek(0)
+        return Ran(code, out.read(), err.read())
 
     def ok(self, line: str) -> str:
         ran = self(line)
@@ -135,7 +137,7 @@ class Shop:
         except SwarmError as error:
             response = respond.refusal(error)
         assert isinstance(response.body, bytes)
-        if match.name == "task_logs" and response.status < 400:
+        if match.name.endswith("_logs") and response.status < 400:
             return SimpleNamespace(chunks=lambda: iter([response.body]))
         found = json.loads(response.body or b"null")
         if response.status >= 400:

@@ -1,9 +1,11 @@
 """`swarmd service logs` and `stack logs`: many tasks' output in one stream, each line with its origin.
 
 The daemon sends frames (stream number, length, line); with `details` each line begins with the ids
-of the task, service and node it comes from, which are printed as names.
+of the task, service and node it comes from, which are printed as names.  A span of time, a pattern
+or something that has ended makes it a search, which also covers the logs that nodes have kept.
 """
 
+import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -16,14 +18,22 @@ from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.flags import parse
 from swarmd.cli.format.tables import Json, short_id
 from swarmd.cli.format.tasks import Names
-from swarmd.client.http import Client, filters, path
+from swarmd.client.http import ApiError, Client, filters, path
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError, WireError
-from swarmd.lib.printable import one_line
-from swarmd.model.labels import NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL
+from swarmd.lib.printable import in_lines, one_line
+from swarmd.model.labels import (
+    NODE_ID_LABEL,
+    SERVICE_ID_LABEL,
+    TASK_ID_LABEL,
+    TASK_NAME_LABEL,
+)
 from swarmd.model.names import NAMESPACE_LABEL
 
-_STDERR, _SYSTEM_ERROR = 2, 3
+_STDERR, _SYSTEM_ERROR, _WARNING = 2, 3, 4
 _IDS = (NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL)
+_ENDED = ("complete", "shutdown", "failed")
+#: A sequence that sets colours, and can do nothing else.
+_COLOUR = re.compile(r"(\x1b\[[0-9;:]{0,64}m)")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,11 +44,16 @@ class Style:
     has_details: bool
     has_task_ids: bool
     is_truncating: bool
+    is_resolving: bool
 
 
 _FLAGS = (
     switch("--details", text="Show extra details provided to logs"),
     switch("-f", "--follow", text="Follow log output"),
+    click.option(
+        "--grep", default="", help="Show only lines that match an extended regular expression"
+    ),
+    switch("-i", "--ignore-case", text="Let --grep ignore the case of ASCII letters"),
     switch("--no-resolve", text="Do not map IDs to Names in output"),
     switch("--no-task-ids", text="Do not include task IDs in output"),
     switch("--no-trunc", text="Do not truncate output"),
@@ -63,7 +78,9 @@ def _with_flags(function: Function) -> Function:
 def logs(session: Session, args: list[str], **flags: Any) -> None:
     """Fetch the logs of a service or task.
 
-    TASK is an ID, or a slot such as web.1: its present task and the earlier ones that are kept.
+    TASK is an ID, or a slot such as web.1: its present task and the earlier ones in its history.
+    With --since, --until or --grep, it also shows tasks that are gone, and merges the lines by
+    time.  So it does for a removed service or task.
     """
     client, target, query = session.client, args[0], _query(flags)
     if service := client.find(path("services", target)):
@@ -71,10 +88,22 @@ def logs(session: Session, args: list[str], **flags: Any) -> None:
         slots = {service["ID"]: _highest_slot(service)}
     elif task := client.find(path("tasks", target)):
         kind, template, slots = "task", task["Spec"], {}
-    elif "." in target[1:]:
-        kind, template, slots = "task", None, {}
     else:
-        raise InvalidArgumentError(f"no such task or service: {target}")
+        kind, template, slots = "task", None, {}
+    name, *places = target.split(".")
+    is_dotted = bool(name and places)
+    is_slot = (
+        template is None and is_dotted and not places[1:] and client.find(path("services", name))
+    )
+    is_unknown = template is None and not is_slot
+    has_ended = not service and task and task["Status"]["State"] in _ENDED
+    count = _search(
+        client, {**query, "name": target}, slots, flags, is_past=is_unknown or has_ended
+    )
+    if is_unknown and (count == 0 or (count is None and not is_dotted)):
+        raise InvalidArgumentError(f"no such task or service: {target}{_nor_kept(flags, count)}")
+    if count is not None:
+        return
     is_tty = template and (template.get("ContainerSpec") or {}).get("TTY")
     if template is None or flags["until"] or (is_tty and not flags["raw"]):
         body = client.call("GET", "/swarmd/logs", {**query, kind: target}).chunks()
@@ -91,13 +120,60 @@ def stack_logs(session: Session, args: list[str], **flags: Any) -> None:
     """Fetch the logs of all services in the stack."""
     client, stack, query = session.client, valid_name(args[0]), _query(flags)
     services = client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
-    if not services:
-        raise PreconditionError(f"nothing found in stack: {stack}")
-    body = client.call("GET", "/swarmd/logs", {**query, "stack": stack}).chunks()
-    _print(client, frames(body), {one["ID"]: _highest_slot(one) for one in services}, flags)
+    slots = {one["ID"]: _highest_slot(one) for one in services}
+    count = _search(client, {**query, "stack": stack}, slots, flags, is_past=not services)
+    if not (services or count):
+        raise PreconditionError(f"nothing found in stack: {stack}{_nor_kept(flags, count)}")
+    if count is None:
+        body = client.call("GET", "/swarmd/logs", {**query, "stack": stack}).chunks()
+        _print(client, frames(body), slots, flags)
+
+
+def _search(
+    client: Client,
+    query: Mapping[str, str],
+    slots: Mapping[str, int],
+    flags: Mapping[str, Any],
+    *,
+    is_past: object,
+) -> int | None:
+    """Print what a search finds, and return how many lines.  None if none is needed or offered."""
+    is_wanted = is_past or flags["since"] or flags["until"]
+    # A search cannot follow, and kept lines have no details.
+    if not flags["grep"] and (flags["follow"] or flags["details"] or not is_wanted):
+        return None
+    more = {"grep": flags["grep"], "ignorecase": "1" if flags["ignore_case"] else ""}
+    query = {**query, **{key: value for key, value in more.items() if value}}
+    try:
+        body = client.call("GET", "/swarmd/logs/search", query).chunks()
+    except ApiError as error:
+        if not error.is_not_found:
+            raise
+        if error.message.startswith("stack "):  # one that the caller does not see
+            return 0
+        if flags["grep"]:
+            raise PreconditionError(
+                "--grep needs swarmd 0.3 on this manager and the leader: upgrade them, "
+                "or pipe the logs into grep"
+            ) from error
+        return None
+    return _print(client, frames(body), slots, flags)
+
+
+def _nor_kept(flags: Mapping[str, Any], count: int | None) -> str:
+    is_narrowed = count is not None and (flags["grep"] or flags["since"] or flags["until"])
+    return ", and no kept line matches" if is_narrowed else ""
 
 
 def _query(flags: Mapping[str, Any]) -> dict[str, str]:
+    if flags["grep"] and flags["follow"]:
+        raise InvalidArgumentError(
+            "--grep cannot follow: use --follow alone, and pipe it into grep"
+        )
+    if flags["ignore_case"] and not flags["grep"]:
+        raise InvalidArgumentError("--ignore-case needs --grep")
+    if any("\ud800" <= char <= "\udfff" for char in flags["grep"]):
+        raise InvalidArgumentError("the pattern of --grep is not UTF-8: write . for such a byte")
     query = {"stdout": "1", "stderr": "1", "tail": flags["tail"]}
     query |= {name: "1" for name in ("follow", "timestamps") if flags[name]}
     query |= {"details": "1"} if flags["details"] or not flags["raw"] else {}
@@ -118,31 +194,51 @@ def _print(
     lines: Iterable[tuple[int, bytes]],
     slots: Mapping[str, int],
     flags: Mapping[str, Any],
-) -> None:
-    """Print (stream, line) pairs.  `slots` has each service's highest one, to line up the names."""
+) -> int:
+    """Print and count (stream, line) pairs.  `slots` has each service's highest, to line up names."""
     style = Style(
         has_timestamps=flags["timestamps"],
         has_details=flags["details"],
         has_task_ids=not flags["no_task_ids"],
         is_truncating=not flags["no_trunc"],
+        is_resolving=not flags["no_resolve"],
     )
-    names = Names(client, is_resolving=not flags["no_resolve"])
+    names = Names(client, is_resolving=style.is_resolving)
     width = max((len(f"{names.service(one)}.{slot}") for one, slot in slots.items()), default=0)
     origins = _Origins(client, names, style, width)
     #: stream → the origin of the line that it has left without an end
     unfinished: dict[int, bytes] = {}
+    count, is_terminal = 0, (sys.stdout.isatty(), sys.stderr.isatty())
     for stream, line in lines:
-        if stream == _SYSTEM_ERROR:
-            raise UnavailableError(f"error from daemon in stream: {line.decode().strip()}")
+        if stream in (_SYSTEM_ERROR, _WARNING):
+            message = one_line(line.decode(errors="replace").strip())
+            if stream == _SYSTEM_ERROR:
+                raise UnavailableError(f"error from daemon in stream: {message}")
+            click.echo(f"WARNING: {message}", err=True)
+            continue
+        count += 1
         if flags["raw"]:
             _write(stream, line)
             continue
         # The engine cuts a long line into pieces, and only the first gets the origin.
         head, text = shown(line, style, origins)
         before = unfinished.pop(stream, b"")
-        _write(stream, text if head == before else (b"\n" if before else b"") + head + text)
+        data = text if head == before else (b"\n" if before else b"") + head + text
+        _write(stream, as_text(data) if is_terminal[stream == _STDERR] else data)
         if not text.endswith(b"\n"):
             unfinished[stream] = head
+    return count
+
+
+def as_text(data: bytes) -> bytes:
+    """A line for a terminal.  Its colours end with it, and other control characters are escaped."""
+    text = data.decode(errors="backslashreplace").replace("\r\n", "\n")
+    line = text.removesuffix("\n")
+    if not line.isprintable():
+        parts = _COLOUR.split(line)
+        parts[::2] = map(in_lines, parts[::2])
+        text = "".join(parts) + ("\x1b[0m" if len(parts) > 1 else "") + text[len(line) :]
+    return text.encode()
 
 
 def frames(chunks: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
@@ -175,15 +271,22 @@ class _Origins:
         """The like of "web.1.abcdefghijkl@node1", padded so that replicas line up."""
         task_id = details[_IDS[2]]
         if task_id not in self._known:
-            # A task may leave its slot's history while its last lines are on their way.
-            task = self._client.find(path("tasks", task_id))
-            slot = task.get("Slot", 0) if task else "?"
-            name = f"{self._names.service(details[_IDS[1]])}.{slot}"
+            name = one_line(self._slot_name(details))
             padding = " " * (self._width - len(name))
             if self._style.has_task_ids:
                 name += "." + (short_id(task_id) if self._style.is_truncating else task_id)
             self._known[task_id] = f"{name}@{one_line(self._names.node(details[_IDS[0]]))}{padding}"
         return self._known[task_id]
+
+    def _slot_name(self, details: Mapping[str, str]) -> str:
+        service_id = details[SERVICE_ID_LABEL]
+        if name := details.get(TASK_NAME_LABEL):
+            service, _, slot = name.rpartition(".")[0].rpartition(".")
+            shown_as = service if self._style.is_resolving else service_id
+            return f"{shown_as}.{slot if slot.isdecimal() else 0}"
+        # A task may leave its slot's history while its last lines are on their way.
+        task = self._client.find(path("tasks", details[TASK_ID_LABEL]))
+        return f"{self._names.service(service_id)}.{task.get('Slot', 0) if task else '?'}"
 
 
 def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
@@ -201,7 +304,11 @@ def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
     stamp = parts[0] + b" " if style.has_timestamps else b""
     extra = b""
     if style.has_details:
-        others = sorted(f"{key}={value}" for key, value in details.items() if key not in _IDS)
+        others = sorted(
+            f"{key}={value}"
+            for key, value in details.items()
+            if key not in (*_IDS, TASK_NAME_LABEL)
+        )
         extra = (",".join(others) + " ").encode()
     return stamp + f"{origins.of(details)}    | ".encode() + extra, parts[-1]
 

@@ -16,7 +16,8 @@ from tests.unit.api.fake_cluster import request
 OPEN = {
     "discover": """caller container_inspect container_list events info network_inspect network_list
         node_inspect node_list ping service_inspect service_list task_inspect task_list version""",
-    "read": """any_logs container_logs container_stats history history_state* node_versions
+    "read": """any_logs search_logs
+        container_logs container_stats history history_state* node_versions
         operation_list route_list service_explain service_logs service_usage service_versions
         stack_history stack_list quota_list stack_quota swarm_volumes task_explain task_logs usage*""",
     "operate": """node_update* plan rebalance* service_rollback service_run service_update
@@ -117,6 +118,7 @@ async def test_the_objects_of_another_stack_do_not_exist(root: Client) -> None:
             ("GET /swarmd/logs", {"stdout": "1", key: name})
             for key, name in {"service": "bank_db", "task": "bank_db.1", "stack": "bank"}.items()
         ),
+        ("GET /swarmd/logs/search", {"stdout": "1", "stack": "bank"}),
         *(("GET /swarmd/backups", {"of": name}) for name in ("", "bank_db", "bank_data", "bank_x")),
         ("DELETE /services/bank_db", {}),
         ("DELETE /secrets/bank_key", {}),

@@ -1,5 +1,9 @@
 """`swarmd service logs` and `stack logs`: whose lines they are."""
 
+import sys
+
+import pytest
+
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import node, service, task
 
@@ -102,3 +106,22 @@ def test_the_lines_of_a_stack_s_services_line_up(cli: Cli) -> None:
     assert cli.canned.queries("GET /swarmd/logs")[0]["stack"] == "shop"
     cli.answers({"GET /services": []})
     assert cli("stack", "logs", "shop").err == "nothing found in stack: shop\n"
+
+
+def test_a_manager_that_cannot_search_does_not_ignore_a_pattern(cli: Cli) -> None:
+    knows_web(cli, frame(1, f"{origin(1)} one\n"))
+    ran = cli("service", "logs", "--grep", "two", "web")
+    assert (ran.code, ran.out) == (1, "")
+    assert ran.err.startswith("--grep needs swarmd 0.3")
+
+
+def test_a_terminal_gets_a_containers_colours_and_none_of_its_commands(
+    cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    text = "\x1b[31mred\tcell\rweb.2 | \x1b[2J\x1b]0;title\x07\x9b\r\n"
+    knows_web(cli, frame(1, f"{origin(1)} {text}"))
+    assert cli("service", "logs", "web.1").out == f"web.1.t1@host1    | {text}"
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    assert cli("service", "logs", "web.1").out == (
+        "web.1.t1@host1    | \x1b[31mred\tcell\\rweb.2 | \\x1b[2J\\x1b]0;title\\x07\\x9b\x1b[0m\n"
+    )

@@ -1,0 +1,164 @@
+"""`GET /swarmd/logs/search`: the logs of present and past tasks, merged by time.
+
+The nodes search.  An older node cannot, and the leader cannot call one behind NAT.  Without a
+pattern, the present tasks of such nodes are read as Docker's call reads them, after the other lines.
+"""
+
+import contextlib
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.access.ownership import stack_of, visible_id
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.docker.logs import Asked, incomplete, read_options, read_tasks, read_until
+from swarmd.api.message import Response
+from swarmd.api.routes import Scope
+from swarmd.errors import InvalidArgumentError, NotFoundError
+from swarmd.kept_logs import lines
+from swarmd.kept_logs.gather import Found, Gathering
+from swarmd.kept_logs.query import Limit, Origin, Query, Selector, origin_of
+from swarmd.lib import golang
+from swarmd.model import labels
+from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.node import Node
+from swarmd.model.user import Rights
+from swarmd.store.find import find_named_task, find_service
+from swarmd.store.view import View
+from swarmd.wire import logs as wire
+
+PATTERN_CHARS = 1_000
+#: A task that is gone is found by so many characters of its id, as in the history.
+_ID_CHARS = 8
+_NAME_CHARS = 256
+_MOST = 2**63 - 1
+
+
+async def search_logs(call: Call) -> Response:
+    """Stream the matching lines in frames, and then what is missing."""
+    request, view = call.request, call.view
+    asked = msgspec.structs.replace(read_options(request), until=read_until(request))
+    options = asked.options
+    if options.follow:
+        raise InvalidArgumentError("a search cannot follow: use /swarmd/logs")
+    query = Query(
+        any_of=_selectors(view, call.rights, request.query),
+        limit=_limit(view, call.rights),
+        since=min(golang.moment_ns(options.since, 0), _MOST) if options.since else 0,
+        until=None if asked.until is None else min(asked.until, _MOST),
+        tail=None if options.tail == "all" or len(options.tail) > 9 else int(options.tail),
+        stdout=options.stdout,
+        stderr=options.stderr,
+        pattern=_pattern(request.query.get("grep", "")),
+        ignores_case=request.flag("ignorecase"),
+    )
+    gathering = await call.cluster.search_logs(query)
+    return respond.stream(_pieces(call, asked, query, gathering), wire.MULTIPLEXED)
+
+
+HANDLERS: Mapping[str, CallHandler] = {"search_logs": search_logs}
+
+
+def _pattern(text: str) -> str:
+    if len(text) > PATTERN_CHARS:
+        raise InvalidArgumentError(
+            f"the pattern has more than {PATTERN_CHARS} characters: shorten it"
+        )
+    if any(char in "\n\0" or "\ud800" <= char <= "\udfff" for char in text):
+        raise InvalidArgumentError("a pattern is one line of UTF-8: write a|b for either of two")
+    return text
+
+
+def _selectors(view: View, rights: Rights, query: Mapping[str, str]) -> tuple[Selector, ...]:
+    match [(key, query[key]) for key in ("name", "stack") if query.get(key)]:
+        case [(_, name)] if len(name) > _NAME_CHARS or not name.isprintable():
+            raise InvalidArgumentError("no service, task or stack has such a name")
+        case [("stack", name)]:
+            return (Selector(stack=visible_id(view, rights, Scope.STACK, name)),)
+        case [("name", name)]:
+            return _named(view, rights, name)
+    raise InvalidArgumentError("give either the name of a service or task, or a stack")
+
+
+def _named(view: View, rights: Rights, name: str) -> tuple[Selector, ...]:
+    """What `web`, `web.1`, `web.1.ID` or an id means.  What the caller cannot see counts as gone."""
+    service, _, rest = name.partition(".")
+    slot, _, task_id = rest.partition(".")
+    with contextlib.suppress(NotFoundError):
+        service = find_service(view, visible_id(view, rights, Scope.SERVICE, service)).name
+        if not rest:
+            return (Selector(service=service),)
+    with contextlib.suppress(NotFoundError):
+        task = find_named_task(view, visible_id(view, rights, Scope.TASK, name))
+        if not slot or task_id:
+            return (Selector(task=task.id),)
+        slot = origin_of(task, view.spec_of(task)).slot
+    if not service:
+        return ()
+    gone = (Selector(task=name),) if not rest and len(name) >= _ID_CHARS else ()
+    return (Selector(service=service, slot=slot, task=task_id), *gone)
+
+
+def _limit(view: View, rights: Rights) -> Limit | None:
+    if not rights.stacks:
+        return None
+    own = (i for i, one in view.services().items() if rights.sees(stack_of(view.spec(one))))
+    return Limit(stacks=frozenset(rights.stacks), service_ids=frozenset(own))
+
+
+def _nodes(view: View, query: Query) -> Sequence[Node]:
+    """Those that may have a selected log.  The swarm does not remember where past tasks ran."""
+    task = view.task(TaskID(query.any_of[0].task)) if len(query.any_of) == 1 else None
+    nodes = (node for node in view.nodes().values() if not node.status.has_left)
+    return [node for node in nodes if task is None or node.id == task.node_id]
+
+
+async def _pieces(
+    call: Call, asked: Asked, query: Query, gathering: Gathering
+) -> AsyncGenerator[bytes, None]:
+    async with contextlib.aclosing(gathering.lines(_nodes(call.view, query))) as rounds:
+        async for found in rounds:
+            yield b"".join(_frames(found, asked, is_filtered=bool(query.pattern)))
+    for service in sorted(gathering.unreadable):
+        yield wire.warning_frame(f"the log driver of {service} cannot be read")
+    problems, silent = gathering.problems, gathering.silent
+    if query.pattern:
+        problems = [*silent.values(), *problems]
+    elif silent:
+        for why in silent.values():
+            yield wire.warning_frame(f"{why}, so the logs of its past tasks are missing")
+        view = call.view
+        there = (task for task in view.tasks() if task.node_id in silent)
+        tasks = [task for task in there if query.selects(origin_of(task, view.spec_of(task)))]
+        async with contextlib.aclosing(read_tasks(call, asked, tasks, problems)) as pieces:
+            async for piece in pieces:
+                yield piece
+        return
+    if problems:
+        yield incomplete(problems)
+
+
+def _frames(found: Iterable[Found], asked: Asked, *, is_filtered: bool) -> Iterable[bytes]:
+    details: dict[tuple[NodeID, str], bytes] = {}
+    for node_id, origin, line in found:
+        head = line[lines.STAMP] + b" " if asked.timestamps else b""
+        if asked.options.details:
+            if (key := (node_id, origin.task_id)) not in details:
+                details[key] = _details(node_id, origin)
+            head += details[key]
+        # The rest of a long line may not match, and then would not end this piece.
+        end = b"\n" if is_filtered or lines.is_whole(line) else b""
+        stream = 2 if line[lines.STREAM] == lines.STDERR else 1
+        yield wire.frame(stream, head + line[lines.TEXT] + end)
+
+
+def _details(node_id: NodeID, origin: Origin) -> bytes:
+    """With the task's name, which a client cannot look up once the task is gone."""
+    attributes = {
+        labels.NODE_ID_LABEL: node_id,
+        labels.SERVICE_ID_LABEL: origin.service_id,
+        labels.TASK_ID_LABEL: origin.task_id,
+        labels.TASK_NAME_LABEL: f"{origin.service}.{origin.slot}.{origin.task_id}",
+    }
+    return f"{wire.details_text(attributes)} ".encode()

@@ -1,0 +1,255 @@
+"""Copies the log of each ended task from the engine into files, and drops old files.
+
+A log is copied when its container has ended, so `docker container prune` loses nothing.  A copy
+goes on after the last line that is on the disk, so a restart or a power cut only delays it.  The
+agent waits for a copy only before it removes that container, and not for long.
+"""
+
+import asyncio
+import contextlib
+import logging
+import zlib
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from swarmd.agent.local import Local
+from swarmd.config import KeptLogsConfig
+from swarmd.errors import EngineError
+from swarmd.kept_logs import lines
+from swarmd.kept_logs.parts import PART_BYTES, Part, lacking_bytes, oldest_kept, part_named, to_drop
+from swarmd.kept_logs.query import Origin, origin_of
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import ClusterID, TaskID
+from swarmd.ports import Seconds
+from swarmd.ports.bundle import Ports
+
+log = logging.getLogger(__name__)
+
+#: Of a longer log only the end is kept: reading it costs the engine and the daemon CPU time.
+MOST_LINES = 500_000
+#: How long a removal waits for the whole log, and then for its last lines alone.
+WHOLE_S, LAST_S = 20.0, 10.0
+LAST_LINES = 1_000
+#: Interval of looks at the free space.
+TIDY_S: Seconds = 10.0
+_AT_ONCE = 2
+_ENDED = ("exited", "dead")
+#: zlib's setting for the format of gzip.
+GZIP = 31
+
+
+class Keeper:
+    """The kept logs of one node."""
+
+    def __init__(
+        self,
+        ports: Ports,
+        config: KeptLogsConfig,
+        cluster_id: ClusterID,
+        tasks: Callable[[], Iterable[Local]],
+    ) -> None:
+        self._ports, self._config, self._cluster_id = ports, config, cluster_id
+        #: those that the agent has now
+        self.tasks = tasks
+        #: by task and number; None until the disk was read
+        self._parts: dict[TaskID, dict[int, Part]] | None = None
+        #: of the agent's tasks, those that were tried, and those with nothing left to copy
+        self._tried: set[TaskID] = set()
+        self._done: set[TaskID] = set()
+        self._copying: dict[TaskID, asyncio.Lock] = {}
+        self._lane = asyncio.Semaphore(_AT_ONCE)
+        #: held while files are listed, written or deleted
+        self._changing = asyncio.Lock()
+        self._bell = Bell()
+
+    def look(self) -> None:
+        """Note that a container may have ended."""
+        self._bell.ring()
+
+    async def run(self) -> None:
+        """Copy and drop logs until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._keep_tidy())
+            while self._config.size_bytes:
+                here = {local.task.id: local for local in self.tasks()}
+                self._tried &= here.keys()
+                self._done &= here.keys()
+                self._copying = {i: lock for i, lock in self._copying.items() if i in here}
+                for task_id, local in here.items():
+                    has_ended = local.container and local.container.status in _ENDED
+                    if has_ended and task_id not in self._tried:
+                        self._tried.add(task_id)
+                        await self._keep(local)
+                await self._bell.wait()
+
+    async def before_removal(self, container_id: str) -> None:
+        """Kill the container, as its removal would, and keep its log.  Failures are only logged."""
+        found = (one for one in self.tasks() if one.container and one.container.id == container_id)
+        local = next(found, None)
+        if not (self._config.size_bytes and local and local.container):
+            return
+        if local.container.status == "created":
+            return
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(WHOLE_S):
+                if local.container.status not in _ENDED:
+                    with contextlib.suppress(EngineError):  # the removal tries it again
+                        await self._ports.engine.kill_container(container_id, "SIGKILL")
+                await self._keep(local)
+                return
+        log.warning(
+            "copying a task's log takes too long: skipping to its last lines",
+            extra={"task": local.task.id},
+        )
+        self._done.add(local.task.id)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LAST_S):
+                await self._try(local, LAST_LINES)
+
+    async def parts(self) -> Mapping[TaskID, Sequence[Part]]:
+        """The parts of each task, in their order.  Raises OSError."""
+        return {i: [own[n] for n in sorted(own)] for i, own in (await self._known()).items()}
+
+    async def erase(self) -> None:
+        """Delete all kept logs; `run` must have ended.  Raises OSError."""
+        files = self._ports.log_files
+        await files.delete([name for name in await files.list() if part_named(name, 0)])
+        self._parts = None
+
+    async def _known(self) -> dict[TaskID, dict[int, Part]]:
+        """Reads the disk once.  Logs of another swarm, which an interrupted leave has left, go."""
+        if self._parts is not None:
+            return self._parts
+        async with self._changing:
+            if self._parts is None:
+                files = self._ports.log_files
+                parts: dict[TaskID, dict[int, Part]] = {}
+                foreign = []
+                for count, (name, size) in enumerate((await files.list()).items()):
+                    if (part := part_named(name, size)) and part.cluster_id != self._cluster_id:
+                        foreign.append(name)
+                    elif part:
+                        parts.setdefault(part.origin.task_id, {})[part.number] = part
+                    if count % 1_000 == 0:
+                        await asyncio.sleep(0)
+                await files.delete(foreign)
+                self._parts = parts
+            return self._parts
+
+    async def _keep(self, local: Local) -> None:
+        task_id = local.task.id
+        async with self._copying.setdefault(task_id, asyncio.Lock()):
+            if task_id not in self._done:
+                async with self._lane:
+                    if await self._try(local, MOST_LINES):
+                        self._done.add(task_id)
+
+    async def _try(self, local: Local, tail: int) -> bool:
+        """False if another try might keep more."""
+        try:
+            await self._copy(local, tail)
+        except (EngineError, OSError) as error:
+            if isinstance(error, EngineError) and error.status in (*lines.GONE, lines.UNREADABLE):
+                return True
+            extra = {"task": local.task.id, "reason": str(error)}
+            log.warning("could not keep a task's log", extra=extra)
+            return False
+        return True
+
+    async def _copy(self, local: Local, tail: int) -> None:
+        assert local.container is not None
+        origin, ports = origin_of(local.task, local.spec), self._ports
+        kept = (await self._known()).get(origin.task_id, {}).values()
+        oldest = oldest_kept(self._config, ports.clock.wall())
+        since = max([oldest, *(part.last + 1 for part in kept)])
+        pieces = lines.from_engine(ports.engine, local.container.id, tail=tail, since=since)
+        draft = _Draft()
+        async with contextlib.aclosing(pieces):
+            try:
+                async for piece in pieces:
+                    if tail != LAST_LINES and origin.task_id in self._done:
+                        return  # a removal has skipped to the end
+                    draft.add(piece)
+                    if draft.text_bytes >= PART_BYTES:
+                        await self._write(origin, draft)
+                        draft = _Draft()
+            except EngineError:
+                await self._write(origin, draft)  # a power cut may have damaged the log's end
+                raise
+        await self._write(origin, draft)
+
+    async def _write(self, origin: Origin, draft: "_Draft") -> None:
+        if not draft.lines:
+            return
+        known, data = await self._known(), draft.finish()
+        async with self._changing:
+            name = Part(
+                cluster_id=self._cluster_id,
+                origin=origin,
+                number=max(known.get(origin.task_id, ()), default=0) + 1,
+                first=lines.time_of(draft.first),
+                last=lines.time_of(draft.last),
+                lines=draft.lines,
+                size_bytes=len(data),
+            ).name
+            # As a restart would read it.  No name may lead out of the folder.
+            if (part := part_named(name, len(data))) is None:
+                raise OSError(f"{name!r} is no name for a file")
+            if await self._make_room(known, part):
+                await self._ports.log_files.write(name, data)
+                known.setdefault(origin.task_id, {})[part.number] = part
+
+    async def _make_room(self, known: dict[TaskID, dict[int, Part]], new: Part | None) -> bool:
+        """Drop what must go; False if `new` is among that.  Call with `changing` held."""
+        files = self._ports.log_files
+        parts = [*(part for own in known.values() for part in own.values()), *filter(None, [new])]
+        lacking = lacking_bytes(await files.space()) + (new.size_bytes if new else 0)
+        dropped = to_drop(parts, self._config, self._ports.clock.wall(), lacking)
+        if lacking > 0:
+            log.warning(
+                "the disk is almost full: dropping the oldest kept logs",
+                extra={"files": len(dropped)},
+            )
+        old = [part for part in dropped if part is not new]
+        if old:
+            await files.delete([part.name for part in old])
+        for part in old:
+            own = known[part.origin.task_id]
+            del own[part.number]
+            if not own:
+                del known[part.origin.task_id]
+        return len(old) == len(dropped)
+
+    async def _keep_tidy(self) -> None:
+        has_failed = False
+        while True:
+            try:
+                if known := await self._known():
+                    async with self._changing:
+                        await self._make_room(known, None)
+                has_failed = False
+            except OSError as error:
+                if not has_failed:
+                    log.warning("could not drop old kept logs", extra={"reason": str(error)})
+                has_failed = True
+            await asyncio.sleep(TIDY_S)
+
+
+class _Draft:
+    """A part that is being compressed."""
+
+    def __init__(self) -> None:
+        self._compressor = zlib.compressobj(wbits=GZIP)
+        self._data: list[bytes] = []
+        self.text_bytes = self.lines = 0
+        #: its earliest and its latest line
+        self.first = self.last = b""
+
+    def add(self, piece: Sequence[bytes]) -> None:
+        text = b"\n".join([*piece, b""])
+        self._data.append(self._compressor.compress(text))
+        self.text_bytes += len(text)
+        self.lines += len(piece)
+        self.first, self.last = min(self.first or piece[0], *piece), max(self.last, *piece)
+
+    def finish(self) -> bytes:
+        return b"".join([*self._data, self._compressor.flush()])

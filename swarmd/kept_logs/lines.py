@@ -1,0 +1,94 @@
+"""A line as it is kept and sent: `TIME STREAM F text`, in the log format of Kubernetes' runtimes.
+
+`P` instead of `F` marks a piece that the next line continues.  The head has a fixed width, so times
+compare as bytes, and no line has to be parsed.  In memory a line has no newline.
+"""
+
+import asyncio
+import contextlib
+import re
+from collections.abc import AsyncGenerator, Iterator
+
+from swarmd.agent.waiting import closing
+from swarmd.errors import EngineError
+from swarmd.model.spec import SECOND
+from swarmd.ports import Engine, LogChunk, Seconds, Timestamp
+from swarmd.wire.times import parse_rfc3339, rfc3339_fixed
+
+STAMP, STREAM, TEXT = slice(30), slice(31, 37), slice(40, None)
+STDOUT, STDERR = b"stdout", b"stderr"
+#: Lines are handled in pieces of about this size, and the event loop runs between them.
+PIECE_BYTES = 128 * 1024
+#: The longest wait for a piece from the engine, which reads a log from its start to find a time.
+ENGINE_S: Seconds = 60.0
+#: The engine's answers if the container is gone or going, and if its log driver only writes.
+GONE, UNREADABLE = (404, 409), 501
+
+_HEAD = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z std(?:out|err) [FP] ")
+_LINE_BYTES = 64 * 1024
+_LAST_TIME = 2**63 - 1
+
+
+def stamp(at: Timestamp) -> bytes:
+    """A time as lines begin with it."""
+    return rfc3339_fixed(min(at, _LAST_TIME)).encode()
+
+
+def time_of(line: bytes) -> Timestamp:
+    """When a line was written."""
+    return parse_rfc3339(line[STAMP].decode())
+
+
+def is_line(data: bytes) -> bool:
+    """Whether it has the head of a line."""
+    return _HEAD.match(data) is not None
+
+
+def is_whole(line: bytes) -> bool:
+    """Whether the container wrote a newline after it."""
+    return line[38:39] == b"F"
+
+
+def encoded(chunk: LogChunk) -> Iterator[bytes]:
+    """The lines for a message of the engine."""
+    head = b"%b %b " % (stamp(chunk.at), STDERR if chunk.stream == 2 else STDOUT)
+    texts = chunk.data.split(b"\n")
+    for left, text in zip(range(len(texts) - 1, -1, -1), texts, strict=True):
+        cut = max(0, len(text) - 1) // _LINE_BYTES * _LINE_BYTES
+        for start in range(0, cut, _LINE_BYTES):
+            yield b"%bP %b" % (head, text[start : start + _LINE_BYTES])
+        if left or text:
+            yield b"%b%b %b" % (head, b"F" if left else b"P", text[cut:])
+
+
+async def from_engine(
+    engine: Engine, container_id: str, *, tail: int | None, since: Timestamp
+) -> AsyncGenerator[list[bytes], None]:
+    """A container's lines, in pieces that are not empty.  Raises EngineError."""
+    chunks = engine.logs(
+        container_id,
+        follow=False,
+        tail="all" if tail is None else str(tail),
+        since="{}.{:09}".format(*divmod(since, SECOND)) if since > 0 else "",
+        streams=(True, True),
+    )
+    async with closing(chunks) as stream:
+        size = PIECE_BYTES
+        while size >= PIECE_BYTES:
+            piece: list[bytes] = []
+            size = 0
+            with _in_time():
+                async with asyncio.timeout(ENGINE_S):
+                    while size < PIECE_BYTES and (chunk := await anext(stream, None)):
+                        piece += encoded(chunk)
+                        size += len(chunk.data) + TEXT.start
+            if piece:
+                yield piece
+
+
+@contextlib.contextmanager
+def _in_time() -> Iterator[None]:
+    try:
+        yield
+    except TimeoutError:
+        raise EngineError(0, f"the engine sent no lines for {ENGINE_S:g} seconds") from None

@@ -1,0 +1,60 @@
+"""Puts several sources in the order of time, with one piece of each in memory.
+
+It compares the ends of pieces, not their lines, because most lines of a search match nothing.
+"""
+
+import bisect
+import contextlib
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Iterable
+from typing import Generic, TypeVar
+
+T = TypeVar("T")
+
+
+class Source(Generic[T]):
+    """Items in the order of time.  It is not opened before the others have reached `begins`."""
+
+    def __init__(self, pieces: AsyncGenerator[list[T], None], begins: bytes = b"") -> None:
+        self.pieces, self.begins = pieces, begins
+        #: read, and not yet passed on
+        self.held: list[T] = []
+
+    async def fill(self) -> bool:
+        """Read until it holds something; False at its end."""
+        while not self.held:
+            if (piece := await anext(self.pieces, None)) is None:
+                return False
+            self.held = piece
+        return True
+
+
+async def rounds(
+    sources: Iterable[Source[T]], stamp_of: Callable[[T], bytes]
+) -> AsyncGenerator[list[tuple[Source[T], list[T]]], None]:
+    """Yield items by source, none of them later than an item of the next round.
+
+    The caller sorts a round.  Items of a source whose clock went back come late, and none is lost.
+    Closes the sources that it has opened.
+    """
+    waiting = deque(sorted(sources, key=lambda source: source.begins))
+    active: list[Source[T]] = []
+    try:
+        while (active := [source for source in active if await source.fill()]) or waiting:
+            end = min((stamp_of(source.held[-1]) for source in active), default=None)
+            if end is None or (waiting and waiting[0].begins <= end):
+                active.append(waiting.popleft())
+                continue
+            taken = []
+            for source in active:
+                held = source.held
+                is_due = stamp_of(held[-1]) <= end
+                count = len(held) if is_due else bisect.bisect_right(held, end, key=stamp_of)
+                if count:
+                    taken.append((source, held[:count]))
+                    source.held = held[count:]
+            yield taken
+    finally:
+        async with contextlib.AsyncExitStack() as stack:
+            for source in active:
+                stack.push_async_callback(source.pieces.aclose)

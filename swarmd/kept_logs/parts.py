@@ -1,0 +1,132 @@
+"""The files of kept logs: their names, and which of them go when there is no room.  Pure.
+
+A task's log is cut into parts, so that its old lines can go before its last ones.  A part's name
+says all that a search must know of it, so there is no index:
+
+    CLUSTER/STACK/SERVICE.ID/SLOT.TASK.NUMBER.FIRST-LAST.LINES.log.gz
+"""
+
+import heapq
+import re
+from collections import deque
+from collections.abc import Iterable
+
+import msgspec
+
+from swarmd.config import KeptLogsConfig
+from swarmd.kept_logs.query import Origin
+from swarmd.model.ids import ClusterID, ServiceID, TaskID
+from swarmd.model.spec import SECOND
+from swarmd.ports import DiskSpace, Timestamp
+
+#: The text in one part.
+PART_BYTES = 4 << 20
+#: A file counts as at least this, which limits the number of files and the memory for their names.
+LEAST_BYTES = 64 << 10
+#: Kept logs leave a twentieth of their disk free, but no more than this.
+_RESERVE_BYTES = 1 << 30
+_DAY = 86_400 * SECOND
+
+_WORD = r"[A-Za-z0-9][\w.-]{0,199}"
+#: In place of a stack's name if there is none, or none that a folder can have.
+_NO_STACK = "_"
+_NAME = re.compile(
+    rf"(\w+)/({_WORD}|_)/({_WORD})\.(\w+)/(\w+)\.(\w+)\.(\d+)\.(\d+)-(\d+)\.(\d+)\.log\.gz",
+    re.ASCII,
+)
+
+
+class Part(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """One file."""
+
+    cluster_id: ClusterID
+    origin: Origin
+    #: counts the parts of its task
+    number: int
+    #: the times of its earliest and latest line
+    first: Timestamp
+    last: Timestamp
+    lines: int
+    size_bytes: int
+
+    @property
+    def name(self) -> str:
+        """Its path among the kept logs."""
+        of = self.origin
+        stack = of.stack if re.fullmatch(_WORD, of.stack, re.ASCII) else _NO_STACK
+        return (
+            f"{self.cluster_id}/{stack}/{of.service}.{of.service_id}/"
+            f"{of.slot}.{of.task_id}.{self.number}.{self.first}-{self.last}.{self.lines}.log.gz"
+        )
+
+    @property
+    def cost_bytes(self) -> int:
+        """What it takes of the budget."""
+        return max(self.size_bytes, LEAST_BYTES)
+
+
+def part_named(name: str, size_bytes: int) -> Part | None:
+    """None for a file that swarmd has not written."""
+    if (match := _NAME.fullmatch(name)) is None:
+        return None
+    cluster_id, stack, service, service_id, slot, task_id = match.groups()[:6]
+    number, first, last, lines = map(int, match.groups()[6:])
+    origin = Origin(
+        stack="" if stack == _NO_STACK else stack,
+        service=service,
+        service_id=ServiceID(service_id),
+        slot=slot,
+        task_id=TaskID(task_id),
+    )
+    return Part(
+        cluster_id=ClusterID(cluster_id),
+        origin=origin,
+        number=number,
+        first=first,
+        last=last,
+        lines=lines,
+        size_bytes=size_bytes,
+    )
+
+
+def oldest_kept(config: KeptLogsConfig, now: Timestamp) -> Timestamp:
+    """Lines from before this time are not kept."""
+    return now - config.days * _DAY
+
+
+def lacking_bytes(space: DiskSpace) -> int:
+    """How much the disk lacks of its reserve; negative if it has more."""
+    return min(space.total_bytes // 20, _RESERVE_BYTES) - (space.total_bytes - space.used_bytes)
+
+
+def to_drop(
+    parts: Iterable[Part], config: KeptLogsConfig, now: Timestamp, lacking: int
+) -> list[Part]:
+    """The parts that must go.
+
+    First those that are too old.  Then the oldest, until the disk no longer lacks anything.  Then,
+    while the budget is exceeded, the oldest of the service that has the most.  Services count by
+    their names, so one that is created again gets no second share.
+    """
+    dropped, oldest = [], oldest_kept(config, now)
+    by_service: dict[str, deque[Part]] = {}
+    for part in sorted(parts, key=lambda part: (part.last, part.number)):
+        if part.last < oldest or lacking > 0:
+            dropped.append(part)
+            lacking -= part.size_bytes
+        else:
+            by_service.setdefault(part.origin.service, deque()).append(part)
+    shares = [
+        (-sum(part.cost_bytes for part in own), own[0].last, service)
+        for service, own in by_service.items()
+    ]
+    heapq.heapify(shares)
+    excess = -sum(share for share, _, _ in shares) - config.size_bytes
+    while excess > 0:
+        share, _, service = heapq.heappop(shares)
+        own = by_service[service]
+        dropped.append(part := own.popleft())
+        excess -= part.cost_bytes
+        if own:
+            heapq.heappush(shares, (share + part.cost_bytes, own[0].last, service))
+    return dropped

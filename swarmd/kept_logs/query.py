@@ -1,0 +1,100 @@
+"""What a search asks for, and what a node answers."""
+
+from swarmd.model.base import Record
+from swarmd.model.ids import ServiceID, TaskID
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.task import Task
+from swarmd.ports import Timestamp
+
+
+class Origin(Record, frozen=True, kw_only=True):
+    """The task that wrote a log, with the names that it had."""
+
+    #: empty if the service was in none
+    stack: str
+    service: str
+    service_id: ServiceID
+    #: the number, or the node's id for a global service
+    slot: str
+    task_id: TaskID
+
+
+def origin_of(task: Task, spec: ServiceSpec) -> Origin:
+    """By the spec that the task was made from."""
+    return Origin(
+        stack=spec.labels.get(NAMESPACE_LABEL, ""),
+        service=spec.name,
+        service_id=task.service_id,
+        slot=task.short_name("")[1:],
+        task_id=task.id,
+    )
+
+
+class Selector(Record, frozen=True, kw_only=True):
+    """Selects tasks.  An empty field selects all."""
+
+    stack: str = ""
+    #: a name or an id
+    service: str = ""
+    slot: str = ""
+    #: the beginning of an id
+    task: str = ""
+
+    def selects(self, origin: Origin) -> bool:
+        """Whether all fields fit."""
+        return (
+            self.stack in ("", origin.stack)
+            and self.service in ("", origin.service, origin.service_id)
+            and self.slot in ("", origin.slot)
+            and origin.task_id.startswith(self.task)
+        )
+
+
+class Limit(Record, frozen=True, kw_only=True):
+    """What a caller that is limited to stacks may read.
+
+    It has no removed service: whoever has a stack's name today may not be who had it then.
+    """
+
+    stacks: frozenset[str]
+    service_ids: frozenset[ServiceID]
+
+
+class Query(Record, frozen=True, kw_only=True):
+    """A search."""
+
+    any_of: tuple[Selector, ...]
+    limit: Limit | None = None
+    since: Timestamp = 0
+    until: Timestamp | None = None
+    #: only so many lines from the end of each log are looked at
+    tail: int | None = None
+    stdout: bool = True
+    stderr: bool = True
+    #: an extended regular expression; empty for all lines
+    pattern: str = ""
+    ignores_case: bool = False
+
+    def selects(self, origin: Origin) -> bool:
+        """Whether a task's log is searched."""
+        limit = self.limit
+        if limit and not (origin.stack in limit.stacks and origin.service_id in limit.service_ids):
+            return False
+        return any(one.selects(origin) for one in self.any_of)
+
+    def overlaps(self, first: Timestamp, last: Timestamp) -> bool:
+        """Whether a line from that time may be wanted."""
+        return last >= self.since and (self.until is None or first <= self.until)
+
+
+class Batch(Record, frozen=True, kw_only=True):
+    """A node's next lines, in the order of time.  An empty batch says that it is still at work."""
+
+    origins: tuple[Origin, ...] = ()
+    #: (index in `origins`, line)
+    lines: tuple[tuple[int, bytes], ...] = ()
+    #: why lines are missing
+    problems: tuple[str, ...] = ()
+    #: the services whose log driver cannot be read
+    unreadable: tuple[str, ...] = ()

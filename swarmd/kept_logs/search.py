@@ -1,0 +1,254 @@
+"""A node's search of its kept logs and its containers' logs.
+
+The logs are merged by time, and then given to grep in blocks.  grep sees only what the containers
+wrote, so `^` means the start of that, and no number matches a time.  Memory holds two blocks, and
+a piece of each log that covers the time which the search has reached.
+"""
+
+import asyncio
+import bisect
+import contextlib
+import zlib
+from collections.abc import AsyncGenerator, Iterator, Sequence
+
+from swarmd.agent.local import Local
+from swarmd.errors import EngineError, ProgramError, UnavailableError
+from swarmd.kept_logs import lines
+from swarmd.kept_logs.keeper import GZIP, Keeper
+from swarmd.kept_logs.lines import PIECE_BYTES, STAMP, STREAM, TEXT
+from swarmd.kept_logs.merge import Source, rounds
+from swarmd.kept_logs.parts import Part
+from swarmd.kept_logs.query import Batch, Origin, Query, origin_of
+from swarmd.lib.tasks import leaves
+from swarmd.model.spec import SECOND
+from swarmd.ports import Peer, Seconds
+from swarmd.ports.bundle import Ports
+from swarmd.wire.packed import pack, unpack
+
+#: The text for one run of grep.
+BLOCK_BYTES = 4 << 20
+#: A block that is not full is searched after this time, so that the manager hears of the node.
+_BLOCK_S: Seconds = 2.0
+MOST_SEARCHES = 8
+_READ_BYTES = 64 * 1024
+#: The engine notes a container's start and end a little apart from its first and last line.
+_SLACK = 60 * SECOND
+
+_Round = list[tuple[Source[bytes], list[bytes]]]
+
+
+class Searcher:
+    """Answers the searches of managers."""
+
+    def __init__(self, ports: Ports, keeper: Keeper) -> None:
+        self._ports, self._keeper = ports, keeper
+        self._searches = 0
+
+    async def answer(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+        """Query → a stream of Batch."""
+        async with contextlib.aclosing(self.search(unpack(payload, Query))) as batches:
+            async for batch in batches:
+                yield pack(batch)
+
+    async def search(self, query: Query) -> AsyncGenerator[Batch, None]:
+        """The matching lines.  The first batch is empty, and comes at once.  Raises SwarmError."""
+        if self._searches >= MOST_SEARCHES:
+            raise UnavailableError(f"it runs {MOST_SEARCHES} searches already: end one first")
+        self._searches += 1
+        try:
+            yield Batch()
+            search = _Search(self._ports, query)
+            async with contextlib.aclosing(search.batches(self._keeper)) as batches:
+                async for batch in batches:
+                    yield batch
+        finally:
+            self._searches -= 1
+
+
+class _Block:
+    """Rounds of lines, and their texts for grep."""
+
+    def __init__(self) -> None:
+        self.rounds: list[_Round] = []
+        self.texts: list[bytes] = []
+        self.size_bytes = 0
+
+    def add(self, taken: _Round) -> None:
+        self.rounds.append(taken)
+        for _, own in taken:
+            self.texts += b"\n".join([line[TEXT] for line in own]), b"\n"
+            self.size_bytes += len(self.texts[-2]) + len(own) * TEXT.start
+
+
+class _Search:
+    """One search."""
+
+    def __init__(self, ports: Ports, query: Query) -> None:
+        self._ports, self._query = ports, query
+        self._since = lines.stamp(query.since)
+        self._until = b"~" if query.until is None else lines.stamp(query.until)
+        self._streams = (lines.STDOUT * query.stdout, lines.STDERR * query.stderr)
+        self._origins: dict[Source[bytes], Origin] = {}
+        self._problems: dict[str, None] = {}
+        self._unreadable: dict[str, None] = {}
+
+    async def batches(self, keeper: Keeper) -> AsyncGenerator[Batch, None]:
+        await self._choose(keeper)
+        async with contextlib.aclosing(self._searched()) as blocks:
+            async for block, numbers in blocks:
+                yield Batch()
+                for batch in self._found(block, numbers):
+                    yield batch
+                    await asyncio.sleep(0)
+        yield Batch(problems=tuple(self._problems), unreadable=tuple(self._unreadable))
+
+    async def _choose(self, keeper: Keeper) -> None:
+        """Make a source of each selected task.  The engine has all of a log, so it comes first."""
+        query = self._query
+        try:
+            kept = dict(await keeper.parts())
+        except OSError as error:
+            kept = {}
+            self._problems[f"its kept logs cannot be read: {error}"] = None
+        for local in keeper.tasks():
+            origin = origin_of(local.task, local.spec)
+            if local.memory.container_id and query.selects(origin):
+                first, last = _span(local)
+                if query.overlaps(first, last):
+                    pieces = self._of_container(keeper, origin, local.memory.container_id)
+                    self._origins[Source(pieces, lines.stamp(first))] = origin
+                    kept.pop(origin.task_id, None)
+        for parts in kept.values():
+            first, last = min(part.first for part in parts), max(part.last for part in parts)
+            if query.selects(parts[0].origin) and query.overlaps(first, last):
+                self._origins[Source(self._of_files(parts), lines.stamp(first))] = parts[0].origin
+
+    async def _of_container(
+        self, keeper: Keeper, origin: Origin, container_id: str
+    ) -> AsyncGenerator[list[bytes], None]:
+        query = self._query
+        pieces = lines.from_engine(
+            self._ports.engine, container_id, tail=query.tail, since=query.since
+        )
+        has_lines = False
+        try:
+            async with contextlib.aclosing(pieces):
+                async for piece in pieces:
+                    has_lines = True
+                    yield piece
+                    if piece[0][STAMP] > self._until:
+                        break
+        except EngineError as error:
+            parts: Sequence[Part] = ()
+            with contextlib.suppress(OSError):  # `choose` has said so
+                parts = () if has_lines else (await keeper.parts()).get(origin.task_id, ())
+            if error.status == lines.UNREADABLE:
+                self._unreadable[origin.service] = None
+            elif not parts and error.status not in lines.GONE:
+                self._problems[error.message] = None
+            async for piece in self._of_files(parts):
+                yield piece
+
+    async def _of_files(self, parts: Sequence[Part]) -> AsyncGenerator[list[bytes], None]:
+        tail = self._query.tail
+        unwanted = 0 if tail is None else sum(part.lines for part in parts) - tail
+        for part in parts:
+            skip, unwanted = max(0, unwanted), unwanted - part.lines
+            if skip >= part.lines or not self._query.overlaps(part.first, part.last):
+                continue
+            try:
+                async for piece in self._of_file(part.name):
+                    yield piece[skip:]
+                    skip = max(0, skip - len(piece))
+            except FileNotFoundError:
+                pass  # it was dropped meanwhile
+            except (OSError, zlib.error) as error:
+                self._problems[f"the kept log {part.name} cannot be read: {error}"] = None
+
+    async def _of_file(self, name: str) -> AsyncGenerator[list[bytes], None]:
+        inflater, offset, rest = zlib.decompressobj(GZIP), 0, b""
+        while not inflater.eof:
+            data = inflater.unconsumed_tail
+            if not data:
+                data = await self._ports.log_files.read(name, offset, _READ_BYTES)
+                offset += len(data)
+            text = inflater.decompress(data, PIECE_BYTES)
+            if not (data or text or inflater.eof):
+                raise zlib.error("its end is missing")
+            piece = (rest + text).split(b"\n")
+            rest = piece.pop()
+            yield piece
+            await asyncio.sleep(0)
+
+    async def _blocks(self) -> AsyncGenerator[_Block, None]:
+        now = asyncio.get_running_loop().time
+        most = BLOCK_BYTES if self._query.pattern else PIECE_BYTES
+        block, due = _Block(), now() + _BLOCK_S
+        async with contextlib.aclosing(rounds(self._origins, lambda line: line[STAMP])) as merged:
+            async for taken in merged:
+                block.add(taken)
+                if block.size_bytes >= most or now() > due:
+                    yield block
+                    block, due = _Block(), now() + _BLOCK_S
+        if block.rounds:
+            yield block
+
+    async def _searched(self) -> AsyncGenerator[tuple[_Block, Sequence[int]], None]:
+        """Each block with the indexes of its matching lines.  grep runs while the next is read."""
+        async with contextlib.aclosing(self._blocks()) as blocks:
+            block = await anext(blocks, None)
+            while block is not None:
+                try:
+                    async with asyncio.TaskGroup() as group:
+                        matching = group.create_task(self._matching(block))
+                        following = await anext(blocks, None)
+                except ExceptionGroup as errors:
+                    raise leaves(errors)[0] from None
+                yield block, matching.result()
+                block = following
+
+    async def _matching(self, block: _Block) -> Sequence[int]:
+        query = self._query
+        if not query.pattern:
+            return range(sum(len(own) for taken in block.rounds for _, own in taken))
+        text = b"".join(block.texts)
+        block.texts.clear()
+        try:
+            return await self._ports.log_files.matching(
+                query.pattern, text, ignores_case=query.ignores_case
+            )
+        except OSError as error:
+            raise ProgramError(f"grep could not start: {error}") from error
+
+    def _found(self, block: _Block, numbers: Sequence[int]) -> Iterator[Batch]:
+        """The block's lines with these indexes, in the order of time."""
+        start = at = 0
+        for taken in block.rounds:
+            found: list[tuple[int, bytes]] = []
+            for index, (_, own) in enumerate(taken):
+                stop = bisect.bisect_left(numbers, start + len(own), at)
+                matching = (own[number - start] for number in numbers[at:stop])
+                found += ((index, line) for line in matching if self._is_wanted(line))
+                start, at = start + len(own), stop
+            found.sort(key=lambda one: one[1][STAMP])
+            origins = tuple(self._origins[source] for source, _ in taken)
+            size = first = 0
+            for count, (_, line) in enumerate(found, 1):
+                size += len(line)
+                if size >= PIECE_BYTES or count == len(found):
+                    yield Batch(origins=origins, lines=tuple(found[first:count]))
+                    size, first = 0, count
+
+    def _is_wanted(self, line: bytes) -> bool:
+        return self._since <= line[STAMP] <= self._until and line[STREAM] in self._streams
+
+
+def _span(local: Local) -> tuple[int, int]:
+    """The times between which a container has written, as far as the agent knows."""
+    container = local.container
+    if container is None:
+        return 0, 2**63
+    has_ended = container.status == "exited" and container.finished_at > 0
+    return max(0, container.started_at - _SLACK), (
+        container.finished_at + _SLACK if has_ended else 2**63
+    )

@@ -1,0 +1,106 @@
+"""The LogFiles port: a directory, and grep.
+
+A pattern comes from a user, so the daemon never runs it.  grep does, one process at a time, with a
+low priority and limits of CPU time and memory.
+"""
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.linux import programs
+from swarmd.linux.disk import LOGS_FOLDER, replace_file
+from swarmd.linux.thread import CallThread
+from swarmd.ports import DiskSpace
+
+#: For a few megabytes of text, which take grep a hundredth of that with a usual pattern.
+_CPU_S, _MEMORY_BYTES = 2, 256 << 20
+_NO_MATCH = 1
+
+
+class HostLogFiles:
+    """Files in a folder of the state directory.  The folder may be a link to another disk."""
+
+    def __init__(self, state_dir: Path) -> None:
+        self._root = state_dir / LOGS_FOLDER
+        self._thread = CallThread("kept logs", skips_cancelled=True)
+        self._grepping = asyncio.Lock()
+
+    async def list(self) -> Mapping[str, int]:
+        """See `LogFiles`.  Also deletes what a killed process has half written."""
+
+        def sizes() -> Mapping[str, int]:
+            found = {}
+            for path in self._root.rglob("*.gz*"):
+                if path.match(".*.gz.new"):
+                    path.unlink()
+                elif path.is_file():
+                    found[str(path.relative_to(self._root))] = path.stat().st_size
+            return found
+
+        return await self._thread.run(sizes)
+
+    async def read(self, name: str, offset: int, size: int) -> bytes:
+        """See `LogFiles`."""
+
+        def piece() -> bytes:
+            with (self._root / name).open("rb", buffering=0) as file:
+                return os.pread(file.fileno(), size, offset)
+
+        return await self._thread.run(piece)
+
+    async def write(self, name: str, data: bytes) -> None:
+        """See `LogFiles`."""
+        await self._thread.run(lambda: replace_file(self._root / name, data))
+
+    async def delete(self, names: Sequence[str]) -> None:
+        """See `LogFiles`.  Folders go with their last file."""
+
+        def unlink() -> None:
+            for name in names:
+                (self._root / name).unlink(missing_ok=True)
+                with contextlib.suppress(OSError):
+                    for folder in Path(name).parents[:-1]:
+                        (self._root / folder).rmdir()
+
+        await self._thread.run(unlink)
+
+    async def space(self) -> DiskSpace:
+        """See `LogFiles`."""
+
+        def measure() -> DiskSpace:
+            found = os.statvfs(self._root if self._root.exists() else self._root.parent)
+            used = (found.f_blocks - found.f_bfree) * found.f_frsize
+            return DiskSpace(used_bytes=used, total_bytes=used + found.f_bavail * found.f_frsize)
+
+        return await self._thread.run(measure)
+
+    async def matching(self, pattern: str, text: bytes, *, ignores_case: bool) -> Sequence[int]:
+        """See `LogFiles`."""
+        found: list[int] = []
+        limits = ["prlimit", f"--cpu={_CPU_S}", f"--as={_MEMORY_BYTES}", "--core=0", "nice"]
+        grep = [programs.find("grep"), "-aEni" if ignores_case else "-aEn", "-e", pattern]
+        async with self._grepping:
+            with programs.in_memory(text) as file:
+                ended = await programs.run(
+                    [*limits, *grep],
+                    environment={"LC_ALL": "C"},
+                    stdin=file.fileno(),
+                    stdout=lambda line: found.append(int(line[: line.index(b":")]) - 1),
+                )
+        if ended.status in (0, _NO_MATCH):
+            return found
+        said = ended.errors[-1].rpartition("grep: ")[2] if ended.errors else ""
+        if ended.status < 0 or "exhausted" in said or "overflow" in said:
+            raise InvalidArgumentError(
+                "the pattern takes too much time or memory: "
+                "simplify it, and avoid back-references and large counts"
+            )
+        raise InvalidArgumentError(f"grep refuses the pattern: {said or ended.how}")
+
+    def close(self) -> None:
+        """Finish pending calls.  Blocks."""
+        self._thread.close()

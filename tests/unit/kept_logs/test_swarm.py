@@ -1,0 +1,160 @@
+"""Searches of logs by the real command line, in a simulated swarm."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from swarmd.api import message
+from swarmd.api.cluster import Call
+from swarmd.api.extensions.log_search import search_logs
+from swarmd.cli.flags import parse
+from swarmd.model.ids import RequestID
+from swarmd.peers import methods
+from swarmd.sim.client import answer
+from swarmd.sim.engine_state import BROKEN
+from tests.unit.api.access.parts import caller
+from tests.unit.daemon.swarm import API
+from tests.unit.stacks.simulated import Shop, simulated
+
+CRASH = f"service create -d --no-resolve-image --restart-condition none --mode global --name web {BROKEN}"
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
+    with simulated(1, tmp_path) as made:
+        monkeypatch.setattr(parse, "utc_now", lambda: made.swarm.first.host.clock.wall() / 1e9)
+        yield made
+
+
+def hosts(printed: str) -> list[str]:
+    return sorted(line.split()[0].partition("@")[2] for line in printed.splitlines())
+
+
+def test_a_crash_is_found_after_twenty_deployments_and_a_power_cut(shop: Shop) -> None:
+    shop.deploy({"web": {"image": BROKEN, "deploy": {"restart_policy": {"condition": "none"}}}})
+    shop.wait(5)
+    (crashed,) = shop.view.tasks()
+    for release in range(20):
+        shop.deploy({"web": {"environment": {"RELEASE": str(release)}}})
+        shop.wait(8)
+    world = shop.swarm.world
+    for machine in world.machines:
+        world.kill(machine, power=True)
+    for machine in world.machines:
+        shop.swarm.loop.call_soon(world.revive, machine)
+    shop.wait(30)
+    assert shop.view.task(crashed.id) is None
+    assert "broken" not in shop.ok("service logs shop_web")
+    line = f"shop_web.1.{crashed.id[:12]}@{shop.view.node(crashed.node_id).hostname}    | it is broken\n"
+    for words in (
+        "service logs --since 3d --grep broken shop_web",
+        "stack logs --grep broken shop",
+    ):
+        assert shop.ok(words) == line
+    assert shop.ok(f"service logs {crashed.id[:12]}") == line
+    assert shop.ok("service logs --grep broken shop_web.1") == line
+    assert shop.ok("service logs --grep broken shop_web.2") == ""
+    times = [line.split()[0] for line in shop.ok("stack logs -t --since 3d shop").splitlines()]
+    assert len(times) > 20
+    assert times == sorted(times)
+    shop.ok("stack rm shop")
+    shop.wait(10)
+    assert shop.ok("stack logs --grep broken shop") == line
+
+
+def test_a_search_names_the_node_that_did_not_answer(shop: Shop) -> None:
+    shop.ok(CRASH)
+    shop.wait(5)
+    shop.ok("service rm web")
+    shop.wait(5)
+    assert hosts(shop.ok("service logs web")) == ["h1", "h2", "h3"]
+    shop.swarm.world.kill(shop.swarm.third, power=True)
+    for why in ("did not answer", "is down"):
+        ran = shop("service logs --grep broken web")
+        assert (ran.code, hosts(ran.out)) == (1, ["h1", "h2"])
+        assert f"node h3 {why}" in ran.err
+        shop.wait(30)
+
+
+def test_an_older_node_gives_the_logs_of_its_present_tasks(shop: Shop) -> None:
+    node = shop.swarm.third.daemon.node
+    handler = node._handler
+    node._handler = lambda method: None if method == methods.SEARCH_LOGS else handler(method)
+    node._reconnect()
+    shop.ok(CRASH)
+    shop.wait(10)
+    ran = shop("service logs --since 1h web")
+    assert (ran.code, hosts(ran.out)) == (0, ["h1", "h2", "h3"])
+    assert ran.err == (
+        "WARNING: node h3 runs an older swarmd, so the logs of its past tasks are missing\n"
+    )
+    ran = shop("service logs --grep broken web")
+    assert (ran.code, hosts(ran.out)) == (1, ["h1", "h2"])
+    assert ran.err.endswith("node h3 runs an older swarmd\n")
+
+
+def test_a_limited_caller_reads_no_other_stack_and_no_former_owner_of_a_name(shop: Shop) -> None:
+    def found(stacks: str, **query: str) -> int:
+        machine = shop.swarm.first
+        request = message.Request(
+            method="GET", target="/", version=API, query={"stdout": "1", **query}
+        )
+        request = msgspec.structs.replace(request, caller=caller("read", stacks))
+
+        async def search() -> bytes:
+            response = await search_logs(Call(machine.daemon, request, RequestID("")))
+            return b"".join([piece async for piece in response.body])
+
+        return shop.swarm.loop.run_until_complete(answer(machine, search())).count(b"broken")
+
+    label = "com.docker.stack.namespace"
+    create = CRASH.replace("--mode global", f"--label {label}=shop")
+    shop.ok(create)
+    shop.wait(5)
+    (first,) = shop.view.tasks()
+    assert (found("shop", name="web"), found("bank", name="web")) == (1, 0)
+    assert found("bank", name=first.id) == 0
+    shop.ok("service rm web")
+    shop.wait(5)
+    shop.ok(create)
+    shop.wait(5)
+    assert (found("", name="web"), found("", name=first.id)) == (2, 1)
+    assert (found("shop", name="web"), found("shop", stack="shop")) == (1, 1)
+    assert found("shop", name=first.id) == found("shop", name=first.service_id) == 0
+    shop.ok("service update -d --replicas 0 web")
+    shop.wait(5)
+    assert found("shop", name="web") == 1
+    shop.ok(f"service update -d --label-add {label}=bank web")
+    assert found("bank", name="web") == 0
+
+
+def test_a_node_that_leaves_deletes_its_kept_logs(shop: Shop) -> None:
+    shop.ok(CRASH)
+    shop.wait(5)
+    third = shop.swarm.third
+    assert third.host.disk.logs
+    third.is_leaving = True
+    shop.swarm.loop.run_until_complete(answer(third, third.daemon.leave()))
+    assert not third.host.disk.logs
+
+
+@pytest.mark.parametrize(
+    ("words", "refusal"),
+    [
+        ("service logs --grep ( web", "grep refuses the pattern"),
+        (f"service logs --grep {'x' * 1001} web", "more than 1000 characters: shorten it"),
+        ("service logs -f --grep x web", "--grep cannot follow"),
+        ("service logs -i web", "--ignore-case needs --grep"),
+        ("service logs nothing", "no such task or service: nothing\n"),
+        ("service logs --since 1d nothing", "nothing, and no kept line matches\n"),
+        ("service logs nothing.1", "no such task or service: nothing.1\n"),
+        ("stack logs nothing", "nothing found in stack: nothing\n"),
+    ],
+    ids=range(8),
+)
+def test_a_refusal_names_the_cause(shop: Shop, words: str, refusal: str) -> None:
+    ran = shop(words)
+    assert ran.code == 1
+    assert refusal in ran.err
