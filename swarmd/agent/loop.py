@@ -130,6 +130,8 @@ class Agent:
         self._finds = 0
         #: after `vacate`: how often the engine had been found, and when it counts as a false alarm
         self._vacant = 0, 0
+        #: as the leader has last said
+        self._rotates_logs = False
         #: while `run` does
         self._running: tuple[Worker, Rules, SteadyClock] | None = None
 
@@ -363,6 +365,7 @@ class Agent:
 
     def _on_session(self, message: SessionMessage) -> None:
         if self._hooks.on_session(message):
+            self._rotates_logs = message.rotates_logs
             self._homes.learn(message.homes)
             if self._leases.learn(message.leases):
                 self._bell.ring()
@@ -390,7 +393,7 @@ class Agent:
     def _place(self) -> ContainerHost | None:
         info = self._watch.info
         version = parse_version(info.api_version) if info else None
-        if version is None:
+        if info is None or version is None:
             return None
         return ContainerHost(
             cluster_id=self._cluster_id,
@@ -398,6 +401,7 @@ class Agent:
             description=self._describe(),
             api_version=version,
             api_folder=self._config.api_folder,
+            rotates_logs=self._rotates_logs and info.has_endless_logs,
         )
 
 

@@ -38,6 +38,7 @@ def session_message(
         gossip_keys=cluster.gossip_keys,
         demoted=cluster.demoted,
         begun_at=cluster.begun_at,
+        rotates_logs=cluster.rotates_logs,
         homes=recorded_changes(view, node),
         leases=leases_on(view, node),
         operations=tuple(

@@ -19,6 +19,7 @@ from swarmd.engine import observe, volumes
 from swarmd.engine.archive import DIGEST
 from swarmd.engine.calls import CALL_S, NO_QUERY, EngineCalls, Query
 from swarmd.engine.content import containerd_dir, read_manifests
+from swarmd.engine.log_settings import sets_no_size
 from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
@@ -42,6 +43,7 @@ class DockerEngine:
 
     def __init__(self, socket_path: str, *, call_s: float = CALL_S) -> None:
         self._calls = EngineCalls(socket_path, call_s=call_s)
+        self._socket_path = socket_path
 
     async def __aenter__(self) -> Self:
         await self._calls.open()
@@ -61,8 +63,11 @@ class DockerEngine:
         found = observe.info(info, await self._calls.call("GET", "/version"), str(version))
         # The engine makes its default network anew at each start, unless containers live on.
         bridge = await self.inspect_network("bridge")
+        is_unlimited = observe.logs_to_json(info) and await sets_no_size(self._socket_path)
         found = msgspec.structs.replace(
-            found, start_id=observe.identifier(bridge) if bridge else ""
+            found,
+            start_id=observe.identifier(bridge) if bridge else "",
+            has_endless_logs=is_unlimited,
         )
         if observe.keeps_images_outside(info):
             return msgspec.structs.replace(found, containerd_dir=await containerd_dir())

@@ -175,6 +175,7 @@ class _Info(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     cpus: int = msgspec.field(default=0, name="NCPU")
     mem_total: int = 0
     server_version: str = ""
+    logging_driver: str = ""
     labels: list[str] | None = None
     plugins: dict[str, list[str] | None] | None = None
     swarm: _Swarm | None = None
@@ -357,6 +358,11 @@ def info(data: bytes, version: bytes, api_version: str) -> EngineInfo:
             if (spec := one.discrete_resource_spec or one.named_resource_spec) is not None
         ),
     )
+
+
+def logs_to_json(data: bytes) -> bool:
+    """Whether `GET /info` shows the log driver that an engine has if nobody chose one."""
+    return decoded(data, _Info).logging_driver == "json-file"
 
 
 def has_containerd_store(data: bytes) -> bool:

@@ -67,6 +67,8 @@ class Failure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     time: str
     #: of a spec that has been replaced since, or of a job's earlier run
     is_replaced: bool
+    #: the latest task, if it failed after its container was made
+    task: str = ""
 
 
 class Autoscaled(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -357,6 +359,7 @@ def _failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Fail
                 hostname=node.hostname if node else "",
                 time=rfc3339(task.observed_at),
                 is_replaced=is_replaced,
+                task=task.id if task.state is TaskState.FAILED and task.status.container else "",
             )
     return tuple(sorted(found.values(), key=lambda one: (one.is_replaced, -one.count))[:_FAILURES])
 

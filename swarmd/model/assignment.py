@@ -72,6 +72,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     leases: Leases = NO_LEASES
     #: those under way in which it takes part
     operations: tuple[Operation, ...] = ()
+    #: `Cluster.rotates_logs`
+    rotates_logs: bool = False
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")

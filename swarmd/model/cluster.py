@@ -255,6 +255,8 @@ class Cluster(Record, frozen=True, kw_only=True):
     tokens: tuple[Token, ...] = ()
     #: from `model.features.ROUTES_LEVEL` on; None before the first route
     route_ca: RouteCA | None = None
+    #: set in swarms that were founded from `model.features.LOG_ROTATION_LEVEL` on
+    rotates_logs: bool = False
 
     def __repr__(self) -> str:
         return redacted(self, "root_key", "gossip_keys")

@@ -117,3 +117,5 @@ ROUTES_LEVEL = 8
 ISOLATION_LEVEL = 8
 #: Adds commands that run after a task's start and before its stop.
 HOOKS_LEVEL = 8
+#: Adds to a new swarm that it rotates the logs of containers.
+LOG_ROTATION_LEVEL = 8

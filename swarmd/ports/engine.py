@@ -97,6 +97,8 @@ class EngineInfo(msgspec.Struct, frozen=True, kw_only=True):
     has_nftables: bool = False
     #: containers keep running while it is down
     has_live_restore: bool = False
+    #: by its own settings, the logs of containers grow without a limit; False if that is unknown
+    has_endless_logs: bool = False
     #: changes with each start of the engine; empty = unknown
     start_id: str = ""
     #: its `node-generic-resources`: (kind, count or name of a unit)

@@ -74,6 +74,8 @@ CLUSTER_LABEL = "swarmd.cluster"
 
 #: For work that ends: its image's health check is made for a server, and would kill it.
 _UNCHECKED = Healthcheck(test=("NONE",))
+#: The engine's own default, with a limit.
+ROTATED = LogConfig("json-file", {"max-size": "10m", "max-file": "3"})
 #: What Linux takes (HOST_NAME_MAX).
 MOST_HOSTNAME_BYTES = 64
 
@@ -92,6 +94,8 @@ class ContainerHost(Record, frozen=True, kw_only=True):
     api_version: tuple[int, int]
     #: has the socket for tasks
     api_folder: str = ""
+    #: a container for which nobody has chosen a log driver gets `ROTATED`
+    rotates_logs: bool = False
 
 
 class ContainerRequest(Record, frozen=True, kw_only=True):
@@ -148,6 +152,8 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     joined = tuple(e for e in networks.endpoints if e.network not in _ALONE)
     at_create = joined if is_modern else joined[:1]
     host_config = _capped(_host_config(task, spec, networks, fields, files_at), place)
+    if place.rotates_logs and host_config.log_config is None:
+        host_config = msgspec.structs.replace(host_config, log_config=ROTATED)
     body = CreateBody(
         image=image or container.image,
         labels=_labels(task, spec, place),

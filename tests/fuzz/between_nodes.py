@@ -16,6 +16,7 @@ from swarmd.gossip import wire as gossip
 from swarmd.gossip.keyring import keyring
 from swarmd.images.copies import Offer, Wanted
 from swarmd.images.sources import Search, Source
+from swarmd.kept_logs.query import Batch, Query
 from swarmd.manager.ca_server import Issued, JoinCall, RenewCall
 from swarmd.manager.raft_join import EnlistCall
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement
@@ -71,6 +72,8 @@ PAYLOADS: tuple[Any, ...] = (
         Examined,
         Current,
         Series,
+        Query,
+        Batch,
         Lock,
     ),
     *(PutPlan, PutStackObject, PutStackRevision, NodeDescription),

@@ -57,7 +57,7 @@ IO = {
     "dispatcher.feed": "digest_loop",
     "dns": "forward probe server sockets standby",
     "doctor": "checks collect echo limits log_files",
-    "engine": "calls content registries",
+    "engine": "calls content log_settings registries",
     "gossip": "loop",
     "haproxy": "process",
     "images": "built copies fetch keeping pre_pull renewal sources",

@@ -221,8 +221,10 @@ def test_the_traceback_of_a_removed_service_is_found_on_every_node(swarm: RealSw
 
     swarm.eventually("it has failed everywhere", lambda: len(failed()) == len(swarm.numbers))
     first = failed()[0]
-    swarmd(swarm, "service", "rm", "crash")
     listing = ("ps", "-aq", "--filter=name=^crash")
+    container = json.loads(swarm.docker(1, "inspect", swarm.docker(1, *listing).split()[0]))[0]
+    assert container["HostConfig"]["LogConfig"]["Config"] == {"max-size": "10m", "max-file": "3"}
+    swarmd(swarm, "service", "rm", "crash")
     swarm.eventually(
         "its containers are gone", lambda: not any(swarm.docker(n, *listing) for n in swarm.numbers)
     )

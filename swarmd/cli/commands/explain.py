@@ -8,7 +8,8 @@ import click
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.route import problems
-from swarmd.cli.format.tables import Json, age, short_id, table, utc_now
+from swarmd.cli.format.tables import Json, age, parse_time, short_id, table, utc_now
+from swarmd.cli.format.tasks import last_lines_hint, tells_of_failure
 from swarmd.client.http import quoted
 from swarmd.lib.printable import one_line
 
@@ -60,6 +61,8 @@ def task_lines(found: Json, now: float) -> Iterator[str]:
     width = max(map(len, ages))
     for when, event in zip(ages, found["Events"], strict=True):
         yield f"  {when:{width}}  {short_id(event['Task'])}  {event['Text']}"
+    if failed := [event["Task"] for event in found["Events"] if tells_of_failure(event)]:
+        yield from ("", last_lines_hint(found["ID"] if found["ID"] in failed else failed[-1]))
 
 
 def told(found: Json, now: float = 0) -> Iterator[str]:
@@ -73,6 +76,9 @@ def told(found: Json, now: float = 0) -> Iterator[str]:
     yield from _failures(found, now or utc_now())
     if found["Failures"] or (found.get("Cause") and running < wanted and not waiting):
         yield from ("", f"Its output: swarmd service logs {name}")
+        crashes = [one for one in found["Failures"] if one.get("Task")]
+        if crashes:
+            yield last_lines_hint(max(crashes, key=lambda one: parse_time(one["Time"]))["Task"])
     elif running < wanted and not waiting and not found["Update"]:
         yield from ("", f"The state of the other tasks: swarmd service ps {name}")
     if found.get("Data"):

@@ -10,6 +10,7 @@ import click
 from swarmd.cli.command import Session, command, repeated, switch
 from swarmd.cli.flags import parse
 from swarmd.cli.format.tables import Json, natural_key, parse_time, table
+from swarmd.cli.format.tasks import last_lines_hint, tells_of_failure
 from swarmd.client.http import Client
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
@@ -101,6 +102,12 @@ def events_text(found: Json) -> str:
         return f"No matching events. The history begins at {_local(found['Since'])}."
     rows = [row for event in found["Events"] for row in _rows(event)]
     text = _table([("TIME", "BY", "OBJECT", "EVENT"), *rows])
+    if failed := [
+        one for one in found["Events"] if one["Kind"] == "task" and tells_of_failure(one)
+    ]:
+        text += (
+            f"\n\n{one_line(failed[-1]['Name'])} failed last. {last_lines_hint(failed[-1]['ID'])}"
+        )
     if found["HasMore"]:
         return f"{text}\n\nThere are older events. To see them, use --tail all."
     if parse_time(found["TasksSince"]) > parse_time(found["Events"][0]["Time"]):

@@ -166,3 +166,15 @@ def task_row(task: Json, now: float, *, is_truncating: bool) -> dict[str, str]:
 
 def _current_state(status: Json, now: float) -> str:
     return f"{capitalized(status.get('State', ''))} {age(status.get('Timestamp', ''), now).lower()}"
+
+
+def tells_of_failure(event: Json) -> bool:
+    """Whether a task's event says that it failed.  The text of its error does not count."""
+    return any(
+        part.split()[:1] == ["failed"] for part in event["Text"].partition(":")[0].split(",")
+    )
+
+
+def last_lines_hint(task_id: str) -> str:
+    """The way from a crash to its log, which works after the task is gone."""
+    return f"Last lines before the failure: swarmd service logs --tail 50 {one_line(short_id(task_id))}"

@@ -17,6 +17,7 @@ from swarmd.errors import SwarmError, UnavailableError
 from swarmd.manager.manager import Manager
 from swarmd.model import node as records
 from swarmd.model.cluster import DEFAULT_ADDR_POOL, Cluster, ClusterSpec, JoinSecrets, Lock
+from swarmd.model.features import LOG_ROTATION_LEVEL
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, RequestID, id_from, id_of
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.node import Availability, Member, NodeSpec, NodeStatus, Role
@@ -77,6 +78,7 @@ def found(
         subnet_size=founding.subnet_size,
         data_path_port=founding.data_path_port,
         feature_level=FEATURE_LEVEL,
+        rotates_logs=FEATURE_LEVEL >= LOG_ROTATION_LEVEL,
         lock=next_lock(
             Lock(),
             is_wanted=founding.spec.encryption_config.auto_lock_managers,

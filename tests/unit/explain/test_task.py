@@ -107,6 +107,8 @@ def test_the_history_of_a_slot_is_printed_in_order():
         f"  5 seconds ago  {new}  created",
         f"  5 seconds ago  {new}  started on host-n1",
         f"  5 seconds ago  {new}  its node host-n1 went down",
+        "",
+        f"Last lines before the failure: swarmd service logs --tail 50 {old}",
     ]
     assert task(cluster, old).id == task(cluster, f"web.1.{first.id}").id == first.id
 

@@ -1,5 +1,6 @@
 """Searches of logs by the real command line, in a simulated swarm."""
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,9 +11,12 @@ from swarmd.api import message
 from swarmd.api.cluster import Call
 from swarmd.api.extensions.log_search import search_logs
 from swarmd.cli.flags import parse
+from swarmd.daemon.lifecycle import init
 from swarmd.model.ids import RequestID
 from swarmd.peers import methods
+from swarmd.ports import EngineInfo
 from swarmd.sim.client import answer
+from swarmd.sim.engine import SimEngine
 from swarmd.sim.engine_state import BROKEN
 from tests.unit.api.access.parts import caller
 from tests.unit.daemon.swarm import API
@@ -36,9 +40,13 @@ def test_a_crash_is_found_after_twenty_deployments_and_a_power_cut(shop: Shop) -
     shop.deploy({"web": {"image": BROKEN, "deploy": {"restart_policy": {"condition": "none"}}}})
     shop.wait(5)
     (crashed,) = shop.view.tasks()
+    hint = f": swarmd service logs --tail 50 {crashed.id[:12]}\n"
+    assert shop.ok("service explain shop_web").endswith(hint)
+    assert shop.ok("task explain shop_web.1").endswith(hint)
     for release in range(20):
         shop.deploy({"web": {"environment": {"RELEASE": str(release)}}})
         shop.wait(8)
+    assert shop.ok("history --tail all shop_web").endswith(hint)
     world = shop.swarm.world
     for machine in world.machines:
         world.kill(machine, power=True)
@@ -53,7 +61,7 @@ def test_a_crash_is_found_after_twenty_deployments_and_a_power_cut(shop: Shop) -
         "stack logs --grep broken shop",
     ):
         assert shop.ok(words) == line
-    assert shop.ok(f"service logs {crashed.id[:12]}") == line
+    assert shop.ok(hint.removeprefix(": swarmd")) == line
     assert shop.ok("service logs --grep broken shop_web.1") == line
     assert shop.ok("service logs --grep broken shop_web.2") == ""
     times = [line.split()[0] for line in shop.ok("stack logs -t --since 3d shop").splitlines()]
@@ -158,3 +166,39 @@ def test_a_refusal_names_the_cause(shop: Shop, words: str, refusal: str) -> None
     ran = shop(words)
     assert ran.code == 1
     assert refusal in ran.err
+
+
+@pytest.mark.parametrize(
+    ("is_new", "is_endless", "flags", "wanted"),
+    [
+        (True, True, "", {"max-size": "10m", "max-file": "3"}),
+        (False, True, "", None),
+        (True, False, "", None),
+        (True, True, "--log-driver none", None),
+    ],
+)
+def test_only_a_new_swarm_rotates_logs_and_only_where_nobody_chose_otherwise(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    is_new: bool,
+    is_endless: bool,
+    flags: str,
+    wanted: object,
+) -> None:
+    info, create, options = SimEngine.info, SimEngine.create_container, []
+
+    async def described(engine: SimEngine) -> EngineInfo:
+        return msgspec.structs.replace(await info(engine), has_endless_logs=is_endless)
+
+    async def created(engine: SimEngine, name: str, body: bytes) -> str:
+        options.append(json.loads(body)["HostConfig"].get("LogConfig", {}).get("Config") or None)
+        return await create(engine, name, body)
+
+    monkeypatch.setattr(SimEngine, "info", described)
+    monkeypatch.setattr(SimEngine, "create_container", created)
+    if not is_new:
+        monkeypatch.setattr(init, "LOG_ROTATION_LEVEL", 1_000)
+    with simulated(1, tmp_path) as shop:
+        shop.ok(f"service create -d --no-resolve-image --mode global {flags} --name web busybox")
+        shop.wait(5)
+    assert options == [wanted] * 3

@@ -1,0 +1,50 @@
+"""Finds out whether the engine's operator has limited the size of logs.
+
+Docker's API names the default log driver, but not its options.  So this reads the engine's flags
+and its file of settings, as the engine's process sees them.
+"""
+
+import asyncio
+import contextlib
+import re
+import socket
+import struct
+from collections.abc import Iterator
+from pathlib import Path
+
+_PID_FILE, _PROCESSES = Path("/run/docker.pid"), Path("/proc")
+_CONFIG = "/etc/docker/daemon.json"
+_CONFIG_FLAG = re.compile(r"\0--config-file[=\0]([^\0]+)")
+_CREDENTIALS = struct.Struct("3i")
+
+
+async def sets_no_size(socket_path: str) -> bool:
+    """True only if the engine's settings were found, and have no `max-size`."""
+    return await asyncio.to_thread(_sets_no_size, socket_path)
+
+
+def _sets_no_size(socket_path: str) -> bool:
+    for pid in _candidates(socket_path):
+        process = _PROCESSES / str(pid)
+        with contextlib.suppress(OSError):
+            flags = (process / "cmdline").read_text(errors="replace")
+            if not flags.partition("\0")[0].endswith("dockerd"):
+                continue
+            path = named[1] if (named := _CONFIG_FLAG.search(flags)) else _CONFIG
+            base = process / ("root" if path.startswith("/") else "cwd")
+            config = ""
+            with contextlib.suppress(FileNotFoundError):
+                config = (base / path.lstrip("/")).read_text(errors="replace")
+            return "max-size" not in flags + config
+    return False
+
+
+def _candidates(socket_path: str) -> Iterator[int]:
+    """Who made the socket.  If that was systemd, the engine has its usual file."""
+    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as probe:
+        probe.settimeout(1)
+        probe.connect(socket_path)
+        peer = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+        yield _CREDENTIALS.unpack(peer)[0]
+    with contextlib.suppress(OSError, ValueError):
+        yield int(_PID_FILE.read_text())
