@@ -12,7 +12,7 @@ TIME = "2026-01-02T03:04:05Z"
 
 def page(number: int, *, has_more: bool) -> Answer:
     event = {"Number": number, "Time": TIME, "Principal": "control", "Reason": None, "Fields": []}
-    event |= {"Kind": "task", "Name": "web.1", "Text": "failed: \x1b[2J"}
+    event |= {"Kind": "task", "ID": "t1", "Name": "web.1", "Text": "failed: \x1b[2J"}
     return Answer({"Events": [event], "HasMore": has_more, "Since": TIME, "TasksSince": TIME})
 
 
