@@ -92,5 +92,10 @@ def _member(archive: tarfile.TarFile, name: str) -> IO[bytes]:
     except KeyError:
         found = None
     if found is None:
-        raise PreconditionError(f"`docker save` left out {name}: build with `pull: true`")
+        # The containerd store downloads no layer that it has unpacked before, so a pull cannot help.
+        raise PreconditionError(
+            f"`docker save` left out {name}, because this machine's engine has a layer only in "
+            "unpacked form: remove the base image, and the images, containers and build cache that "
+            "share its layers. Then build again"
+        )
     return found

@@ -206,6 +206,16 @@ def test_the_missing_layers_travel_uncompressed_in_either_store(tmp_path: Path) 
         write_archive(sent, config, saved(tmp_path, config, b"", b"\x28\xb5\x2f\xfd.", b""), 1)
 
 
+def test_an_export_without_its_content_is_refused_with_the_remedy(tmp_path: Path) -> None:
+    """The containerd store leaves out the config and all layers if it lacks one of them."""
+    config = config_of(inspected(b"base"))
+    whole = saved(tmp_path, config, b"base")
+    with tarfile.open(whole) as source, tarfile.open(tmp_path / "part", "w") as part:
+        part.addfile(source.getmember("manifest.json"), source.extractfile("manifest.json"))
+    with pytest.raises(PreconditionError, match=r"left out config, .*remove the base image"):
+        write_archive(io.BytesIO(), config, tmp_path / "part", 0)
+
+
 def test_a_node_sends_a_known_layer_again_if_it_lies_above_a_new_one() -> None:
     layers = [digest_of(one) for one in (b"base", b"same", b"new", b"same")]
     rewriter, data = without_known(layers, chains(layers[:2])), archive_of(b"base", b"same", b"new")
