@@ -15,7 +15,7 @@ from swarmd.compose.relations import awaited, name_in
 from swarmd.compose.selection import only
 from swarmd.deploy.project import Project, local_files
 from swarmd.errors import PreconditionError
-from swarmd.model.names import BUILT, NAMESPACE_LABEL, built_name
+from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name
 from swarmd.model.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.settings import home_label
@@ -126,7 +126,7 @@ def unbuilt(project: Project, loaded: compose.Loaded, swarm: Swarm) -> compose.L
     names = {}
     for one in wanted:
         labels = swarm.services.get(name_in(project.name, one.service), {}).get("Labels", {})
-        stand_in = built_name(project.name, one.service, architecture_of(one.platform), "0" * 64)
+        stand_in = built_name(project.name, one.service, architecture_of(one.platform), NOT_BUILT)
         is_built = labels.get(IMAGE_LABEL, "").startswith(BUILT)
         names[one.service] = labels[IMAGE_LABEL] if is_built else stand_in
     return with_images(loaded, names, [name for one in wanted for name in one.secrets])

@@ -110,6 +110,10 @@ def built_prefix(stack: str) -> str:
     return f"{BUILT}{stack if is_plain else f'hex.{stack.encode().hex()}'}/"
 
 
+#: In place of the digest of an image that is planned, and not built yet.
+NOT_BUILT = "0" * 64
+
+
 def built_name(stack: str, service: str, architecture: str, digest: str) -> str:
     """The name of a built image whose config has this digest."""
     plain = "-".join(re.findall("[a-z0-9]+", service.lower())) or "image"

@@ -10,6 +10,7 @@ from typing import TypeAlias
 from swarmd.cli.format.tables import Json
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
+from swarmd.model.names import BUILT, NOT_BUILT
 
 #: A line and its colour, or none.
 Line: TypeAlias = tuple[str, str]
@@ -17,6 +18,7 @@ Line: TypeAlias = tuple[str, str]
 _SIGNS = {"create": ("+", "green"), "update": ("~", "yellow"), "remove": ("-", "red")}
 _DONE = {"create": "to create", "update": "to change", "remove": "to remove"}
 _DIGEST = re.compile(r"(@sha256:[0-9a-f]{12})[0-9a-f]{52}")
+_NOT_BUILT = re.compile(rf"^({re.escape(BUILT)}[^:]+):\w+-{NOT_BUILT}$")
 #: Warning for a service that has no running task during the change.
 _GAP = "  ! For a moment none of its tasks runs."
 GAP = f"{_GAP} With the update order start-first, new tasks run before old ones stop."
@@ -94,7 +96,7 @@ def _tasks(count: int) -> str:
 
 def _field(change: Json) -> Iterator[Line]:
     name = one_line(change["Field"])
-    before, after = (_DIGEST.sub(r"\1…", change[key] or "") for key in ("Before", "After"))
+    before, after = (_with_short_digests(change[key] or "") for key in ("Before", "After"))
     if change["Before"] is None:
         yield f"  + {name}: {_short(after)}".rstrip(), "green"
     elif change["After"] is None:
@@ -105,6 +107,10 @@ def _field(change: Json) -> Iterator[Line]:
     else:
         arrow = f"{before or '(empty)'} → {after or '(empty)'}"
         yield f"  ~ {name}: {one_line(arrow)}", "yellow"
+
+
+def _with_short_digests(text: str) -> str:
+    return _NOT_BUILT.sub(r"\1 (not built yet)", _DIGEST.sub(r"\1…", text))
 
 
 def _short(text: str) -> str:
