@@ -1,11 +1,12 @@
-"""`swarmd up` against `docker compose up --build --detach`, after a change of one source file and without.
+"""`swarmd up --detach` against `docker compose up --build --detach`, with one changed file and with none.
 
     python -m benchmarks.up [--rounds 7] [--nodes 3]
 
 The project is one web app with one replica, on a base image with Python.  One host's engine builds
 for both, with the builder that needs no buildx, and runs Compose's container.  swarmd deploys to
-other hosts, all managers, by a socket.  A second project has a monitor period of 100 ms, and not
-the default of 5 s.  All take turns in each round.  The first deployment is not timed.
+other hosts, all managers, by a socket.  Both commands end when the new container runs.  A second
+project has plain `swarmd up`, which also watches the task for 5 s; Compose has nothing like it.
+All take turns in each round.  The first deployment is not timed.
 
 "Answers" is the time until the published port answers with the new source.  "The build's check" is
 `docker build` alone, from its cache.  The bytes are those that `up` reports: the body of its upload.
@@ -40,7 +41,7 @@ from benchmarks.peers import (
 from tools.images import bases, oci
 from tools.lab.linux import CLONE_NEWNET, setns
 
-COMPOSE = "services:\n  web: {{build: ., ports: ['{port}:8000'], deploy: {deploy}}}\n"
+COMPOSE = "services:\n  web: {{build: ., ports: ['{port}:8000']}}\n"
 DOCKERFILE = """FROM base
 COPY web.py /app/
 CMD ["gunicorn", "--chdir=/app", "--bind=0.0.0.0:8000", "web:application"]
@@ -62,10 +63,10 @@ class Project:
     address: str
     port: int
 
-    def write(self, deploy: str) -> None:
+    def write(self) -> None:
         """All files but the source."""
         self.folder.mkdir()
-        (self.folder / "compose.yaml").write_text(COMPOSE.format(port=self.port, deploy=deploy))
+        (self.folder / "compose.yaml").write_text(COMPOSE.format(port=self.port))
         (self.folder / "Dockerfile").write_text(DOCKERFILE)
 
     def run(self, *command: str) -> tuple[float, str]:
@@ -145,16 +146,16 @@ def main() -> None:
         )
         up = (sys.executable, "-m", "swarmd", "up")
         kinds = {
-            BASE: (("docker-compose", "up", "--build", "--detach"), own, "{}"),
-            "swarmd": (up, nodes[0], "{}"),
-            "swarmd, monitor 100 ms": (up, nodes[0], "{update_config: {monitor: 100ms}}"),
+            BASE: (("docker-compose", "up", "--build", "--detach"), own),
+            "swarmd up --detach": ((*up, "--detach"), nodes[0]),
+            "swarmd up": (up, nodes[0]),
         }
         projects = {}
-        for port, (name, (command, member, deploy)) in enumerate(kinds.items(), 8080):
+        for port, (name, (command, member)) in enumerate(kinds.items(), 8080):
             projects[name] = Project(
                 Path(folder, f"p{port}"), command, variables, member.address, port
             )
-            projects[name].write(deploy)
+            projects[name].write()
         namespace = (f"/run/netns/{own.host}", CLONE_NEWNET)
         with ThreadPoolExecutor(1, initializer=setns, initargs=namespace) as customer:
             measure(projects, customer, options.rounds)

@@ -58,6 +58,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     #: a task whose log may tell more, and its slot
     task_id: str = ""
     slot: str = ""
+    #: of a working service: all its tasks run at their first try, and are only being watched
+    has_started: bool = False
 
     @property
     def has_failed(self) -> bool:
@@ -127,7 +129,8 @@ class _Release:
             return self.told(State.DONE, self._with_trial(done))
         if failure := self._failure():
             return self.told(State.FAILED, self._running(), failure)
-        return self.told(State.WORKING, self._activity())
+        working = self.told(State.WORKING, self._activity())
+        return msgspec.structs.replace(working, has_started=self._has_started())
 
     # ---- success
 
@@ -142,6 +145,10 @@ class _Release:
         """How many slots run the current version, or have done its work."""
         running = [] if self._spec.runs_to_completion else [t for t in self._wanted if t.is_ready]
         return len({key_of(task) for task in (*running, *self._completed)})
+
+    def _has_started(self) -> bool:
+        is_retried = any(task.tried_since for task in self._wanted)
+        return self._ready() >= self._slots() and not is_retried
 
     def _done(self) -> str:
         """What to say of a service that has arrived; empty if it has not."""

@@ -87,8 +87,8 @@ def _warn(text: str) -> None:
     text="Store your logins for the images' registries with the services (default true)",
 )
 @switch("--build", text="Has no effect: images are always built")
-@switch("-d", "--detach", text="Has no effect: no logs are shown")
-@switch("--wait", text="Has no effect: it always waits")
+@switch("-d", "--detach", text="End when the new tasks run, and not after their monitor period")
+@switch("--wait", text="Wait for the monitor period, even with --detach")
 def up(session: Session, names: list[str], /, **flags: Any) -> int:
     """Deploy a Compose project as `docker compose up` would run it, and wait for it.
 
@@ -132,7 +132,8 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     with sender.reporting(project.name, files):
         service_ids = send(sender, specs, options, PRINTED)
     sent = Deployment(stack=project.name, service_ids=service_ids, revision=sender.revision)
-    wait_for(client, sent, is_quiet=False, timeout=flags["timeout"] or 0)
+    timeout, is_detached = flags["timeout"] or 0, flags["detach"] and not flags["wait"]
+    wait_for(client, sent, is_quiet=False, timeout=timeout, is_start_enough=is_detached)
     for warning in unnamed_volumes(client, specs) if sent.revision else ():
         _warn(warning)
     found = list(addresses(client, project.name))

@@ -148,7 +148,11 @@ class Shop:
         machine = self.swarm.second
         assert machine.daemon is not None
         nouns = machine.daemon.nouns
-        handlers = {**nouns.handlers(), **machine.daemon.routes.handlers()}
+        handlers = {
+            **nouns.handlers(),
+            **machine.daemon.routes.handlers(),
+            "swarm_volumes": _no_volumes,
+        }
         match name:
             case "" | "distribution":  # the lookup of an image
                 is_missing = any(image in request.target for image in self.missing)
@@ -165,6 +169,10 @@ class Shop:
                 return await nouns.networks.remove(request.params["id"], request)
             case _:
                 return await _whole(await handlers[name](request))
+
+
+async def _no_volumes(_request: message.Request) -> message.Response:
+    return respond.json({"Volumes": [], "Missing": []})
 
 
 async def _whole(response: message.Response) -> message.Response:

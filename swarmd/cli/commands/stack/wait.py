@@ -33,8 +33,17 @@ _FAILED = ("recovering", "failed")
 _OPEN = ("sending", "watched", "failed")
 
 
-def wait_for(client: Client, sent: Deployment, *, is_quiet: bool, timeout: int = 0) -> None:
+def wait_for(
+    client: Client,
+    sent: Deployment,
+    *,
+    is_quiet: bool,
+    timeout: int = 0,
+    is_start_enough: bool = False,
+) -> None:
     """Return when the deployment has succeeded; `timeout` is in nanoseconds, 0 for none.
+
+    With `is_start_enough` it returns when all new tasks run, while the leader still watches them.
 
     Raises:
         PreconditionError: it has failed; the message is the whole report.
@@ -42,7 +51,7 @@ def wait_for(client: Client, sent: Deployment, *, is_quiet: bool, timeout: int =
     if not has_progress(client, sent.stack):
         _wait_for_each(client, sent.service_ids, is_quiet=is_quiet)
         return
-    wait = _Wait(client, sent, is_quiet=is_quiet, timeout=timeout)
+    wait = _Wait(client, sent, is_quiet=is_quiet, timeout=timeout, is_start_enough=is_start_enough)
     try:
         wait.run()
     except KeyboardInterrupt:
@@ -66,8 +75,17 @@ def _wait_for_each(client: Client, service_ids: Sequence[str], *, is_quiet: bool
 class _Wait:
     """One wait."""
 
-    def __init__(self, client: Client, sent: Deployment, *, is_quiet: bool, timeout: int) -> None:
+    def __init__(
+        self,
+        client: Client,
+        sent: Deployment,
+        *,
+        is_quiet: bool,
+        timeout: int,
+        is_start_enough: bool,
+    ) -> None:
         self._client, self._sent, self._timeout = client, sent, timeout
+        self._is_start_enough = is_start_enough
         self._until = time.perf_counter() + timeout / 1e9 if timeout else None
         self._revision = sent.revision
         self._services: list[Json] = []
@@ -136,7 +154,10 @@ class _Wait:
         return str(((self._revision or {}).get("Atomic") or {}).get("State", ""))
 
     def _is_settled(self) -> bool:
-        return all(one["State"] in ("done", "waiting", "failed") for one in self._services)
+        working = (
+            one for one in self._services if one["State"] not in ("done", "waiting", "failed")
+        )
+        return all(self._is_start_enough and one.get("HasStarted") for one in working)
 
     def _is_late(self) -> bool:
         return self._until is not None and time.perf_counter() >= self._until
@@ -200,6 +221,11 @@ class _Wait:
     def _success(self) -> str:
         if waiting := [one["Name"] for one in self._services if one["State"] == "waiting"]:
             return f"{self._title()} waits for your decision on {', '.join(waiting)}."
+        if any(one["State"] == "working" for one in self._services):
+            return (
+                f"{self._title()} has started, and the leader still watches its tasks.  "
+                f"More: swarmd stack ps {self._sent.stack}"
+            )
         return f"{self._title()} is deployed." if self._sent.revision else "Nothing had to change."
 
     def _summary(self, *sentences: str) -> str:
