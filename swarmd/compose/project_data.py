@@ -3,6 +3,7 @@
 The services that share a local volume or a directory of the node form a *group*.  Its members get
 one `swarmd.shared-home`.  That is named after a service, while the data is in volumes, which outlast
 a service's name.  So each deployment finds out where the volumes are, and makes that node the home.
+A home's label does not say which volumes went with it, so it never decides between two copies.
 """
 
 import posixpath
@@ -16,7 +17,7 @@ from swarmd.compose.errors import ComposeError
 from swarmd.compose.project_mounts import is_within
 from swarmd.model.container_options import PARTNER_LABELS
 from swarmd.model.settings import BACKUP, MOVE_AFTER, STICKY, home_label, home_service, is_sticky
-from swarmd.model.volumes import SHARED_HOME, Spec, home_slot, volumes
+from swarmd.model.volumes import SHARED_HOME, Spec, home_slot, old_copy_label, volumes
 
 #: Paths that each host has its own of, and that hold no service's data.
 _SYSTEM_TREES = """/dev /proc /sys /lib/modules /var/lib/docker /run/dbus /run/udev /var/run/dbus
@@ -233,10 +234,12 @@ class _Placing:
         if len(nodes) > 1:
             where = [f"{name} is on {swarm.names(ids)}" for name, ids in places.items() if ids]
             where = where if where[1:] else [*where, f"its home is {swarm.names(homes)}"]
+            is_deployed = all(any(swarm.users(name)) for name, ids in places.items() if ids)
+            first = "" if is_deployed else "deploy each volume with a service of its own, "
             raise self._refusal(
                 self._owner,
-                f"its data has to be on one node, but {', and '.join(where)}: bring it together "
-                "with `swarmd volume move`, then run `swarmd up` again",
+                f"its data has to be on one node, but {', and '.join(where)}: {first}bring it "
+                "together with `swarmd volume move`, then run `swarmd up` again",
             )
         is_pinned = any(map(pins, self._members.values()))
         if path and not (homes or is_pinned or len(swarm.nodes) == 1):
@@ -245,13 +248,17 @@ class _Placing:
                 f"{path.path} is another directory on each node: name the one that has the data in "
                 "deploy.placement.constraints (node.hostname==NODE), or mount a named volume",
             )
-        if nodes - homes and (silent := nodes & self._silent()):
+        if nodes - homes:
+            self._check_answer(nodes)
+        return next(iter(nodes), "")
+
+    def _check_answer(self, nodes: set[str]) -> None:
+        if silent := nodes & self._silent():
             raise self._refusal(
                 self._owner,
-                f"{swarm.names(silent)} may have its data, and does not answer: start that node. "
-                "If it is lost, run `swarmd node rm --force` for it",
+                f"{self._swarm.names(silent)} may have its data, and does not answer: start that "
+                "node. If it is lost, run `swarmd node rm --force` for it",
             )
-        return next(iter(nodes), "")
 
     def _silent(self) -> set[str]:
         return {
@@ -261,17 +268,20 @@ class _Placing:
     def _place(self, store: _Store) -> set[str]:
         """The node with the volume's current data, if any has."""
         swarm = self._swarm
-        sticky = (spec for spec in swarm.users(store.name) if is_sticky(spec["Labels"]))
+        users = [spec for spec in swarm.users(store.name) if spec["Labels"].get(STICKY) != "no"]
+        sticky = (spec for spec in users if is_sticky(spec["Labels"]))
         owners = [home_slot(spec["Labels"], spec["Name"], 1) for spec in sticky]
-        is_shared = all(spec["Labels"].get(SHARED_HOME) for spec in swarm.users(store.name))
         found = set[str]().union(*(swarm.homes(name) for name, _ in owners))
-        if not (found and is_shared):
-            found = self._by_copies(store.name, found)
+        if not (found and all(spec["Labels"].get(SHARED_HOME) for spec in users)):
+            found = self._by_copies(store, found)
         if len(found) > 1:
+            self._check_answer(found)
+            first = "run `swarmd down`, and " if any(swarm.users(store.name)) else ""
             raise self._refusal(
                 store.service,
-                f"{swarm.names(found)} each have a volume {store.name}: remove those with old data "
-                f"(`docker volume rm` on their hosts). {_OPT_OUT}",
+                f"{swarm.names(found)} each have a volume {store.name}: {first}mark each node "
+                f"with old data by `swarmd node update --label-add {old_copy_label(store.name)}=yes "
+                f"NODE`. {_OPT_OUT}",
             )
         if store.is_external and not found:
             raise self._refusal(
@@ -280,10 +290,11 @@ class _Placing:
             )
         return found
 
-    def _by_copies(self, name: str, homes: set[str]) -> set[str]:
-        swarm, prefix = self._swarm, f"{self._specs.stack}_"
-        copies = [one for one in swarm.copies(name) if one["State"] != "old copy"]
-        if found := homes | {one["NodeID"] for one in copies if one["State"] == "in use"}:
+    def _by_copies(self, store: _Store, homes: set[str]) -> set[str]:
+        swarm, prefix, mark = self._swarm, f"{self._specs.stack}_", old_copy_label(store.name)
+        states = {one["NodeID"]: one["State"] for one in swarm.copies(store.name)}
+        old = swarm.labelled(mark.__eq__)
+        if found := homes | {key for key, state in states.items() if state == "in use"} - old:
             return found
         own = swarm.labelled(lambda label: home_service(label) in self._members)
         # A service that the files no longer have may have been this one.
@@ -293,5 +304,13 @@ class _Placing:
                 and home_service(label) not in self._specs.services
             )
         )
-        found = {one["NodeID"] for one in copies} | ((own or former) & self._silent())
-        return found & (own | former) or found
+        current = {key for key, state in states.items() if state != "old copy"}
+        found = (current | (own or former) & self._silent()) - old
+        if not found and (left := old & states.keys()):
+            raise self._refusal(
+                store.service,
+                f"{store.name} has only old data, which a move left on {swarm.names(left)}: start "
+                f"the node that it moved to. To go on with the old data, run `swarmd node update "
+                f"--label-rm {mark} NODE`",
+            )
+        return found

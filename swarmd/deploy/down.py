@@ -11,12 +11,12 @@ from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.compose.containers import volume_name
 from swarmd.compose.project_data import Swarm
 from swarmd.compose.project_mounts import DATA_DIRECTORY, UNNAMED
-from swarmd.compose.relations import name_in
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.up import relabel
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service
+from swarmd.model.volumes import old_copy_label
 
 #: A node removes the containers of a removed service a little later.
 _TRIES, _PAUSE_S = 60, 0.5
@@ -95,13 +95,19 @@ def _remove(client: Client, volume: Json) -> None:
 
 
 def forget_homes(
-    client: Client, stack: str, swarm: Swarm, loaded: compose.Loaded | None, kept: Iterable[str]
+    client: Client,
+    swarm: Swarm,
+    names: Iterable[str],
+    removed: Sequence[Json],
+    kept: Iterable[str],
 ) -> None:
-    """Remove the services' home labels, but not from the nodes that have `kept` a volume."""
-    written = loaded.model["services"] if loaded else ()
-    names = {*swarm.services, *(name_in(stack, name) for name in written)}
+    """Remove the labels of homes and of `removed` old copies, but not where a volume is `kept`.
+
+    `names` are those of the files' services, in full.
+    """
+    services = {*swarm.services, *names}
+    marks = {old_copy_label(one["Name"]) for one in removed}
     for node_id in sorted(swarm.nodes.keys() - set(kept)):
-        if labels := [
-            key for key in swarm.nodes[node_id]["Spec"]["Labels"] if home_service(key) in names
-        ]:
+        own = swarm.nodes[node_id]["Spec"]["Labels"]
+        if labels := [key for key in own if home_service(key) in services or key in marks]:
             relabel(client, node_id, remove=labels)

@@ -12,6 +12,7 @@ from swarmd.model.setting_types import TEXT, Setting
 Spec: TypeAlias = Mapping[str, Any]
 
 SHARED_HOME = "swarmd.shared-home"
+OLD_COPY = "swarmd.old-copy."
 _SHARED_HELP = "Keep all tasks at the home of this service's slot 1, and move them with it"
 #: Rows of `settings.SETTINGS`.
 SETTINGS = {SHARED_HOME: Setting(SHARED_HOME, TEXT, _SHARED_HELP, level=OPERATIONS_LEVEL)}
@@ -20,6 +21,14 @@ SETTINGS = {SHARED_HOME: Setting(SHARED_HOME, TEXT, _SHARED_HELP, level=OPERATIO
 def home_slot(labels: Mapping[str, str], service: str, slot: int) -> tuple[str, int]:
     """The slot whose home is that of a sticky service's slot: itself, unless it shares one."""
     return (labels[SHARED_HOME], 1) if labels.get(SHARED_HOME) else (service, slot)
+
+
+def old_copy_label(volume: str) -> str:
+    """The label of a node whose volume of this name a move or a restore has left behind.
+
+    A home's label has the name of a service.  This one outlasts the service, as the volume does.
+    """
+    return OLD_COPY + volume
 
 
 class Volume(NamedTuple):

@@ -28,6 +28,7 @@ from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, min_running
 from swarmd.model.task import Task, TaskState, ending
+from swarmd.model.volumes import old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutNode, PutOperation, PutTask
 from swarmd.store.homes import relabelled
@@ -292,7 +293,7 @@ def _shortage(view: View, operation: Operation, service: Service) -> str:
 
 
 def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
-    """Make the operation's node the slot's only home."""
+    """Make the operation's node the slot's only home, and mark what a shared home leaves behind."""
     if operation.source == operation.node_id:
         return
     source, reason = view.node(operation.source), Reason(Cause.OPERATION, operation.title)
@@ -300,7 +301,8 @@ def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change
     former = {home_label(name, 1) for name in operation.sharers}
     moved = {home_label(operation.service, operation.slot)}
     moved |= former.intersection(source.spec.labels if source else ())
+    left = {old_copy_label(one.name) for one in operation.volumes if operation.sharers}
     for node in filter(None, (source, view.node(operation.node_id))):
-        labels = {key: text for key, text in node.spec.labels.items() if key not in moved}
-        labels |= dict.fromkeys(sorted(moved), "yes") if node.id == operation.node_id else {}
+        labels = {key: text for key, text in node.spec.labels.items() if key not in moved | left}
+        labels |= dict.fromkeys(sorted(moved if node.id == operation.node_id else left), "yes")
         yield PutNode(record=relabelled(view, node, labels, now), reason=reason)

@@ -13,7 +13,7 @@ from swarmd.model.node import Node
 from swarmd.model.operation import Action, Mode, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
-from swarmd.model.volumes import home_slot
+from swarmd.model.volumes import home_slot, old_copy_label
 from swarmd.ports import Volume
 from swarmd.store.homes import claims
 from swarmd.store.view import View
@@ -34,7 +34,7 @@ class State(StrEnum):
     IN_USE = "in use"
     #: no container runs with it, but a service or a stopped container has it
     IDLE = "idle"
-    #: only sticky slots name it, and their homes are other nodes; or it has the data from before a switch
+    #: only sticky slots name it, and their homes are other nodes; or a move or restore left it
     OLD_COPY = "old copy"
     #: no service and no container has it
     ORPHAN = "orphan"
@@ -72,7 +72,7 @@ def node_volumes(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> Iterat
     for node_id, volumes in found.items():
         node = view.nodes()[node_id]
         for volume in volumes:
-            state, used_by = _state(view, volume, list(specs.naming(node, volume)))
+            state, used_by = _state(view, node, volume, list(specs.naming(node, volume)))
             yield NodeVolume(
                 name=volume.name,
                 node_id=node_id,
@@ -107,7 +107,9 @@ def _last_backups(view: View) -> dict[tuple[NodeID, str], str]:
     return found
 
 
-def _state(view: View, volume: Volume, namers: Sequence[_Namer]) -> tuple[State, Sequence[str]]:
+def _state(
+    view: View, node: Node, volume: Volume, namers: Sequence[_Namer]
+) -> tuple[State, Sequence[str]]:
     if volume.running:
         return State.IN_USE, [_task_name(view, name) or name for name in volume.running]
     # The containers of ended tasks are kept only for their logs.
@@ -116,7 +118,7 @@ def _state(view: View, volume: Volume, namers: Sequence[_Namer]) -> tuple[State,
         return State.IDLE, waiting
     if _INCOMING.search(volume.name):
         return State.IN_USE, ["a move or restore"]
-    is_kept = _KEPT.search(volume.name)
+    is_kept = _KEPT.search(volume.name) or old_copy_label(volume.name) in node.spec.labels
     return State.OLD_COPY if namers or is_kept else State.ORPHAN, [one.title for one in namers]
 
 

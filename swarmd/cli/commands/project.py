@@ -17,6 +17,7 @@ from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.plan.run import show
 from swarmd.cli.registry import auth_header
 from swarmd.client.planned import PlannedClient
+from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
 from swarmd.deploy.down import external_objects, forget_homes, own_volumes, remove_volumes
 from swarmd.deploy.messages import SILENT, Messages
@@ -195,6 +196,7 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         problems.append(
             f"the volumes on {name} stay, because {node['Error']}: run this again later"
         )
-    forget_homes(client, project.name, swarm, loaded, kept)
+    names = [name_in(project.name, name) for name in (loaded.model["services"] if loaded else ())]
+    forget_homes(client, swarm, names, volumes, kept)
     if problems:
         raise SeveralError(problems)

@@ -18,6 +18,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky, move_after
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Task, TaskState
+from swarmd.model.volumes import old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
 from swarmd.store.homes import overruled, relabelled, whereabouts
@@ -34,6 +35,7 @@ def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]
 
     Apply each change to `view` before reading on.
     """
+    yield from _unmark_copies(view, service, now)
     if not is_sticky(view.spec(service).labels):
         return
     yield from _follow_data(view, service, now)
@@ -44,6 +46,19 @@ def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]
             bound.add(label)
             node = _labelled(view, view.nodes()[task.node_id], now, add=label)
             yield PutNode(record=node, reason=Reason(Cause.HOME_BOUND, service.name))
+
+
+def _unmark_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
+    """A copy with which a task runs again is no longer known to be old."""
+    container = view.spec(service).task_template.container_spec
+    mounts = container.mounts if container else ()
+    labels = sorted({old_copy_label(one.source) for one in mounts if one.type == "volume"})
+    tasks = view.tasks_of(service.id).values() if labels else ()
+    for node_id in sorted({task.node_id for task in tasks if task.is_active}):
+        for label in labels:
+            if (node := view.node(node_id)) and label in node.spec.labels:
+                reason = Reason(Cause.HOME_BOUND, service.name)
+                yield PutNode(record=_labelled(view, node, now, remove=label), reason=reason)
 
 
 def _follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change]:

@@ -30,23 +30,29 @@ volumes:
 def swarm(
     copies: str = "", homes: str = "", silent: str = "", services: Mapping[str, Any] | None = None
 ) -> Swarm:
-    """Three nodes.  `copies` are `volume@node[:state]`, and `homes` are `service@node`."""
-    labels = [one.split("@") for one in homes.split()]
+    """Three nodes.  `copies` are `volume@node[:state]`, and `homes` are `service@node`.
+
+    The state `left` is that of a copy that a move has marked.
+    """
+    parts = [f"{one}:orphan".replace("@", ":").split(":") for one in copies.split()]
+    homed = (one.split("@") for one in homes.split())
+    labels = [(f"swarmd.home.s_{name}.1", at) for name, at in homed]
+    labels += [(f"swarmd.old-copy.{name}", at) for name, at, state, *_ in parts if state == "left"]
     nodes = {
         key: {
             "Description": {"Hostname": key, "Platform": {"OS": "linux", "Architecture": "x86_64"}},
             "Spec": {
                 "Availability": "active",
-                "Labels": {f"swarmd.home.s_{name}.1": "yes" for name, at in labels if at == key},
+                "Labels": {label: "yes" for label, at in labels if at == key},
             },
         }
         for key in ("n1", "n2", "n3")
     }
-    parts = [f"{one}:orphan".replace("@", ":").split(":") for one in copies.split()]
     listed = {
         "Volumes": [
             {"Name": name, "NodeID": node, "State": state.replace("-", " "), "Driver": "local"}
             for name, node, state, *_ in parts
+            if node not in silent
         ],
         "Missing": [
             {"NodeID": key, "Hostname": key, "Error": "it is down"} for key in silent.split()
@@ -108,15 +114,36 @@ def test_who_shares_data_or_a_namespace_is_in_one_group(tmp_path: Path) -> None:
     [
         (swarm(), ""),
         (swarm("s_one@n2"), "n2"),
-        (swarm("s_one@n1 s_one@n2", "a@n2"), "n2"),
-        (swarm("s_one@n1 s_one@n2", "renamed@n2"), "n2"),
+        (swarm("s_one@n1:left s_one@n2", "a@n2"), "n2"),
+        (swarm("s_one@n1:left s_one@n2 s_one@n3:left", "a@n1 renamed@n2 other@n3"), "n2"),
+        (swarm("s_one@n1:left s_one@n2", "a@n1 renamed@n2", silent="n1"), "n2"),
         (swarm("s_one@n1 s_one@n3:in-use"), "n3"),
         (swarm("s_one@n1:old-copy s_one@n3:idle"), "n3"),
-        (swarm("s_one@n1", "a@n2", silent="n2"), "n2"),
+        (swarm("s_one@n1:left", "a@n2", silent="n2"), "n2"),
     ],
 )
 def test_the_home_is_where_the_current_data_is(tmp_path: Path, there: Swarm, node: str) -> None:
     assert [one.node_id for one in planned(tmp_path, there, a="volumes: [one:/d]").groups] == [node]
+
+
+def test_copies_in_use_are_refused_with_the_step_that_frees_them(tmp_path: Path) -> None:
+    free = "volumes: [one:/d], deploy: {labels: {swarmd.sticky: 'no'}}"
+    there = swarm("s_one@n1:in-use s_one@n2:in-use", services=specs_of(planned(tmp_path, a=free)))
+    with pytest.raises(ComposeError, match="run `swarmd down`, and mark each node"):
+        planned(tmp_path, there, a="volumes: [one:/d]")
+
+
+def test_the_copy_of_a_service_that_runs_anywhere_does_not_count(tmp_path: Path) -> None:
+    both = {
+        "a": "volumes: [one:/d]",
+        "b": "volumes: [one:/d], deploy: {labels: {swarmd.sticky: 'no'}}",
+    }
+    there = swarm(
+        "s_one@n1:in-use s_one@n2:in-use",
+        "a@n2",
+        services=specs_of(planned(tmp_path, None, **both)),
+    )
+    assert [one.node_id for one in planned(tmp_path, there, **both).groups] == ["n2"]
 
 
 def test_a_file_that_was_missing_at_first_is_uploaded_once_it_is_there(tmp_path: Path) -> None:
@@ -142,11 +169,17 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
     ("body", "there", "problem"),
     [
         ("volumes: [one:/d]", swarm("s_one@n1 s_one@n2"), "n1 and n2 each have a volume s_one"),
-        ("volumes: [one:/d]", swarm("s_one@n1 s_one@n2", "a@n1 b@n2"), "each have a volume"),
+        ("volumes: [one:/d]", swarm("s_one@n1 s_one@n2", "a@n1"), "add swarmd.old-copy.s_one=yes"),
+        (
+            "volumes: [one:/d]",
+            swarm("s_one@n1:left", "a@n1"),
+            "only old data.*--label-rm swarmd.old",
+        ),
+        ("volumes: [one:/d]", swarm("s_one@n1", "a@n2", silent="n2"), "n2 may have its data"),
         (
             "volumes: [one:/d, two:/e]",
             swarm("s_one@n1 s_two@n2"),
-            "s_one is on n1, and s_two is on n2",
+            "s_one is on n1, and s_two is on n2: deploy each volume with a service of its own",
         ),
         ("volumes: [one:/d]", swarm("s_one@n1", "b@n2", silent="n2"), "n2 may have its data"),
         ("volumes: [old:/d]", swarm(), "no node has the external volume old"),

@@ -8,7 +8,7 @@ import pytest
 from swarmd.errors import SwarmError
 from swarmd.model import settings
 from swarmd.model.operation import Operation, Phase
-from swarmd.model.volumes import SHARED_HOME
+from swarmd.model.volumes import SHARED_HOME, old_copy_label
 from tests.unit.volumes.scene import Scene
 
 SHARING = {settings.STICKY: "yes", SHARED_HOME: "app"}
@@ -57,6 +57,38 @@ def test_all_tasks_run_on_one_node_and_move_and_are_saved_together(seed: int) ->
         assert second != first
         assert volumes == ["media", "queue"]
         assert await ended("backup") == (second, volumes)
+
+    scene.play(story)
+
+
+def test_a_copy_that_a_move_leaves_is_marked_until_it_is_used_again() -> None:
+    scene, home = Scene(), settings.home_label("app", 1)
+
+    def marked() -> list[str]:
+        found = scene.view.nodes().values()
+        return [one.id for one in found if old_copy_label("media") in one.spec.labels]
+
+    async def moved() -> Operation:
+        before = nodes(scene)
+        await scene.ask("move", slot="app.1")
+        await scene.until(lambda: nodes(scene) not in ([], before))
+        found = scene.last("move", "app")
+        assert found is not None
+        return found
+
+    async def story() -> None:
+        await scene.set_node(scene.other, Labels={home: "yes"})
+        await create(scene, "app", 1, SHARING, "media")
+        await scene.until(lambda: nodes(scene))
+        await moved()
+        assert marked() == [scene.other.node_id]
+        second = await moved()
+        assert second.source in marked()
+        assert second.node_id not in marked()
+        await scene.set_node(scene.other, Labels={old_copy_label("media"): "yes"})
+        await create(scene, "worker", 9, {}, "media")
+        await scene.until(lambda: scene.other.node_id in nodes(scene))
+        assert scene.other.node_id not in marked()
 
     scene.play(story)
 
