@@ -33,13 +33,14 @@ def feature_level_needed(spec: ServiceSpec) -> int:
     container = spec.task_template.container_spec
     has_files = container is not None and bool(container.secrets or container.configs)
     has_local = any(network.node_local for network in spec.task_template.networks)
+    has_no_network = any(network.target == "none" for network in spec.task_template.networks)
     options = options_of(spec)
     return max(
         PAYLOADS_LEVEL if has_files else FIRST_LEVEL,
         JOBS_LEVEL if spec.mode.kind.is_job else FIRST_LEVEL,
         NODE_LOCAL_LEVEL if has_local else FIRST_LEVEL,
         CONTAINER_OPTIONS_LEVEL if options != NO_OPTIONS else FIRST_LEVEL,
-        ISOLATION_LEVEL if options.changes_isolation else FIRST_LEVEL,
+        ISOLATION_LEVEL if options.changes_isolation or has_no_network else FIRST_LEVEL,
         HOOKS_LEVEL if options.hooks else FIRST_LEVEL,
         TASK_API_LEVEL if options.api else FIRST_LEVEL,
         PROBES_LEVEL if options.ready or options.live else FIRST_LEVEL,

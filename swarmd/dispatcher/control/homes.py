@@ -107,7 +107,7 @@ def lease_of(view: View, service: Service) -> Lease | None:
     patience = move_after(spec.labels)
     if patience is None or view.cluster is None:
         return None
-    grace = stop_grace(spec)
+    grace = stop_grace(spec)  # no `pre_stop` hook runs when a lease ends
     least = _LEASE_PERIODS * max(view.cluster.spec.dispatcher.heartbeat_period, 5 * SECOND)
     stop_after = max(patience - _LEASE_MARGIN - grace, least)
     return Lease(stop_after=stop_after, kill_after=stop_after + grace)

@@ -3,12 +3,14 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.errors import EngineError, InvalidArgumentError
 from swarmd.model.container_options import PARSERS, POST_START, PRE_STOP
-from swarmd.model.features import HOOKS_LEVEL
+from swarmd.model.homes import Lease
 from swarmd.model.ids import TaskID
-from swarmd.model.needed_level import feature_level_needed
+from swarmd.model.settings import home_label
+from swarmd.model.spec import SECOND
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.ports.engine import Exec
 from tests.unit.agent.scene import spec, task
@@ -132,5 +134,32 @@ def test_a_label_that_is_no_list_of_hooks_is_refused(text: str) -> None:
         PARSERS[POST_START](text)
 
 
-def test_older_nodes_get_no_task_with_a_hook() -> None:
-    assert feature_level_needed(spec(labels={PRE_STOP: TWO})) == HOOKS_LEVEL
+@pytest.mark.parametrize("label", [POST_START, PRE_STOP])
+@in_virtual_time
+async def test_a_node_without_the_grant_rejects_a_task_with_a_privileged_hook(label: str) -> None:
+    world = World(Manager(spec(labels={label: '[{"command": "first", "privileged": true}]'})))
+    async with world.running():
+        await until(lambda: world.sessions)
+        world.manager.want(task())
+        await until(lambda: world.shows(1, "rejected"))
+    assert "--allow privileged" in status(world).err
+    assert not world.machine.started_execs
+
+
+@pytest.mark.parametrize("is_in_hook", [False, True])
+@in_virtual_time
+async def test_a_lease_does_not_wait_for_hooks(
+    monkeypatch: pytest.MonkeyPatch, *, is_in_hook: bool
+) -> None:
+    """So the leader need not count them before it starts the slot elsewhere."""
+    world = World(Manager(spec(labels={PRE_STOP: TWO}, stop_grace_period=100 * SECOND)))
+    world.machine.is_stubborn = True
+    leases = {home_label("web", 1): Lease(stop_after=20 * SECOND, kill_after=30 * SECOND)}
+    begin = world.manager.begin
+    monkeypatch.setattr(world.manager, "begin", lambda: replace(begin(), leases=leases))
+    async with world.running(task()):
+        if is_in_hook:
+            await in_first_hook(world, TaskState.SHUTDOWN)
+        world.manager.is_here = False
+        await until(lambda: world.machine.containers["c1"].status == "exited", within_s=30.5)
+    assert world.machine.started_execs == ["first"] * is_in_hook

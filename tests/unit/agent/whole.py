@@ -72,7 +72,7 @@ class World:
                     local=self.local_networks,
                 ),
                 fetch_image=self._fetch_image,
-                on_session=self.sessions.append,
+                on_session=self._on_session,
                 on_local=self._on_local,
                 on_engine=self._on_engine,
                 on_standalone=lambda: None,
@@ -89,6 +89,10 @@ class World:
         if isinstance(failure, OSError):
             raise failure
         return failure
+
+    def _on_session(self, message: SessionMessage) -> bool:
+        self.sessions.append(message)
+        return True
 
     def _on_local(self, containers: tuple[LocalContainer, ...]) -> None:
         self.local = containers

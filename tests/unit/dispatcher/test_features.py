@@ -6,7 +6,9 @@ import msgspec
 import pytest
 
 from swarmd.agent.description import NodeFacts, describe
+from swarmd.model.container_options import IPC, IPC_OF, PID_OF, POST_START, PRE_STOP
 from swarmd.model.features import (
+    ISOLATION_LEVEL,
     FIRST_LEVEL,
     PAYLOADS_LEVEL,
     SECRET_VARIABLES_LEVEL,
@@ -14,7 +16,7 @@ from swarmd.model.features import (
 )
 from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import NodeDescription
-from swarmd.model.spec import ConfigReference, ContainerSpec, SecretReference, ServiceSpec
+from swarmd.model.spec import NetworkAttachmentConfig, ConfigReference, ContainerSpec, SecretReference, ServiceSpec
 from tests.unit.dispatcher.cluster import Cluster, spec
 from tests.unit.dispatcher.scheduler.test_place import reasons
 
@@ -45,6 +47,36 @@ def test_a_task_waits_for_a_node_that_can_run_it_and_is_told_why(old: Cluster) -
     run_version(old, PAYLOADS_LEVEL, ["n2"])
     old.settle()
     assert old.nodes_of() == ["n2", "n2"]
+
+
+HOOK = '[{"command": "a"}]'
+
+
+@pytest.mark.parametrize(
+    ("labels", "network"),
+    [
+        ({POST_START: HOOK}, "host"),
+        ({PRE_STOP: HOOK}, "host"),
+        ({IPC: "shareable"}, "host"),
+        ({IPC: "none"}, "host"),
+        ({PID_OF: "partner"}, "host"),
+        ({IPC_OF: "partner"}, "host"),
+        ({}, "none"),
+    ],
+)
+def test_hooks_and_other_namespaces_wait_for_an_upgraded_node(
+    old: Cluster, labels: dict[str, str], network: str
+) -> None:
+    run_version(old, ISOLATION_LEVEL - 1, ["n1", "n2", "n3"])
+    old.deploy(spec(name="partner"))
+    container = ContainerSpec(image="busybox", labels=labels)
+    old.deploy(spec(container_spec=container, networks=(NetworkAttachmentConfig(target=network),)))
+    old.settle()
+    (shown,) = reasons(old)  # by `service ps`
+    assert "swarmd too old on" in shown
+    run_version(old, ISOLATION_LEVEL, old.nodes_of("partner"))
+    old.settle()
+    assert old.nodes_of() == old.nodes_of("partner")
 
 
 def test_a_global_service_runs_on_the_nodes_that_can(old: Cluster) -> None:

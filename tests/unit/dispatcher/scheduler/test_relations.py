@@ -9,7 +9,7 @@ from swarmd.dispatcher.control.passes import DirtySet, control
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.explain.forecast import Forecast
 from swarmd.explain.service import explain
-from swarmd.model.container_options import IPC_OF, NETWORK_OF, PID_OF, PRIVILEGED, VOLUMES_FROM
+from swarmd.model.container_options import IPC_OF, NETWORK_OF, PID_OF, POST_START, PRE_STOP, PRIVILEGED, VOLUMES_FROM
 from swarmd.model.node import Availability
 from swarmd.model.settings import DEPENDS_ON
 from swarmd.model.spec import SECOND, ContainerSpec, RestartCondition, ServiceSpec
@@ -226,9 +226,13 @@ def test_a_task_says_why_it_cannot_join_its_partners() -> None:
     assert "not satisfied on 1 node: host-n1, where vpn runs" in cluster.explained()
 
 
-def test_a_privileged_task_runs_only_while_its_node_allows_it() -> None:
+HOOKS = '[{"command": "a"}, {"command": "b", "privileged": true}]'
+
+
+@pytest.mark.parametrize("labels", [{PRIVILEGED: "yes"}, {POST_START: HOOKS}, {PRE_STOP: HOOKS}])
+def test_a_privileged_task_runs_only_while_its_node_allows_it(labels: dict[str, str]) -> None:
     cluster = Checked()
-    cluster.deploy(labelled({PRIVILEGED: "yes"}, 2))
+    cluster.deploy(labelled(labels, 2))
     assert cluster.errors() == {"no suitable node (privileged not allowed on 3 nodes)"}
     assert "start swarmd with --allow privileged" in cluster.explained()
     cluster.allow("n2", "privileged")
