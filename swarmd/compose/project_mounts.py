@@ -112,7 +112,11 @@ class _Carrier:
         return Carried(replace(self._loaded, notes=tuple(self._notes)), self._data, self._lines)
 
     def _shown(self, path: str) -> str:
-        relative = posixpath.relpath(path, self._folder)
+        """From the project's folder, or from `~` if that is shorter for a path outside."""
+        relative, home = posixpath.relpath(path, self._folder), self._loaded.environment.get("HOME")
+        if relative.startswith("../") and home and home != "/" and is_within(path, home):
+            from_home = posixpath.normpath(f"~/{posixpath.relpath(path, home)}")
+            return min(relative, from_home, key=len)
         return relative if relative.partition("/")[0] in (".", "..") else f"./{relative}"
 
     def _is_data(self, path: str, uses: Sequence[_Use]) -> bool:

@@ -65,7 +65,9 @@ def planned(folder: Path, there: Swarm | None = None, asked: str = "", **service
     """`asked` are the arguments of `up`."""
     lines = "".join(f"  {name}: {{image: a, {body}}}\n" for name, body in services.items())
     texts = {"c.yml": f"services:\n{lines}{TOP}"}
-    project = Project(name="s", folder=folder, texts=texts, variables={})
+    project = Project(
+        name="s", folder=folder, texts=texts, variables={"HOME": f"{folder.parent}/home"}
+    )
     names, there = asked.removeprefix("--no-deps").split(), there or swarm()
     loaded = project.load(named=names)[0]
     wanted = chosen(loaded, names, with_dependencies="--no-deps" not in asked)
@@ -247,6 +249,11 @@ def test_a_path_outside_the_project_travels_if_the_file_names_it(tmp_path: Path)
     plan = planned(tmp_path / "linked", a="volumes: ['../out:/out:ro', './a:/a:ro']")
     assert sorted(plan.files.data.values()) == [b"a", b"b"]
     assert "  ../out/b" in list(plan.lines())
+
+
+def test_the_plan_shows_a_path_in_the_home_as_it_was_written(tmp_path: Path) -> None:
+    fill(tmp_path, {"home/x/a": b"a"})
+    assert "  ~/x/a" in list(planned(tmp_path / "project", a="volumes: ['~/x:/x:ro']").lines())
 
 
 def test_a_directory_of_a_named_node_is_made_there(tmp_path: Path) -> None:
