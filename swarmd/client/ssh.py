@@ -6,10 +6,13 @@ ends with its standard input, and so with this process.
 
 import atexit
 import functools
+import os
 import re
 import shlex
 import shutil
+import socket
 import subprocess
+import sys
 import tempfile
 
 from swarmd.defaults import API_HOST
@@ -32,6 +35,12 @@ _OPTIONS = (
 _FITTING_FOLDER = re.compile(r"[\w./+-]{1,80}", re.ASCII)
 #: Ctrl-C is for the command, which may still have something to ask.
 _UNINTERRUPTED = ("sh", "-c", "trap '' INT; exec \"$@\"", "sh")
+#: Listens on a new socket, and greets one client or ends with ssh.  Debian and Ubuntu always have Perl.
+_GREETER = (
+    '$s = IO::Socket::UNIX->new(Local => $ARGV[0], Listen => 1) or exit 1; $| = 1; print "$ARGV[1]\\n"; '
+    '$_ == $s and print {$s->accept} "." for IO::Select->new($s, \\*STDIN)->can_read; unlink $ARGV[0]'
+)
+_GREETING_S = 30.0
 
 
 def _parsed(host: str) -> re.Match[str]:
@@ -46,6 +55,10 @@ def _parsed(host: str) -> re.Match[str]:
 def destination(host: str) -> tuple[str, ...]:
     """The last arguments of ssh before its command; the very last is USER@HOST.  Raises SwarmError."""
     found = _parsed(host)
+    if sys.platform == "win32":
+        raise UnavailableError(
+            "ssh:// needs Unix sockets, which Python lacks on Windows: run swarmd in WSL"
+        )
     if shutil.which("ssh") is None:
         raise UnavailableError(f"{host} needs the ssh command: install openssh-client")
     target = (found["user"] or "") + (found["name"] or found["ipv6"])
@@ -58,12 +71,42 @@ def forwarded(host: str) -> str:
 
     What ssh has to say, it prints itself.
     """
-    *where, target = destination(host)
+    target = destination(host)[-1]
     remote = (_parsed(host)["socket"] or "").rstrip("/") or API_HOST.removeprefix("unix://")
+    script = f"if test -w {remote}; then echo {_READY}; exec cat; else echo {_CLOSED}; fi"
+    if local := _tunnel(host, remote, script):
+        return local
+    raise UnavailableError(
+        f"{target} cannot use {remote}: start swarmd there, and log in as root or as a member of "
+        "the group docker"
+    )
+
+
+def forwards_sockets(host: str) -> bool:
+    """Whether sshd would let `forwarded` through; also True if a host without Perl cannot tell.
+
+    It needs no daemon there.  Raises SwarmError.
+    """
+    remote = f"/tmp/swarmd-{os.urandom(8).hex()}"  # noqa: S108 - nobody can guess it
+    greeter = ("perl", "-MIO::Socket::UNIX", "-MIO::Select", "-e", _GREETER, remote, _READY)
+    local = _tunnel(host, remote, f"{shlex.join(greeter)} 2>/dev/null || echo {_CLOSED}")
+    if not local:
+        return True
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(_GREETING_S)
+        try:
+            connection.connect(local)
+            return bool(connection.recv(1))
+        except (ConnectionError, FileNotFoundError):
+            return False
+
+
+def _tunnel(host: str, remote: str, script: str) -> str:
+    """A local socket that leads to `remote` while the script runs; empty if that says `_CLOSED`."""
+    *where, target = destination(host)
     fits = _FITTING_FOLDER.fullmatch(tempfile.gettempdir())
     folder = tempfile.mkdtemp(prefix="swarmd-", dir=None if fits else "/tmp")  # noqa: S108 - the new folder is private
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    script = f"if test -w {remote}; then echo {_READY}; exec cat; else echo {_CLOSED}; fi"
     argv = (
         *("ssh", "-T", *_OPTIONS),
         *("-L", f"{folder}/api:{remote}", *where, target, shlex.join(("sh", "-c", script))),
@@ -77,10 +120,7 @@ def forwarded(host: str) -> str:
         if line.strip().endswith(_READY.encode()):
             return f"{folder}/api"
         if line.strip().endswith(_CLOSED.encode()):
-            raise UnavailableError(
-                f"{target} cannot use {remote}: start swarmd there, and log in as root or as a "
-                "member of the group docker"
-            )
+            return ""
     raise UnavailableError(f"cannot connect to {host}: check that `ssh {target}` works")
 
 

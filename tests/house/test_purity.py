@@ -41,7 +41,7 @@ IO = {
         "background backup completion console_run docker_cli doctor front importing node_logs pipe project rebuild "
         "stats token user user_context volume_operations"
     ),
-    "cli.commands.hosts": "checkout remote rolling",
+    "cli.commands.hosts": "checkout installed remote rolling",
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files manage wait",
     "cli.commands.swarm": "ca flags manage",

@@ -8,15 +8,21 @@ import pytest
 from swarmd.agent.description import NodeFacts, describe
 from swarmd.model.container_options import IPC, IPC_OF, PID_OF, POST_START, PRE_STOP
 from swarmd.model.features import (
-    ISOLATION_LEVEL,
     FIRST_LEVEL,
+    ISOLATION_LEVEL,
     PAYLOADS_LEVEL,
     SECRET_VARIABLES_LEVEL,
     TASK_API_LEVEL,
 )
 from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import NodeDescription
-from swarmd.model.spec import NetworkAttachmentConfig, ConfigReference, ContainerSpec, SecretReference, ServiceSpec
+from swarmd.model.spec import (
+    ConfigReference,
+    ContainerSpec,
+    NetworkAttachmentConfig,
+    SecretReference,
+    ServiceSpec,
+)
 from tests.unit.dispatcher.cluster import Cluster, spec
 from tests.unit.dispatcher.scheduler.test_place import reasons
 

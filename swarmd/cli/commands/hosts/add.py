@@ -110,12 +110,13 @@ def _checked(
     """The hosts, and the packages that each may get.  Only `--package` replaces a host's swarmd."""
     hosts, problems = remote.survey_all(names)
     takers = [host for host in hosts if flags["package"] or host.lacks_swarmd]
-    found = remote.packages(flags["package"] or checkout.packages(), takers)
+    found = remote.packages(flags["package"], takers)
     packages = {host.name: found if host in takers else [] for host in hosts}
     members, seen = _members(manager, hosts), dict[str, str]()
     for host in hosts:
         if (other := seen.setdefault(host.boot, host.name)) != host.name:
             problems.append(f"{other} and {host.name} are the same host: name it once.")
+        problems.append(remote.forwarding_trouble(host.name))
         problems.append(
             joining.refusal(
                 host,
@@ -208,7 +209,9 @@ def _settle(swarm: Client, ids: Mapping[str, str], wanted: int | None) -> None:
 
 def _remember(host: str) -> None:
     if remembered.has_own_daemon():
-        remote.say(f"Commands still go to this machine's swarmd. For that swarm, add -H {host}.")
+        remote.say(
+            f"Commands still go to this machine's swarmd. For that swarm, add -H {host}, or set SWARMD_HOST to it."
+        )
         return
     remembered.keep("swarm", {"Host": host})
     remote.say(

@@ -38,6 +38,6 @@ def remedy(architecture: str) -> str:
     if checkout := folder():
         return f"run `{make}` in {checkout} (that needs Debian 12), or give {flag}"
     return (
-        f"give {flag}. It is in no repository: `{make}` builds it into dist/, in a checkout of "
-        "swarmd on Debian 12"
+        f"give {flag}, because this command came with none for {architecture}. Take it from a "
+        f"release of swarmd, or run `{make}` in a checkout on Debian 12"
     )

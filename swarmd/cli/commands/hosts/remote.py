@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from swarmd.cli.command import SeveralError
+from swarmd.cli.commands.hosts import checkout, installed
 from swarmd.cli.commands.hosts.facts import SURVEY, Facts, Package, facts_of, head_of, package_of
 from swarmd.client import ssh
 from swarmd.errors import ProgramError, SwarmError, UnavailableError
@@ -16,8 +17,8 @@ from swarmd.lib.printable import one_line
 
 UNCHANGED = "Nothing was changed."
 PACKAGE_HELP = (
-    "swarmd's .deb on this machine, one for each architecture (default: the last build in the "
-    "checkout that this command was installed from)"
+    "swarmd's .deb on this machine, one for each architecture (default: the package that this "
+    "command was installed from, or the last build in its checkout)"
 )
 _NO_ROOT = "swarmd-no-root"
 _AS_ROOT = (
@@ -72,9 +73,9 @@ def run(name: str, script: str, data: bytes = b"") -> str:
     done = subprocess.run(argv, input=data, capture_output=True, check=False)
     said = done.stderr.decode(errors="replace").strip()
     if done.returncode == _SSH_FAILED:
-        last = said.rpartition("\n")[2]
+        last, login = said.rpartition("\n")[2], " ".join((*destination[:-1], target))
         remedies = (text for words, text in _REMEDIES.items() if words in last)
-        remedy = next(remedies, "check that `ssh {}` works").format(target)
+        remedy = next(remedies, "check that `ssh {}` works").format(login)
         raise UnavailableError(f"cannot log in to {name} ({last.rstrip('.')}): {remedy}.")
     if _NO_ROOT in said:
         raise ProgramError(f"{name} is not root: log in as root, or allow sudo without a password.")
@@ -112,15 +113,31 @@ def reached(name: str, addresses: Collection[str]) -> list[str]:
 
 
 def packages(files: Sequence[str], hosts: Sequence[Facts]) -> list[Package]:
-    """Read the files.  A host's dpkg does that, since this machine may have none."""
+    """Read the files, or else those of this command.  A host's dpkg does that: this machine may have none."""
     found = []
     for reader in [host.name for host in hosts if host.architecture][:1]:
-        for file in files:
-            data = Path(file).read_bytes()
+        for file, data in _offered(files):
             control = run(reader, "dpkg-deb --field /dev/stdin || true", head_of(data))
             found.append(package_of(file, data, control))
             say(f"Package: {file}")
     return found
+
+
+def _offered(files: Sequence[str]) -> list[tuple[str, bytes]]:
+    if not files and installed.is_package():
+        return [("the one that is installed on this machine", installed.package())]
+    return [(file, Path(file).read_bytes()) for file in files or checkout.packages()]
+
+
+def forwarding_trouble(name: str) -> str:
+    """Why commands could not reach a swarmd on the host; empty if they can."""
+    if ssh.forwards_sockets(url(name)):
+        return ""
+    return (
+        f"{name} does not forward sockets, which all later commands need: set AllowTcpForwarding "
+        "and AllowStreamLocalForwarding to yes in its sshd_config, without DisableForwarding, and "
+        "do not restrict your key in authorized_keys."
+    )
 
 
 def is_older(package: Package, host: Facts) -> bool:

@@ -51,7 +51,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
     """
     fleet = _Fleet(session, args, flags)
     hosts = fleet.hosts()
-    packages = remote.packages(flags["package"] or checkout.packages(), [host for _, host in hosts])
+    packages = remote.packages(flags["package"], [host for _, host in hosts])
     due, problems = [], []
     for node, host in hosts:
         if not host.architecture:

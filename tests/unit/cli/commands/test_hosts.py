@@ -8,16 +8,17 @@ import sys
 from dataclasses import replace
 from ipaddress import ip_network
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from swarmd.cli.commands.hosts import checkout, joining, remote, turns
+from swarmd.cli.commands.hosts import checkout, installed, joining, remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, Package, facts_of, head_of
 from swarmd.cli.main import run
 from swarmd.client import remembered
 from swarmd.client.http import Json
-from swarmd.errors import PreconditionError
+from swarmd.errors import PreconditionError, ProgramError
 from tests.unit.cli.conftest import Cli
 from tools.lab.shell import sh
 
@@ -118,6 +119,76 @@ def test_without_a_checkout_no_folder_is_searched(
     installed_from(url, tmp_path, monkeypatch)
     assert checkout.packages() == []
     assert "give --package FOLDER/swarmd_VERSION_amd64.deb" in checkout.remedy("amd64")
+
+
+STATUS = """Package: swarmd
+Status: install ok installed
+Maintainer: us
+Architecture: all
+Version: 1.2
+Conffiles:
+ /etc/swarmd-deleted.conf 00000000000000000000000000000000
+Description: a line
+ and another
+"""
+
+
+@pytest.mark.skipif(not shutil.which("dpkg"), reason="it needs a database of dpkg")
+def test_an_installed_package_is_packed_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program, link, info = tmp_path / "program", tmp_path / "link", tmp_path / "info"
+    program.write_text("code")
+    program.chmod(0o755)
+    link.symlink_to("program")
+    info.mkdir()
+    names = [*reversed(program.parents), program, link, "/etc", "/etc/swarmd-deleted.conf"]
+    (info / "swarmd.list").write_text("".join(f"{name}\n" for name in ["/.", *names[1:]]))
+    (info / "swarmd.postinst").write_text("#!/bin/sh\n")
+    (tmp_path / "status").write_text(STATUS)
+    monkeypatch.setenv("DPKG_ADMINDIR", str(tmp_path))
+    (file := tmp_path / "again.deb").write_bytes(installed.package())
+    fields = sh("dpkg-deb", "--field", str(file))
+    assert ("Version: 1.2" in fields, "Status" in fields, "Conffiles" in fields) == (
+        True,
+        False,
+        False,
+    )
+    sh("dpkg-deb", "--raw-extract", str(file), str(tmp_path / "out"))
+    copy = tmp_path / "out" / link.relative_to("/")
+    assert (copy.is_symlink(), copy.read_text(), os.access(copy, os.X_OK)) == (True, "code", True)
+    assert os.access(tmp_path / "out/DEBIAN/postinst", os.X_OK)
+    program.unlink()
+    with pytest.raises(ProgramError, match="program is missing"):
+        installed.package()
+
+
+def test_windows_is_told_to_use_wsl(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
+    cli.answers({"GET /info": {"Swarm": {"LocalNodeState": "inactive"}}})
+    cli("node", "add", "--help")  # imports it
+    monkeypatch.setattr("swarmd.client.ssh.sys", SimpleNamespace(platform="win32"))
+    monkeypatch.delattr(os, "getuid")
+    ran = cli("node", "add", "root@a.invalid", "root@b.invalid")
+    assert (ran.code, ran.err.count("run swarmd in WSL")) == (1, 1)
+
+
+#: An ssh whose host is this machine.  $FORWARDS is the program that forwards: `ln -s`, or one that does nothing.
+SSH = """#!/bin/sh
+while [ "$1" != -L ]; do shift; done
+$FORWARDS "${2#*:}" "${2%%:*}"; shift 4; exec sh -c "$1"
+"""
+
+
+@pytest.mark.skipif(not shutil.which("perl"), reason="this machine's Perl stands in for a host's")
+@pytest.mark.parametrize("forwards", [True, False])
+def test_a_host_whose_sshd_forwards_no_socket_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, forwards: bool
+) -> None:
+    (tmp_path / "ssh").write_text(SSH)
+    (tmp_path / "ssh").chmod(0o700)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.defpath}")
+    monkeypatch.setenv("FORWARDS", "ln -s" if forwards else "true")
+    assert ("AllowStreamLocalForwarding" in remote.forwarding_trouble("h")) != forwards
 
 
 @pytest.mark.parametrize("data", [b"", b"text" * 50, b"!<arch>\n" + b" " * 48 + b"999         "])
@@ -224,7 +295,7 @@ def test_sticky_slots_and_pinned_tasks_would_wait_for_their_host() -> None:
 
 @pytest.mark.skipif(not shutil.which("dpkg"), reason="this machine's dpkg stands in for a host's")
 @pytest.mark.parametrize(
-    ("offered", "installed", "is_older"),
+    ("offered", "present", "is_older"),
     [
         ("0.9.0", "0.10.0", True),
         ("0.10.0", "0.9.0", False),
@@ -234,10 +305,10 @@ def test_sticky_slots_and_pinned_tasks_would_wait_for_their_host() -> None:
     ],
 )
 def test_versions_have_the_order_that_dpkg_gives_them(
-    offered: str, installed: str, monkeypatch: pytest.MonkeyPatch, *, is_older: bool
+    offered: str, present: str, monkeypatch: pytest.MonkeyPatch, *, is_older: bool
 ) -> None:
     monkeypatch.setattr(remote, "run", lambda _, script: sh("sh", "-c", script))
-    host = replace(BARE, version=installed)
+    host = replace(BARE, version=present)
     assert remote.is_older(Package(offered, "amd64"), host) == is_older
 
 

@@ -9,7 +9,15 @@ from swarmd.dispatcher.control.passes import DirtySet, control
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.explain.forecast import Forecast
 from swarmd.explain.service import explain
-from swarmd.model.container_options import IPC_OF, NETWORK_OF, PID_OF, POST_START, PRE_STOP, PRIVILEGED, VOLUMES_FROM
+from swarmd.model.container_options import (
+    IPC_OF,
+    NETWORK_OF,
+    PID_OF,
+    POST_START,
+    PRE_STOP,
+    PRIVILEGED,
+    VOLUMES_FROM,
+)
 from swarmd.model.node import Availability
 from swarmd.model.settings import DEPENDS_ON
 from swarmd.model.spec import SECOND, ContainerSpec, RestartCondition, ServiceSpec
