@@ -4,12 +4,13 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Sequence
 
-from swarmd.errors import ProgramError, SwarmError, UnsupportedError, WireError
+from swarmd.errors import ProgramError, SwarmError, WireError
 from swarmd.kept_logs import lines
 from swarmd.kept_logs.keeper import Keeper
 from swarmd.kept_logs.merge import Source, rounds
 from swarmd.kept_logs.query import Batch, Origin, Query
 from swarmd.kept_logs.search import Searcher
+from swarmd.model.features import KEPT_LOGS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.peers import methods
@@ -103,12 +104,12 @@ class Gathering:
         try:
             if node.status.state is NodeState.DOWN:
                 why = "is down"
+            elif node.feature_level < KEPT_LOGS_LEVEL:
+                why = "runs an older swarmd"
             else:
                 async with lane, asyncio.timeout(FIRST_S):
                     await anext(stream, None)
                 return
-        except UnsupportedError:
-            why = "runs an older swarmd"
         except TimeoutError:
             why = "did not answer"
         except SwarmError as error:

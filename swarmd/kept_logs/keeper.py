@@ -27,7 +27,8 @@ log = logging.getLogger(__name__)
 #: Of a longer log only the end is kept: reading it costs the engine and the daemon CPU time.
 MOST_LINES = 500_000
 #: How long a removal waits for the whole log, and then for its last lines alone.
-WHOLE_S, LAST_S = 20.0, 10.0
+#: Together they are less than `swarmd down` waits for a volume to be free.
+WHOLE_S, LAST_S = 15.0, 10.0
 LAST_LINES = 1_000
 #: Interval of looks at the free space.
 TIDY_S: Seconds = 10.0
@@ -195,8 +196,13 @@ class Keeper:
             if (part := part_named(name, len(data))) is None:
                 raise OSError(f"{name!r} is no name for a file")
             if await self._make_room(known, part):
-                await self._ports.log_files.write(name, data)
+                # First, because a write that is cancelled still makes the file.
                 known.setdefault(origin.task_id, {})[part.number] = part
+                try:
+                    await self._ports.log_files.write(name, data)
+                except OSError:
+                    _forget(known, part)
+                    raise
 
     async def _make_room(self, known: dict[TaskID, dict[int, Part]], new: Part | None) -> bool:
         """Drop what must go; False if `new` is among that.  Call with `changing` held."""
@@ -213,10 +219,7 @@ class Keeper:
         if old:
             await files.delete([part.name for part in old])
         for part in old:
-            own = known[part.origin.task_id]
-            del own[part.number]
-            if not own:
-                del known[part.origin.task_id]
+            _forget(known, part)
         return len(old) == len(dropped)
 
     async def _keep_tidy(self) -> None:
@@ -232,6 +235,13 @@ class Keeper:
                     log.warning("could not drop old kept logs", extra={"reason": str(error)})
                 has_failed = True
             await asyncio.sleep(TIDY_S)
+
+
+def _forget(known: dict[TaskID, dict[int, Part]], part: Part) -> None:
+    own = known[part.origin.task_id]
+    del own[part.number]
+    if not own:
+        del known[part.origin.task_id]
 
 
 class _Draft:

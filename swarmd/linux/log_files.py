@@ -10,7 +10,7 @@ import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from swarmd.errors import InvalidArgumentError
+from swarmd.errors import BadRequestError
 from swarmd.linux import programs
 from swarmd.linux.disk import LOGS_FOLDER, replace_file
 from swarmd.linux.thread import CallThread
@@ -26,7 +26,7 @@ class HostLogFiles:
 
     def __init__(self, state_dir: Path) -> None:
         self._root = state_dir / LOGS_FOLDER
-        self._thread = CallThread("kept logs", skips_cancelled=True)
+        self._thread = CallThread("kept logs")
         self._grepping = asyncio.Lock()
 
     async def list(self) -> Mapping[str, int]:
@@ -95,11 +95,11 @@ class HostLogFiles:
             return found
         said = ended.errors[-1].rpartition("grep: ")[2] if ended.errors else ""
         if ended.status < 0 or "exhausted" in said or "overflow" in said:
-            raise InvalidArgumentError(
+            raise BadRequestError(
                 "the pattern takes too much time or memory: "
                 "simplify it, and avoid back-references and large counts"
             )
-        raise InvalidArgumentError(f"grep refuses the pattern: {said or ended.how}")
+        raise BadRequestError(f"grep refuses the pattern: {said or ended.how}")
 
     def close(self) -> None:
         """Finish pending calls.  Blocks."""

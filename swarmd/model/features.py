@@ -119,3 +119,5 @@ ISOLATION_LEVEL = 8
 HOOKS_LEVEL = 8
 #: Adds to a new swarm that it rotates the logs of containers.
 LOG_ROTATION_LEVEL = 8
+#: A node keeps the logs of ended tasks, and searches logs for a manager.
+KEPT_LOGS_LEVEL = 8

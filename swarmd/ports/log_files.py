@@ -21,7 +21,10 @@ class LogFiles(Protocol):
         ...
 
     async def write(self, name: str, data: bytes) -> None:
-        """Create a file that only swarmd's user can read.  A power cut leaves all of it or none."""
+        """Create a file that only swarmd's user can read.  A power cut leaves all of it or none.
+
+        The write goes on if its caller is cancelled.  Later calls see the file.
+        """
         ...
 
     async def delete(self, names: Sequence[str]) -> None:

@@ -179,7 +179,11 @@ def test_hosts_can_be_downgraded_until_the_last_manager_is_upgraded(
         _upgrade(swarm, number)
     deploy(leader=1, replicas=1)
     assert "upgrade" in _swarmd(swarm, 2, "history", status=1)
+    search = ("service", "logs", "--grep=x", "kept")
+    assert "--grep needs swarmd 0.3" in _swarmd(swarm, 2, *search, status=1)
     deploy(leader=2, replicas=3)
+    assert "runs an older swarmd" in _swarmd(swarm, 2, *search, status=1)
+    _swarmd(swarm, 2, "service", "logs", "--since=1h", "kept")
     assert "Upgrade" in _swarmd(swarm, 2, "history", status=1)
     for number in (2, 3):
         _upgrade(swarm, number, to=old)

@@ -15,7 +15,7 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.docker.logs import Asked, incomplete, read_options, read_tasks, read_until
 from swarmd.api.message import Response
 from swarmd.api.routes import Scope
-from swarmd.errors import InvalidArgumentError, NotFoundError
+from swarmd.errors import BadRequestError, NotFoundError
 from swarmd.kept_logs import lines
 from swarmd.kept_logs.gather import Found, Gathering
 from swarmd.kept_logs.query import Limit, Origin, Query, Selector, origin_of
@@ -41,7 +41,7 @@ async def search_logs(call: Call) -> Response:
     asked = msgspec.structs.replace(read_options(request), until=read_until(request))
     options = asked.options
     if options.follow:
-        raise InvalidArgumentError("a search cannot follow: use /swarmd/logs")
+        raise BadRequestError("a search cannot follow: use /swarmd/logs")
     query = Query(
         any_of=_selectors(view, call.rights, request.query),
         limit=_limit(view, call.rights),
@@ -62,23 +62,21 @@ HANDLERS: Mapping[str, CallHandler] = {"search_logs": search_logs}
 
 def _pattern(text: str) -> str:
     if len(text) > PATTERN_CHARS:
-        raise InvalidArgumentError(
-            f"the pattern has more than {PATTERN_CHARS} characters: shorten it"
-        )
+        raise BadRequestError(f"the pattern has more than {PATTERN_CHARS} characters: shorten it")
     if any(char in "\n\0" or "\ud800" <= char <= "\udfff" for char in text):
-        raise InvalidArgumentError("a pattern is one line of UTF-8: write a|b for either of two")
+        raise BadRequestError("a pattern is one line of UTF-8: write a|b for either of two")
     return text
 
 
 def _selectors(view: View, rights: Rights, query: Mapping[str, str]) -> tuple[Selector, ...]:
     match [(key, query[key]) for key in ("name", "stack") if query.get(key)]:
         case [(_, name)] if len(name) > _NAME_CHARS or not name.isprintable():
-            raise InvalidArgumentError("no service, task or stack has such a name")
+            raise BadRequestError("no service, task or stack has such a name")
         case [("stack", name)]:
             return (Selector(stack=visible_id(view, rights, Scope.STACK, name)),)
         case [("name", name)]:
             return _named(view, rights, name)
-    raise InvalidArgumentError("give either the name of a service or task, or a stack")
+    raise BadRequestError("give either the name of a service or task, or a stack")
 
 
 def _named(view: View, rights: Rights, name: str) -> tuple[Selector, ...]:

@@ -211,6 +211,16 @@ async def test_logs_go_that_are_too_old_unwanted_or_of_another_swarm(
     assert host.paths() == [own]
 
 
+async def test_a_log_that_the_disk_refused_is_copied_at_the_removal(host: Host) -> None:
+    host.ran("t1", {0: "crash"})
+    (host.folder / "task-logs").symlink_to(host.folder / "unmounted")
+    await host.keeper.before_removal("t1")
+    assert await host.keeper.parts() == {}
+    (host.folder / "unmounted").mkdir()
+    await host.remove("t1")
+    assert await host.texts() == ["crash"]
+
+
 async def test_a_name_cannot_lead_out_of_the_folder(host: Host) -> None:
     host.ran("t1", {0: "x"}, "../../../out")
     await host.remove("t1")

@@ -12,8 +12,9 @@ from swarmd.api.cluster import Call
 from swarmd.api.extensions.log_search import search_logs
 from swarmd.cli.flags import parse
 from swarmd.daemon.lifecycle import init
+from swarmd.model.features import KEPT_LOGS_LEVEL
 from swarmd.model.ids import RequestID
-from swarmd.peers import methods
+from swarmd.model.node import Node
 from swarmd.ports import EngineInfo
 from swarmd.sim.client import answer
 from swarmd.sim.engine import SimEngine
@@ -86,13 +87,13 @@ def test_a_search_names_the_node_that_did_not_answer(shop: Shop) -> None:
         shop.wait(30)
 
 
-def test_an_older_node_gives_the_logs_of_its_present_tasks(shop: Shop) -> None:
-    node = shop.swarm.third.daemon.node
-    handler = node._handler
-    node._handler = lambda method: None if method == methods.SEARCH_LOGS else handler(method)
-    node._reconnect()
+def test_an_older_node_gives_the_logs_of_its_present_tasks(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
     shop.ok(CRASH)
     shop.wait(10)
+    level = property(lambda node: KEPT_LOGS_LEVEL - (node.hostname == "h3"))
+    monkeypatch.setattr(Node, "feature_level", level)
     ran = shop("service logs --since 1h web")
     assert (ran.code, hosts(ran.out)) == (0, ["h1", "h2", "h3"])
     assert ran.err == (
