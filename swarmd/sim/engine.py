@@ -197,6 +197,8 @@ class SimEngine:
         container = self._find(container_id)
         if container is not None and container.status == "running":
             code = 137 if signal in ("SIGKILL", "KILL", "9") else 143
+            if code == 137:
+                state.killed_at[container.id] = asyncio.get_running_loop().time()
             delay = 0.001 if code == 137 else state.chance.uniform(0.01, 1.5)
             asyncio.get_running_loop().call_later(delay, state.exited, container.id, code)
 
@@ -206,6 +208,10 @@ class SimEngine:
         container = self._find(container_id)
         if container is not None:
             state.lose(container.id)
+            # A node kills a container first, to copy its log.  That is one removal for the checks.
+            killed_at = state.killed_at.pop(container.id, float("-inf"))
+            if asyncio.get_running_loop().time() - killed_at < 1.0:
+                container = msgspec.structs.replace(container, status="running")
             state.on_act("remove", container)
 
     async def create_exec(self, container_id: str, body: bytes) -> str:

@@ -128,6 +128,8 @@ class EngineState:
         self.marked: set[str] = set()
         #: the longest that a part of a copy takes, and whether it fails for lack of room
         self.copy_s, self.is_full = 1.0, False
+        #: by container, when it got SIGKILL while it ran
+        self.killed_at: dict[str, float] = {}
         #: pulled so far, by name and by digest
         self.images: set[str] = set()
         #: of those in `images` that were built: the config, and then the layers
