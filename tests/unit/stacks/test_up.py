@@ -33,10 +33,12 @@ def test_up_waits_for_the_monitor_period(running: Shop, flags: str) -> None:
 def test_a_detached_up_ends_when_all_new_tasks_run_and_the_leader_watches_on(running: Shop) -> None:
     began = running.swarm.loop.now
     ran = up(running, "--detach", image="busybox:2")
-    assert (ran.code, images(running)) == (0, ["busybox:2"] * 2)
+    view = running.swarm.first.daemon.view()  # the leader's: a follower learns of a commit later
+    tasks = [one for one in view.tasks() if one.is_wanted and one.is_running]
+    assert (ran.code, [view.spec_of(one).image for one in tasks]) == (0, ["busybox:2"] * 2)
     assert "Revision 2 has started, and the leader still watches its tasks." in ran.out
     assert running.swarm.loop.now - began < 20
-    task = next(one for one in running.view.tasks() if one.is_wanted)
+    task = tasks[0]
     [host] = (one for one in running.swarm.world.machines if one.node_id == task.node_id)
     host.engine.exited(task.status.container.container_id, 1)
     running.wait(20)
