@@ -1,11 +1,11 @@
 """What PyInstaller puts into the folder `swarmd`; `tools/package` runs it."""
 
-from PyInstaller.utils.hooks import collect_submodules, copy_metadata
+from PyInstaller.utils.hooks import collect_data_files, collect_submodules, copy_metadata
 
 analysis = Analysis(
     ["../swarmd/__main__.py"],
-    # Commands are imported by name, from tables.
-    hiddenimports=collect_submodules("swarmd.cli"),
+    # Commands are imported by name, from tables; so are the plugins of Apprise.
+    hiddenimports=[*collect_submodules("swarmd.cli"), *collect_submodules("apprise")],
     # What nothing here calls, though something imports it.
     excludes=[
         "swarmd.sim",
@@ -20,10 +20,12 @@ analysis = Analysis(
     datas=[
         *copy_metadata("swarmd", recursive=True),
         ("../swarmd/console/static", "swarmd/console/static"),
+        *collect_data_files("apprise"),
     ],
     runtime_hooks=[f"{SPECPATH}/environment.py"],
     # As source text: swarmd/raft/pinned.py reads it at every start, here as in a checkout.
-    module_collection_mode={"pysyncobj": "py"},
+    # Apprise finds its plugins by the names of their source files.
+    module_collection_mode={"pysyncobj": "py", "apprise": "py"},
     # Modules as files: out of an archive, each would be unpacked again by every command.
     noarchive=True,
 )

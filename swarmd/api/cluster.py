@@ -27,7 +27,9 @@ from swarmd.model.stack import AtomicState
 from swarmd.model.task import Task
 from swarmd.model.user import Rights
 from swarmd.ports import CertificateFacts, Timestamp
+from swarmd.ports.notifier import Notifier
 from swarmd.ports.registries import Registries
+from swarmd.problems.find import Found
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change
 from swarmd.store.sequencer import Write
@@ -47,6 +49,11 @@ class Cluster(Protocol):
     @property
     def registries(self) -> Registries:
         """This node's way to registries and credential programs."""
+        ...
+
+    @property
+    def notifier(self) -> Notifier:
+        """This node's way to the receivers of notifications."""
         ...
 
     def standing(self) -> Standing:
@@ -75,6 +82,10 @@ class Cluster(Protocol):
 
     def silent_nodes(self) -> Sequence[NodeID]:
         """The nodes that are not down, and have not reported to this leader.  Leader only."""
+        ...
+
+    async def problems(self) -> Found:
+        """What is wrong now.  Leader only."""
         ...
 
     async def hand_over(self, to: NodeID | None) -> NodeID:

@@ -15,6 +15,7 @@ from swarmd.api.extensions import (
     leadership,
     log_search,
     operations,
+    problems,
     quotas,
     rebalance,
     stacks,
@@ -26,6 +27,7 @@ from swarmd.api.extensions import (
 )
 from swarmd.api.extensions.logins import Logins
 from swarmd.api.extensions.plan import Planning
+from swarmd.api.extensions.receivers import Receivers
 from swarmd.api.extensions.saved_plans import SavedPlans
 from swarmd.api.leader import ALONE, Forwarder, Leadership
 from swarmd.api.message import Handler
@@ -44,6 +46,7 @@ _ROUTED: Mapping[str, CallHandler] = {
     **steering.HANDLERS,
     **operations.HANDLERS,
     **history.HANDLERS,
+    **problems.HANDLERS,
     **state_index.HANDLERS,
     **users.HANDLERS,
     **tokens.HANDLERS,
@@ -72,6 +75,7 @@ class ClusterHandlers:
             **_ROUTED,
             **Settings(crypto).handlers(),
             **Logins(crypto).handlers(),
+            **Receivers(crypto).handlers(),
             **payloads,
             **planning.handlers(),
             **whatif.Forecasting(planning).handlers(),

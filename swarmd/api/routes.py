@@ -110,6 +110,7 @@ _OURS = """
     GET    /swarmd/operations                      operation_list       read        own
     POST   /swarmd/operations                      operation_create     deploy      own
     DELETE /swarmd/operations/{id}                 operation_cancel     deploy      own
+    GET    /swarmd/problems                        problem_list         read        own
     GET    /swarmd/routes                          route_list           read        own
     GET    /swarmd/usage                           usage                read        swarm
     GET    /swarmd/services/{id}/usage             service_usage        read        service
@@ -166,6 +167,11 @@ _OURS = """
     GET    /swarmd/logins                          login_list           administer  swarm
     POST   /swarmd/logins                          login_create         administer  swarm
     DELETE /swarmd/logins                          login_remove         administer  swarm
+    GET    /swarmd/receivers                       receiver_list        administer  swarm
+    POST   /swarmd/receivers                       receiver_create      administer  swarm
+    POST   /swarmd/receivers/mute                  receiver_mute        administer  swarm
+    POST   /swarmd/receivers/{id}/test             receiver_test        administer  swarm
+    DELETE /swarmd/receivers/{id}                  receiver_remove      administer  swarm
     GET    /swarmd/caller                          caller               discover    own
     POST   /swarmd/backup                          backup               administer  swarm
     POST   /swarmd/restore                         restore              administer  swarm

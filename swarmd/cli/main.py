@@ -46,6 +46,8 @@ _GROUPS = {
         "Make the docker command of this user see the swarm",
     ),
     "front": ("swarmd.cli.main:front", "Make every docker command of this host see the swarm"),
+    "status": ("swarmd.cli.commands.status:status", "Show what is wrong, and what changed last"),
+    "notify": ("swarmd.cli.main:notify", "Manage who is told of problems"),
     "doctor": ("swarmd.cli.commands.doctor:doctor", "Diagnose problems of this host and the swarm"),
     "history": ("swarmd.cli.commands.history:history", "Show what changed in the swarm, and why"),
     "rebalance": (
@@ -67,6 +69,7 @@ _GROUPS = {
     "daemon": ("swarmd.cli.commands.daemon:daemon", "Run the daemon beside this machine's engine"),
     "pipe": ("swarmd.cli.commands.pipe:pipe", ""),
     "planner": ("swarmd.cli.commands.background:planner", ""),
+    "sender": ("swarmd.cli.commands.background:sender", ""),
     "relay": ("swarmd.cli.commands.background:relay", ""),
     "resolver": ("swarmd.cli.commands.background:resolver", ""),
 }
@@ -343,6 +346,21 @@ token = LazyGroup(
         "update": ("swarmd.cli.commands.token:update", "Change a token's rights"),
     },
     "Manage tokens of the remote API",
+)
+
+notify = LazyGroup(
+    "notify",
+    {
+        "add": ("swarmd.cli.commands.notify:add", "Add or change a receiver"),
+        "list": ("swarmd.cli.commands.notify:ls", ""),
+        "ls": ("swarmd.cli.commands.notify:ls", "List the receivers"),
+        "mute": ("swarmd.cli.commands.notify:mute", "Hold back messages for a time"),
+        "remove": ("swarmd.cli.commands.notify:rm", ""),
+        "rm": ("swarmd.cli.commands.notify:rm", "Remove a receiver"),
+        "test": ("swarmd.cli.commands.notify:test", "Send a message to a receiver now"),
+        "unmute": ("swarmd.cli.commands.notify:unmute", "End a mute early"),
+    },
+    "Manage who is told of problems",
 )
 
 registry = LazyGroup(

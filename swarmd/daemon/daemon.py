@@ -34,6 +34,7 @@ from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
 from swarmd.manager.export import export
 from swarmd.manager.hooks import ApiHooks
+from swarmd.manager.leader_loops import LeaderLoops
 from swarmd.manager.manager import Manager
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.dataplane import PlaneNetwork
@@ -47,6 +48,7 @@ from swarmd.peers.addresses import Addresses
 from swarmd.peers.identity import load, wipe
 from swarmd.ports import Address, CertificateFacts, Connection, Peer, Timestamp
 from swarmd.ports.bundle import Ports
+from swarmd.problems.find import Found
 from swarmd.raft.interface import Witness
 from swarmd.routes.report import ProxyReport, collect
 from swarmd.store.sequencer import Write
@@ -78,7 +80,11 @@ class Daemon:
         self, ports: Ports, settings: NodeSettings, *, default_advertise_address: str = ""
     ) -> None:
         self._ports = ports
-        self.crashes, self.registries = ports.crashes, ports.registries
+        self.crashes, self.registries, self.notifier = (
+            ports.crashes,
+            ports.registries,
+            ports.notifier,
+        )
         self._default_advertise = default_advertise_address
         self.nouns = ClusterHandlers(self, self, ports.crypto)
         self.usage = UsageHandlers(self.view, lambda: self._managing().collector)
@@ -254,10 +260,19 @@ class Daemon:
 
     def silent_nodes(self) -> Sequence[NodeID]:
         """See `Cluster`."""
+        up = (n.id for n in self.view().nodes().values() if n.status.state is not NodeState.DOWN)
+        return list(filter(self._leading().dispatcher.is_silent, up))
+
+    async def problems(self) -> Found:
+        """See `Cluster`."""
+        survey = self._leading().survey
+        await survey.measure()
+        return survey.found()
+
+    def _leading(self) -> LeaderLoops:
         if (leading := self._manager().leading) is None:
             raise NoLeaderError
-        up = (n.id for n in self.view().nodes().values() if n.status.state is not NodeState.DOWN)
-        return list(filter(leading.dispatcher.is_silent, up))
+        return leading
 
     async def hand_over(self, to: NodeID | None) -> NodeID:
         """See `Cluster`."""
@@ -337,10 +352,7 @@ class Daemon:
         self, select: SelectTasks, options: LogOptions
     ) -> AsyncGenerator[LogBatch, None]:
         """See `Cluster`."""
-        leading = self._manager().leading
-        if leading is None:
-            raise NoLeaderError
-        identity = id_of(self.token(16))
+        leading, identity = self._leading(), id_of(self.token(16))
         reading = leading.dispatcher.logs.read(identity, select, options)
         try:
             async for batch in reading:

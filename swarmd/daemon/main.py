@@ -71,6 +71,7 @@ from swarmd.net.https import HTTPSigners
 from swarmd.net.prometheus import HTTPPrometheus
 from swarmd.net.streams import TLSNetwork
 from swarmd.node.settings import NodeSettings
+from swarmd.notify.sending import AppriseNotifier
 from swarmd.peers.api_tunnel import ApiTunnels
 from swarmd.ports.bundle import Ports
 
@@ -178,6 +179,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) 
                 registries=EngineRegistries(engine_path, config.grants),
                 task_probes=NamespaceProbes(),
                 prometheus=HTTPPrometheus(),
+                notifier=AppriseNotifier(),
                 proxy=proxy,
                 acme=AcmeClient(),
                 resolver_sockets=listen,

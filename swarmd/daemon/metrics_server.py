@@ -17,10 +17,11 @@ from prometheus_client import (
 from swarmd.api.extensions import metrics
 from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.daemon import Daemon
-from swarmd.errors import StateError
+from swarmd.errors import StateError, SwarmError
 from swarmd.lib.http_log import server_logger
 from swarmd.linux.clock import SystemClock
 from swarmd.ports import Seconds
+from swarmd.problems.find import Found
 
 #: The port has no login.  Reusing a response for this long keeps its clients from stalling a leader.
 _FRESH_S: Seconds = 1.0
@@ -35,6 +36,7 @@ class _Exporter:
         self._registry.register(self)
         ProcessCollector(registry=self._registry)
         self._body, self._fresh_until = b"", 0.0
+        self._problems: Found | None = None
 
     def collect(self) -> Iterator[Metric]:
         node = self._daemon.node
@@ -55,9 +57,15 @@ class _Exporter:
                 yield from metrics.of_routes(
                     manager.store.view(), X509Crypto(), manager.store.now()
                 )
+        if self._problems is not None:
+            yield from metrics.of_problems(self._problems)
 
     async def answer(self, _request: web.Request) -> web.Response:
         if self._clock.monotonic() >= self._fresh_until:
+            try:
+                self._problems = await self._daemon.problems()
+            except SwarmError:  # it is not the leader
+                self._problems = None
             self._body = generate_latest(self._registry)
             self._fresh_until = self._clock.monotonic() + _FRESH_S
         return web.Response(body=self._body, headers={"Content-Type": CONTENT_TYPE_PLAIN_0_0_4})

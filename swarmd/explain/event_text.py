@@ -91,6 +91,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.REFUSAL: "a request was refused: {0}",
     Cause.CERTIFICATE: "{0}",
     Cause.LOGIN: "{0}",
+    Cause.RECEIVER: "{0}",
 }
 #: The texts of events that change nothing, with the object's name and its node's.
 _ACCESSES = {
@@ -100,6 +101,7 @@ _ACCESSES = {
     Cause.REFUSAL: "refused: {0}",
     Cause.CERTIFICATE: "{0}",
     Cause.LOGIN: "{0}",
+    Cause.RECEIVER: "{0}",
 }
 
 

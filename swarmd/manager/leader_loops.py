@@ -16,7 +16,9 @@ from swarmd.manager.hooks import RoleWatcherHooks
 from swarmd.manager.raft_membership import Membership
 from swarmd.manager.root_rotation import RootRotation
 from swarmd.manager.stack_cleanup import clean_up
+from swarmd.notify.loop import Notifications
 from swarmd.ports.bundle import Ports
+from swarmd.problems.survey import Survey
 from swarmd.raft.member import RaftDriver
 from swarmd.routes.feed import RouteFeed
 from swarmd.routes.ordering import Ordering
@@ -52,12 +54,15 @@ class LeaderLoops:
         #: rung when a loop that has not started may have work
         self._need = Bell()
         self._ordering = Ordering(store, ports, self.routes.take_certificates, self._need.ring)
+        self.survey = Survey(store, raft, node.usage, ports.crypto)
+        self._notifications = Notifications(store, self.survey, ports, self.dispatcher.logs.read)
         self._supervise = ports.supervise
 
     async def run(self) -> None:
         """Run the leader's loops until cancelled, restarting any that fails."""
         logins = self._store.ringing(Kind.LOGIN, self._need.ring)
-        with self.routes.watching(), self._ordering.watching(), logins:
+        receivers = self._store.ringing(Kind.RECEIVER, self._need.ring)
+        with self.routes.watching(), self._ordering.watching(), logins, receivers:
             await self._run()
 
     async def _run(self) -> None:
@@ -83,9 +88,10 @@ class LeaderLoops:
 
     async def _start_when_needed(self, group: asyncio.TaskGroup) -> None:
         """Most swarms never have work for these loops."""
-        idle: dict[str, Ordering | Renewal] = {
+        idle: dict[str, Ordering | Renewal | Notifications] = {
             "certificates": self._ordering,
             "registry logins": self._renewal,
+            "notifications": self._notifications,
         }
         self._need.ring()
         while idle:

@@ -2,7 +2,8 @@
 
 Raft keeps these keys apart from its log (`raft.keys`).  When a secret is removed, its key is
 deleted from this manager's disk.  That makes its data unreadable in the journal, the snapshots and
-any copies of them.  Saved plans, logins and the certificates of routes are treated like secrets.
+any copies of them.  Saved plans, logins, receivers and the certificates of routes are treated like
+secrets.
 """
 
 import asyncio
@@ -38,6 +39,7 @@ class SecretKeys:
             self._store.ringing(Kind.PLAN, self._bell.ring),
             self._store.ringing(Kind.CERTIFICATE, self._bell.ring),
             self._store.ringing(Kind.LOGIN, self._bell.ring),
+            self._store.ringing(Kind.RECEIVER, self._bell.ring),
         ):
             while True:
                 await self._bell.wait(LOOK_AGAIN_S)
@@ -45,7 +47,13 @@ class SecretKeys:
                 view = self._store.view()
                 try:
                     await self._raft.retain_keys(
-                        {*view.secrets(), *view.plans(), *view.certificates(), *view.logins()}
+                        {
+                            *view.secrets(),
+                            *view.plans(),
+                            *view.certificates(),
+                            *view.logins(),
+                            *view.receivers(),
+                        }
                     )
                 except UnavailableError:
                     self._bell.ring()  # the member is starting

@@ -121,3 +121,5 @@ HOOKS_LEVEL = 8
 LOG_ROTATION_LEVEL = 8
 #: A node keeps the logs of ended tasks, and searches logs for a manager.
 KEPT_LOGS_LEVEL = 8
+#: Adds the receivers of notifications.
+RECEIVERS_LEVEL = 8

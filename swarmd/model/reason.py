@@ -78,12 +78,13 @@ class Cause(StrEnum):
     REFUSAL = "refusal"
     CERTIFICATE = "certificate"
     LOGIN = "login"
+    RECEIVER = "receiver"
 
     @property
     def is_access(self) -> bool:
         """Whether somebody reached for an object or its data, and changed no record of it."""
         reached = (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP, Cause.VOLUME, Cause.REFUSAL)
-        return self in reached or self in (Cause.CERTIFICATE, Cause.LOGIN)
+        return self in reached or self in (Cause.CERTIFICATE, Cause.LOGIN, Cause.RECEIVER)
 
 
 class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -21,6 +21,7 @@ from swarmd.ports import (
 )
 from swarmd.ports.acme import Acme
 from swarmd.ports.log_files import LogFiles
+from swarmd.ports.notifier import Notifier
 from swarmd.ports.proxy import Proxy
 from swarmd.ports.registries import Registries
 from swarmd.ports.resolver import Listen, Probe, StandbyResolver
@@ -44,6 +45,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     volume_files: VolumeFiles
     archive: Archive
     prometheus: Prometheus
+    notifier: Notifier
     signers: Signers
     registries: Registries
     task_probes: TaskProbes

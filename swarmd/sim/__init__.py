@@ -14,7 +14,7 @@ The simulated environment:
     engine_state    its containers, and the registry
     volumes         copies and backups of their volumes
     kernel          interfaces, entries, routes
-    meters          counters of CPU and memory; results of Prometheus queries
+    meters          counters of CPU and memory; results of Prometheus queries; receivers of messages
     packets probes  trace packets through the kernels' tables and between nodes
     task_probes     servers whose readiness flaps, and the check of their statuses
     world           all of these, and the daemons

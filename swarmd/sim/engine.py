@@ -346,7 +346,7 @@ class SimEngine:
         queue = state.listen()
         try:
             while (event := await queue.get()) is not None:
-                if state.chance.random() > 0.05:  # a slow reader misses some, silently
+                if state.chance.random() > state.missed_events:
                     yield event
             raise EngineError(0, "the stream of events broke")
         finally:

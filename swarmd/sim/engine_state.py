@@ -110,6 +110,8 @@ class EngineState:
         self.kernel, self.memory = kernel, memory
         self.is_up = True
         self.stops = 0
+        #: the share of its events that a reader misses, silently, as a slow one does
+        self.missed_events = 0.05
         #: its containers run on while it is stopped
         self.has_live_restore = chance.random() < 0.3
         #: calls get no answer while it is set

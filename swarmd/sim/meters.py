@@ -1,9 +1,11 @@
-"""Simulated measurements: the meters of a host, whose containers use nothing, and Prometheus."""
+"""Simulated monitoring: the meters of a host, whose containers use nothing, Prometheus, and receivers."""
 
+import asyncio
 from collections.abc import Mapping
 
 from swarmd.errors import UnavailableError
-from swarmd.ports import DiskSpace, Reading
+from swarmd.ports import DiskSpace, Reading, Seconds
+from swarmd.ports.notifier import Message
 
 
 class IdleMeters:
@@ -35,3 +37,26 @@ class SimPrometheus:
         if expression not in self.results:
             raise UnavailableError(f"Prometheus at {url} does not answer")
         return self.results[expression]
+
+
+class SimNotifier:
+    """See `ports.notifier.Notifier`."""
+
+    def __init__(self) -> None:
+        #: by address: what has arrived, and when
+        self.received: dict[str, list[tuple[Seconds, Message]]] = {}
+        #: by address: after how long an attempt fails
+        self.down: dict[str, Seconds] = {}
+
+    async def check(self, address: str) -> str:
+        """See `Notifier`."""
+        if not address.startswith("json://"):
+            raise UnavailableError("Unsupported URL")
+        return "JSON"
+
+    async def send(self, address: str, message: Message) -> None:
+        """See `Notifier`."""
+        await asyncio.sleep(self.down.get(address, 1.0))
+        if address in self.down:
+            raise UnavailableError("Connection refused")
+        self.received.setdefault(address, []).append((asyncio.get_running_loop().time(), message))

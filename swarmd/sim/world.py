@@ -27,7 +27,7 @@ from swarmd.sim.host import Host, Process
 from swarmd.sim.kernel import SimKernel
 from swarmd.sim.loop import SimLoop
 from swarmd.sim.memory_files import SimMemoryFiles
-from swarmd.sim.meters import IdleMeters, SimPrometheus
+from swarmd.sim.meters import IdleMeters, SimNotifier, SimPrometheus
 from swarmd.sim.net import Fabric, SimNetwork
 from swarmd.sim.probes import Probes
 from swarmd.sim.proxy import SimProxy
@@ -91,7 +91,7 @@ class World:
         self.servers = Servers()
         self.signers = SimSigners()
         self.acme = SimAcme(lambda: [machine.host for machine in self.machines], self.violate)
-        self.prometheus = SimPrometheus()
+        self.prometheus, self.notifier = SimPrometheus(), SimNotifier()
         self.fabric = Fabric(loop, Random(f"net {seed}"), self.trace)
         self.registry = Registry()
         #: `--allow` of the daemons that start
@@ -162,6 +162,7 @@ class World:
             registries=self.registry,
             task_probes=SimTaskProbes(self.servers, machine.engine),
             prometheus=self.prometheus,
+            notifier=self.notifier,
             proxy=SimProxy(host.proxy, lambda: process.is_alive),
             acme=self.acme,
             resolver_sockets=kernel.listen,

@@ -14,7 +14,7 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.errors import WireError
-from swarmd.model.cluster import Certificate, Cluster, Login
+from swarmd.model.cluster import Certificate, Cluster, Login, Receiver
 from swarmd.model.ids import RequestID, TaskID, Version
 from swarmd.model.network import Network
 from swarmd.model.node import Node
@@ -56,6 +56,7 @@ class Kind(StrEnum):
     OPERATION = "operation"
     CERTIFICATE = "certificate"
     LOGIN = "login"
+    RECEIVER = "receiver"
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
@@ -165,6 +166,14 @@ class PutLogin(_Change, frozen=True, kw_only=True, tag="l"):
     reason: Reason | None = None
 
 
+class PutReceiver(_Change, frozen=True, kw_only=True, tag="nr"):
+    """A receiver of notifications.  From `model.features.RECEIVERS_LEVEL` on."""
+
+    record: Receiver
+    #: with a reason, it is an event of the swarm
+    reason: Reason | None = None
+
+
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     """About 100 bytes: a task's new desired state, or what was observed of it."""
 
@@ -198,11 +207,12 @@ Put = (
     | PutOperation
     | PutCertificate
     | PutLogin
+    | PutReceiver
 )
 Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)
 #: Changes whose records are sealed with a key of their own.
-_SEALED = (PutSecret, PutPlan, PutCertificate, PutLogin)
+_SEALED = (PutSecret, PutPlan, PutCertificate, PutLogin, PutReceiver)
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -328,7 +338,9 @@ def _with_keys(changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:
     )
 
 
-def _with_key(secret: Secret | SavedPlan | Certificate | Login, keys: Keys) -> msgspec.Struct:
+def _with_key(
+    secret: Secret | SavedPlan | Certificate | Login | Receiver, keys: Keys
+) -> msgspec.Struct:
     key = keys.get(secret.id, NO_KEY)
     return msgspec.structs.replace(secret, key=b"" if key == NO_KEY else key)
 

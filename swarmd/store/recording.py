@@ -119,7 +119,7 @@ def _record_elsewhere(tables: Tables, entry: Entry, change: Change, kind: Kind) 
         _record_operation(tables, entry, change.record)
     elif isinstance(change, PutCertificate):
         _record_certificate(tables, entry, change)
-    elif kind is Kind.LOGIN and (news := reason_of(change)):
+    elif kind in (Kind.LOGIN, Kind.RECEIVER) and (news := reason_of(change)):
         _record_access(tables, entry, Kind.CLUSTER, tables.cluster, news)
 
 

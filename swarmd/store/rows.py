@@ -33,6 +33,7 @@ from swarmd.store.entry import (
     PutNode,
     PutOperation,
     PutPlan,
+    PutReceiver,
     PutSecret,
     PutService,
     PutSpec,
@@ -219,6 +220,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.logins().values(),
         write=Tables.put_login,
         delete=Tables.delete_login,
+    ),
+    Row(
+        kind=Kind.RECEIVER,
+        put=PutReceiver,
+        find=lambda view, identity: view.receivers().get(identity),
+        each=lambda view: view.receivers().values(),
+        write=Tables.put_receiver,
+        delete=Tables.delete_receiver,
     ),
 )
 

@@ -10,7 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.lib.layered import fork
-from swarmd.model.cluster import Certificate, Login
+from swarmd.model.cluster import Certificate, Login, Receiver
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -46,7 +46,7 @@ RESULTS_KEPT = 10_000
 _COPIED_WHOLE = frozenset(
     (
         *("_secrets", "_configs", "_revisions", "_plans", "_certificates", "_stack_objects"),
-        *("_logins", "_nodes", "_usage"),
+        *("_logins", "_receivers", "_nodes", "_usage"),
     )
 )
 
@@ -297,6 +297,16 @@ class Tables(View):
         """Delete a login."""
         self._take("_logins")
         self._logins.pop(identity, None)
+
+    def put_receiver(self, receiver: Receiver) -> None:
+        """Add or replace."""
+        self._take("_receivers")
+        self._receivers[receiver.id] = receiver
+
+    def delete_receiver(self, identity: str) -> None:
+        """Delete a receiver."""
+        self._take("_receivers")
+        self._receivers.pop(identity, None)
 
     def put_operation(self, operation: Operation) -> None:
         """Add or replace."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMappin
 from typing import NamedTuple, TypeVar, cast
 
 from swarmd.model.autoscale import scaled
-from swarmd.model.cluster import Certificate, Cluster, Login
+from swarmd.model.cluster import Certificate, Cluster, Login, Receiver
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -89,6 +89,7 @@ class View:
         self._plans: dict[str, SavedPlan] = {}
         self._certificates: dict[str, Certificate] = {}
         self._logins: dict[str, Login] = {}
+        self._receivers: dict[str, Receiver] = {}
         self._operations: MutableMapping[str, Operation] = {}
         self._open_operations: MutableMapping[str, Operation] = {}
         #: service → version → spec
@@ -217,6 +218,12 @@ class View:
     def logins(self) -> Mapping[str, Login]:
         """The swarm's logins, by id."""
         return self._logins
+
+    # ---- notifications
+
+    def receivers(self) -> Mapping[str, Receiver]:
+        """The receivers of notifications, by id."""
+        return self._receivers
 
     # ---- operations on volumes
 

@@ -41,6 +41,7 @@ from swarmd.store.entry import (
     PutNode,
     PutOperation,
     PutPlan,
+    PutReceiver,
     PutSpec,
     PutStackObject,
     PutStackRevision,
@@ -78,7 +79,7 @@ PAYLOADS: tuple[Any, ...] = (
     ),
     *(PutPlan, PutStackObject, PutStackRevision, NodeDescription),
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
-    *(PutCertificate, PutLogin, PutOperation, Order, Report, Ask, Answer),
+    *(PutCertificate, PutLogin, PutOperation, PutReceiver, Order, Report, Ask, Answer),
     *(Notice, list[Notice], frozenset[Notice]),
     *(Offer, Wanted, Source, Search, list[bytes], _Listing),
     *(

@@ -31,7 +31,10 @@ IO = {
     "agent": "executor homes logs loop node_local observe prober pulls session waiting",
     "api": "audit connections leader listen listing remote server socket_activation",
     "api.access": "discovery gate pacing task_socket",
-    "api.extensions": "history images leadership logins node_logs plan rebalance saved_plans volumes whatif",
+    "api.extensions": (
+        "history images leadership logins node_logs plan rebalance receivers saved_plans volumes "
+        "whatif"
+    ),
     "api.proxy": "events hijack remote_containers upstream",
     "autoscale": "loop",
     "ca": "acme acme_calls",
@@ -39,7 +42,7 @@ IO = {
     "cli.bundle": "archive gist",
     "cli.commands": (
         "background backup completion console_run docker_cli doctor front importing node_logs pipe project rebuild "
-        "stats token user user_context volume_operations"
+        "stats status token user user_context volume_operations"
     ),
     "cli.commands.hosts": "checkout installed remote rolling",
     "cli.commands.service": "create flags",
@@ -80,16 +83,18 @@ IO = {
         "certificate_renewal container_inventory gossip_verdicts identity_writer liveness_probe "
         "manager_addresses node"
     ),
+    "notify": "loop sending",
     "overlay": "loop prober routing tunnel",
     "peers": "api_tunnel dispatcher_client fan_out listener pool",
     "ports": "bundle",
+    "problems": "survey",
     "raft": "links member snapshotter waiting",
     "routes": "feed loop ordering",
     "ship": "archives docker steps",
     "sim": (
         "application chance client council data disk engine engine_state faults fleet host jobs "
-        "kernel loop many members memory_files net operators payloads probes proxy releases rivals "
-        "run signers sitting task_probes tenant volumes workload world writers"
+        "kernel loop many members memory_files meters net operators payloads probes proxy releases "
+        "rivals run signers sitting task_probes tenant volumes workload world writers"
     ),
     "store": "store",
     "usage": "collector",

@@ -1,5 +1,7 @@
 """The endpoints that Docker lacks (docs/api.md).
 
+problems       what is wrong now
+receivers      who is told of it
 explain        why a service does not run
 whatif plan    predict the effect of changes, and of requests
 offline        the same predictions from a backup

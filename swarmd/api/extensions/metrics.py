@@ -1,5 +1,6 @@
 """A node's figures as Prometheus metrics.  docs/monitoring.md lists them."""
 
+import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -8,11 +9,14 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 import swarmd
 from swarmd.api.docker.services import counted
+from swarmd.model.cluster import Severity
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import NodeState
 from swarmd.model.operation import Action, Phase
 from swarmd.model.task import TaskState
 from swarmd.ports import Crypto, Timestamp
+from swarmd.problems.find import Found
+from swarmd.problems.problem import Topic
 from swarmd.raft.interface import Status
 from swarmd.routes.report import certified
 from swarmd.routes.table import all_routes
@@ -138,3 +142,10 @@ def of_backups(view: View, now: Timestamp) -> Iterator[Metric]:
     yield _metric(
         "backup_failed", "1 if the last backup, trial or prune failed.", "slot action", failed
     )
+
+
+def of_problems(found: Found) -> Iterator[Metric]:
+    """What `swarmd status` lists.  Only the leader reports it."""
+    counts = Counter((one.topic, one.severity) for one in found.problems.values())
+    rows = [(key, counts[key]) for key in itertools.product(Topic, Severity)]
+    yield _metric("problems", "Problems that `swarmd status` lists.", "kind severity", rows)

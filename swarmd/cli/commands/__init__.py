@@ -5,6 +5,7 @@ hosts/                           `node add`, `upgrade` and `reboot`, by ssh
 node network config secret user  the other groups
 node_logs                        the log of a node's daemon
 project                          up and down
+status notify                    what is wrong now; who is told of it
 registry                         the swarm's logins at registries
 token user_context               credentials of the remote API
 route                            the HTTP routes

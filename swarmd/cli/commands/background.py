@@ -35,3 +35,12 @@ def planner(session: Session, args: list[str]) -> None:
     from swarmd.console import planner as process  # noqa: PLC0415 - imports yaml
 
     process.main()
+
+
+@command("sender")
+def sender(session: Session, args: list[str]) -> None:
+    """Send one notification for the leader."""
+    del session, args
+    from swarmd.notify import sender as process  # noqa: PLC0415 - imports Apprise
+
+    process.main()

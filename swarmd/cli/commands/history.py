@@ -17,6 +17,7 @@ from swarmd.lib.printable import one_line
 
 #: Events in one request.
 _PAGE = 1_000
+_HEADING = ("TIME", "BY", "OBJECT", "EVENT")
 #: The leader's own principals, as users know them.
 _PRINCIPALS = {
     "control": "leader",
@@ -101,7 +102,7 @@ def events_text(found: Json) -> str:
     if not found["Events"]:
         return f"No matching events. The history begins at {_local(found['Since'])}."
     rows = [row for event in found["Events"] for row in _rows(event)]
-    text = _table([("TIME", "BY", "OBJECT", "EVENT"), *rows])
+    text = _table([_HEADING, *rows])
     if failed := [
         one for one in found["Events"] if one["Kind"] == "task" and tells_of_failure(one)
     ]:
@@ -113,6 +114,11 @@ def events_text(found: Json) -> str:
     if parse_time(found["TasksSince"]) > parse_time(found["Events"][0]["Time"]):
         return f"{text}\n\nEvents of tasks before {_local(found['TasksSince'])} were dropped."
     return text
+
+
+def events_table(events: Sequence[Json]) -> str:
+    """One row for each event."""
+    return _table([_HEADING, *(next(_rows(event)) for event in events)])
 
 
 def _rows(event: Json) -> Iterator[Sequence[str]]:

@@ -78,6 +78,7 @@ class WorkQueue:
                     | Kind.PLAN
                     | Kind.CERTIFICATE
                     | Kind.LOGIN
+                    | Kind.RECEIVER
                 ):
                     pass  # they concern no service more than others: see `_shared`
                 case _:

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping
 from types import SimpleNamespace
 from typing import TypedDict, Unpack
 from urllib.parse import urlencode
@@ -50,7 +50,10 @@ from swarmd.model.node import (
 from swarmd.model.spec import SECOND, Platform
 from swarmd.model.task import ContainerStatus, TaskState, TaskStatus
 from swarmd.ports import CertificateFacts, Timestamp
+from swarmd.problems.find import Found, find
+from swarmd.problems.problem import Facts
 from swarmd.sim.engine_state import Registry
+from swarmd.sim.meters import SimNotifier
 from swarmd.store.apply import apply
 from swarmd.store.entry import (
     FEATURE_LEVEL,
@@ -103,7 +106,7 @@ class FakeCluster:
         self._tokens = first_token
         #: URL → how it answers
         self.external_cas: dict[str, Callable[[bytes], bytes]] = {}
-        self.registries = Registry()
+        self.registries, self.notifier = Registry(), SimNotifier()
 
     # ---- Cluster
 
@@ -154,6 +157,9 @@ class FakeCluster:
 
     def silent_nodes(self) -> list[NodeID]:
         return []
+
+    async def problems(self) -> Found:
+        return find(self.view(), Facts(), X509Crypto(), self.now)
 
     async def hand_over(self, to: NodeID | None) -> NodeID:
         if self.failures:
@@ -479,20 +485,3 @@ def service(name: str = "web", replicas: int | None = 2, **parts: object) -> dic
         "EndpointSpec": {"Mode": "vip"},
         **parts,
     }
-
-
-async def body_of(answer: Response) -> bytes:
-    """The whole body of a stream."""
-    if isinstance(answer.body, bytes):
-        return answer.body
-    return b"".join([piece async for piece in answer.body])
-
-
-def frames(data: bytes) -> Sequence[tuple[int, bytes]]:
-    """A multiplexed stream taken apart."""
-    found = []
-    while data:
-        size = int.from_bytes(data[4:8], "big")
-        found.append((data[0], data[8 : 8 + size]))
-        data = data[8 + size :]
-    return found

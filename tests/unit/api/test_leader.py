@@ -17,7 +17,8 @@ from swarmd.errors import (
 from swarmd.model.assignment import LogBatch, LogMessage
 from swarmd.model.ids import RequestID
 from swarmd.store.tables import RESULTS_KEPT
-from tests.unit.api.fake_cluster import Api, FakeCluster, body_of, frames, request, service
+from tests.unit.api.fake_cluster import Api, FakeCluster, request, service
+from tests.unit.api.streams import body_of, frames
 from tests.virtual import in_virtual_time
 
 

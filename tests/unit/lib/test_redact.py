@@ -56,7 +56,7 @@ SECRETS = {
     "unlock_key",
 }
 #: Keys of mappings, and what anybody may know.
-PLAIN = {"Order", "Slot", "Constraint", "Term"}
+PLAIN = {"Order", "Slot", "Constraint", "Term", "Notice", "Problem", "Undecided"}
 
 
 def _records(parent: type) -> Iterator[type]:

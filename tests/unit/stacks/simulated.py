@@ -22,6 +22,7 @@ from swarmd.errors import SwarmError
 from swarmd.model.spec import ServiceSpec
 from swarmd.sim.client import answer
 from swarmd.sim.payloads import data_of
+from swarmd.sim.world import Machine
 from swarmd.store.view import View
 from tests.unit.cli.conftest import Ran
 from tests.unit.daemon.swarm import API, Swarm
@@ -85,6 +86,9 @@ class Shop:
 
     def wait(self, seconds: float) -> None:
         self.swarm.loop.run_until_complete(asyncio.sleep(seconds))
+
+    def revive(self, machine: Machine) -> None:
+        self.swarm.loop.call_soon(self.swarm.world.revive, machine)
 
     def sleep(self, seconds: float) -> None:
         """In place of the command's pause between two looks."""

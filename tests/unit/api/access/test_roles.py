@@ -16,7 +16,7 @@ from tests.unit.api.fake_cluster import request
 OPEN = {
     "discover": """caller container_inspect container_list events info network_inspect network_list
         node_inspect node_list ping service_inspect service_list task_inspect task_list version""",
-    "read": """any_logs search_logs
+    "read": """any_logs problem_list search_logs
         container_logs container_stats history history_state* node_versions
         operation_list route_list service_explain service_logs service_usage service_versions
         stack_history stack_list quota_list stack_quota swarm_volumes task_explain task_logs usage*""",

@@ -11,7 +11,8 @@ from swarmd.model.node import NodeState
 from swarmd.model.spec import SECOND
 from swarmd.model.task import ContainerStatus, TaskState, TaskStatus
 from swarmd.store.entry import Delete, Kind, PatchTask, PutNode, PutTask
-from tests.unit.api.fake_cluster import START, Api, body_of, frames, service, worker
+from tests.unit.api.fake_cluster import START, Api, service, worker
+from tests.unit.api.streams import body_of, frames
 
 INCOMPLETE = (
     "Error grabbing logs: warning: incomplete log stream. some logs could not be retrieved for the "

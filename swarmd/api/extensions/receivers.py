@@ -1,0 +1,216 @@
+"""`/swarmd/receivers`: who is told of problems.  No response has an address."""
+
+import asyncio
+import re
+from collections.abc import Mapping, Sequence
+from typing import Annotated
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.message import Response
+from swarmd.api.read import read_json
+from swarmd.api.writes.levels import check_level
+from swarmd.errors import BadRequestError, ConflictError, NotFoundError, UnavailableError
+from swarmd.lib.golang import duration_text
+from swarmd.lib.redact import redacted
+from swarmd.model.cluster import HOUR, Receiver, Severity
+from swarmd.model.features import RECEIVERS_LEVEL
+from swarmd.model.ids import id_from
+from swarmd.model.payload import KEY_BYTES
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.spec import SECOND
+from swarmd.notify.addresses import address_of, sealed
+from swarmd.notify.messages import trial
+from swarmd.ports import Crypto, Seconds, Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PutReceiver
+from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
+
+MAX_RECEIVERS = 20
+_ADDRESS_CHARS, _PREFIX_CHARS, _STACK_CHARS, _STACKS, _LOG_LINES = 4096, 60, 255, 100, 50
+_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}")
+_FASTEST, _SLOWEST = 10 * SECOND, 24 * HOUR
+_LONGEST_MUTE = 30 * 24 * HOUR
+#: Less than the time of a request.
+_ANSWER_S: Seconds = 17.0
+
+
+class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    name: str = ""
+    address: str = ""
+    severity: Severity = Severity.WARNING
+    stacks: Annotated[tuple[str, ...], msgspec.Meta(max_length=_STACKS)] = ()
+    log_lines: int = 0
+    heartbeat: int = 0
+    prefix: str = "swarmd"
+
+    def __repr__(self) -> str:
+        return redacted(self, "address")
+
+
+class _Mute(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    #: empty for all
+    names: tuple[str, ...] = ()
+    #: 0 ends a mute
+    duration: int = 0
+
+
+class Receivers:
+    """The handlers."""
+
+    def __init__(self, crypto: Crypto) -> None:
+        self._crypto = crypto
+
+    def handlers(self) -> Mapping[str, CallHandler]:
+        """The handlers by route name."""
+        return {
+            "receiver_list": _list,
+            "receiver_create": self._create,
+            "receiver_test": self._test,
+            "receiver_mute": _mute,
+            "receiver_remove": _remove,
+        }
+
+    async def _create(self, call: Call) -> Response:
+        """Store a receiver.  It takes over the incidents of one with the same name."""
+        body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
+        _check_form(body)
+        _check_room(call.view, body.name)
+        try:
+            async with asyncio.timeout(_ANSWER_S):
+                service = await call.cluster.notifier.check(body.address)
+        except (UnavailableError, TimeoutError) as error:
+            why = str(error) or "the leader could not check it in time"
+            raise BadRequestError(f"the address is not stored: {why}") from error
+        settings = {k: v for k, v in msgspec.structs.asdict(body).items() if k != "address"}
+        identity, key = id_from(Kind.RECEIVER, call.request_id), call.cluster.token(KEY_BYTES)
+        receiver = Receiver(id=identity, key=key, service=service, **settings)
+        receiver = sealed(self._crypto, receiver, body.address)
+
+        def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+            _check_room(view, body.name)
+            old, new = _named(view, body.name), receiver
+            if old and not new.heartbeat:
+                new = replace(
+                    new, incidents=old.incidents, outbox=old.outbox, muted_until=old.muted_until
+                )
+            done = f"{'changed' if old else 'added'} the receiver {body.name} ({service})"
+            gone = [Delete(kind=Kind.RECEIVER, id=old.id)] if old else []
+            return [*gone, PutReceiver(record=new, reason=Reason(Cause.RECEIVER, done))]
+
+        await call.write(decide)
+        return respond.json({"Name": body.name, "Service": service})
+
+    async def _test(self, call: Call) -> Response:
+        """Send a message now (204), even if the receiver is muted."""
+        receiver = _find(call.view, call.request.params["id"])
+        try:
+            async with asyncio.timeout(_ANSWER_S):
+                address = address_of(self._crypto, receiver)
+                await call.cluster.notifier.send(address, trial(receiver))
+        except (UnavailableError, TimeoutError) as error:
+            why = str(error) or f"it did not answer within {_ANSWER_S:.0f} s"
+            raise ConflictError(f"the leader could not reach {receiver.name}: {why}") from error
+        return respond.empty(204)
+
+
+def _check_form(body: _Body) -> None:
+    if not _NAME.fullmatch(body.name):
+        raise BadRequestError("a receiver's name has at most 63 letters, digits and _.-")
+    is_url = "://" in body.address and body.address.isprintable() and " " not in body.address
+    if not is_url or len(body.address) > _ADDRESS_CHARS:
+        raise BadRequestError(
+            f"an address is one URL of at most {_ADDRESS_CHARS} characters, such as "
+            "ntfys://ntfy.example.com/topic; write a space as %20"
+        )
+    if not 0 < len(body.prefix) <= _PREFIX_CHARS or not body.prefix.isprintable():
+        raise BadRequestError(f"a prefix has 1 to {_PREFIX_CHARS} printable characters")
+    if not all(0 < len(one) <= _STACK_CHARS and one.isprintable() for one in body.stacks):
+        raise BadRequestError(f"a stack's name has 1 to {_STACK_CHARS} printable characters")
+    if not 0 <= body.log_lines <= _LOG_LINES:
+        raise BadRequestError(f"a message has 0 to {_LOG_LINES} log lines")
+    if body.heartbeat and not _FASTEST <= body.heartbeat <= _SLOWEST:
+        raise BadRequestError("the period of a heartbeat is between 10s and 24h")
+    if body.heartbeat and (body.stacks or body.log_lines or body.severity is not Severity.WARNING):
+        raise BadRequestError("a heartbeat has no filters and no log lines: add a second receiver")
+
+
+def _check_room(view: View, name: str) -> None:
+    check_level(view, RECEIVERS_LEVEL, "notifications")
+    if _named(view, name) is None and len(view.receivers()) >= MAX_RECEIVERS:
+        raise ConflictError(f"a swarm has at most {MAX_RECEIVERS} receivers: remove one first")
+
+
+def _named(view: View, name: str) -> Receiver | None:
+    return next((one for one in view.receivers().values() if one.name == name), None)
+
+
+def _find(view: View, name: str) -> Receiver:
+    if (found := _named(view, name)) is None:
+        raise NotFoundError("receiver", name)
+    return found
+
+
+async def _list(call: Call) -> Response:
+    """All receivers, by name."""
+    now = await call.time()
+    return respond.json(
+        [
+            {
+                "Name": one.name,
+                "Service": one.service,
+                "Severity": one.severity,
+                "Stacks": one.stacks,
+                "LogLines": one.log_lines,
+                "Heartbeat": one.heartbeat,
+                "Prefix": one.prefix,
+                "MutedUntil": rfc3339(one.muted_until) if now < one.muted_until else "",
+                "Incidents": len(one.incidents),
+                "Waiting": len(one.outbox),
+                "Problem": one.problem,
+            }
+            for one in sorted(call.view.receivers().values(), key=lambda one: one.name)
+        ]
+    )
+
+
+async def _mute(call: Call) -> Response:
+    """Hold messages back for a time.  Heartbeats go on."""
+    body = read_json(call.request, msgspec.json.Decoder(_Mute).decode, _Mute())
+    if not 0 <= body.duration <= _LONGEST_MUTE:
+        raise BadRequestError("a mute lasts at most 30 days: remove the receiver instead")
+
+    def chosen(view: View) -> list[Receiver]:
+        named = {name: _find(view, name) for name in body.names}.values()
+        if beating := [one.name for one in named if one.heartbeat]:
+            raise BadRequestError(
+                f"{beating[0]} is a heartbeat, whose silence is an alarm: pause its check instead"
+            )
+        return [one for one in named or view.receivers().values() if not one.heartbeat]
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        def change(one: Receiver) -> Change:
+            done = f"muted the receiver {one.name} for {duration_text(body.duration)}"
+            done = done if body.duration else f"unmuted the receiver {one.name}"
+            record = replace(one, muted_until=body.duration and now + body.duration)
+            return PutReceiver(record=record, reason=Reason(Cause.RECEIVER, done))
+
+        return list(map(change, chosen(view)))
+
+    await call.write(decide)
+    return respond.json({"Names": sorted(one.name for one in chosen(call.view))})
+
+
+async def _remove(call: Call) -> Response:
+    """Remove a receiver (204), with the messages that wait for it."""
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        found = _find(view, call.request.params["id"])
+        reason = Reason(Cause.RECEIVER, f"removed the receiver {found.name}")
+        return [Delete(kind=Kind.RECEIVER, id=found.id, reason=reason)]
+
+    await call.write(decide)
+    return respond.empty(204)

@@ -1,0 +1,67 @@
+"""`swarmd status`: one screen on what is wrong now, and what changed last."""
+
+import os
+import sys
+from collections.abc import Iterator, Sequence
+
+import click
+
+from swarmd.cli.command import Session, command, switch
+from swarmd.cli.commands.history import events_table
+from swarmd.cli.format.tables import Json, age, json_text, utc_now
+from swarmd.lib.printable import one_line
+
+_INCIDENTS, _EFFECTS, _CHANGES = 8, 4, 6
+_COLOURS = {"critical": "red", "warning": "yellow"}
+
+
+@command("status")
+@switch("-a", "--all", "everything", text="Show all problems, however many")
+@switch("--json", text="Print the problems as JSON")
+def status(session: Session, _args: list[str], *, everything: bool, json: bool) -> None:
+    """Show what is wrong now, and what changed last.
+
+    Exits with 1 if a problem is critical.
+    """
+    client = session.client
+    problems = client.list("/swarmd/problems")
+    if json:
+        click.echo(json_text(problems, indent=4))
+    else:
+        click.echo(_counts(client.list("/nodes"), client.list("/services", {"status": "true"})))
+        lines = problem_lines(problems, utc_now(), is_whole=everything)
+        click.echo("\n".join(lines), color=sys.stdout.isatty() and not os.environ.get("NO_COLOR"))
+        query = {"kind": "service,node,swarm", "limit": str(_CHANGES)}
+        if events := client.get("/swarmd/history", query)["Events"]:
+            click.echo(f"\nLast changes (more: swarmd history)\n{events_table(events)}")
+    if any(one["Severity"] == "critical" for one in problems):
+        raise click.exceptions.Exit(1)
+
+
+def _counts(nodes: Sequence[Json], services: Sequence[Json]) -> str:
+    ready = sum(node["Status"]["State"] == "ready" for node in nodes)
+    running = sum(one["ServiceStatus"]["RunningTasks"] for one in services)
+    return f"Nodes ready: {ready} of {len(nodes)}   Services: {len(services)}   Tasks running: {running}"
+
+
+def problem_lines(problems: Sequence[Json], now: float, *, is_whole: bool) -> Iterator[str]:
+    """A paragraph for each incident."""
+    incidents = [one for one in problems if not one["Follows"]]
+    if not incidents:
+        yield f"\n{click.style('Nothing is wrong.', fg='green')}"
+    shown = incidents if is_whole else incidents[:_INCIDENTS]
+    for one in shown:
+        mark = click.style(f"{one['Severity'].upper():<8}", fg=_COLOURS.get(one["Severity"]))
+        since = f" (began {age(one['Since'], now).lower()})" if one["Since"] else ""
+        yield f"\n{mark}  {one_line(one['Title'])}{since}"
+        effects = [
+            f"because of it: {effect['Title']}"
+            for effect in problems
+            if effect["Follows"] == one["Key"]
+        ]
+        if not is_whole and len(effects) > _EFFECTS:
+            effects[_EFFECTS:] = [f"and {len(effects) - _EFFECTS} more effects"]
+        lines = filter(None, (one["Cause"], *effects, f"next: {one['Command']}"))
+        yield from (f"{'':10}{one_line(line)}" for line in lines)
+    if more := len(incidents) - len(shown):
+        yield f"\n{more} more: swarmd status --all"

@@ -1,0 +1,36 @@
+"""A receiver's address, which holds passwords and tokens.  Pure."""
+
+import re
+from urllib.parse import unquote
+
+from msgspec.structs import replace
+
+from swarmd.errors import UnavailableError
+from swarmd.model.cluster import Receiver
+from swarmd.model.payload import NONCE
+from swarmd.ports import Crypto
+
+#: Shorter parts would match ordinary words and numbers.
+_SECRET_CHARS = 4
+
+
+def sealed(crypto: Crypto, receiver: Receiver, address: str) -> Receiver:
+    """The receiver with this address.  Its `key` must be new."""
+    return replace(receiver, sealed=crypto.seal(receiver.key, NONCE, address.encode()))
+
+
+def address_of(crypto: Crypto, receiver: Receiver) -> str:
+    """Raises UnavailableError if its key was destroyed."""
+    if not receiver.key:
+        raise UnavailableError("its address is lost: add the receiver again")
+    return crypto.unseal(receiver.key, NONCE, receiver.sealed).decode()
+
+
+def without(address: str, text: str) -> str:
+    """The text without any part of the address but its scheme.  Even the host can be a token."""
+    parts = re.split(r"[/:@?&=#,]", address.partition("://")[2] or address)
+    spellings = {one for part in parts for one in (part, unquote(part))}
+    for part in sorted(spellings, key=lambda one: (-len(one), one)):
+        if len(part) >= _SECRET_CHARS:
+            text = re.sub(re.escape(part), "…", text, flags=re.IGNORECASE)
+    return text

@@ -1,0 +1,75 @@
+"""Decides what each receiver is told, and when.
+
+A receiver's record has the incidents that it knows of, so a new leader repeats none.  Only the
+times are in memory: a new leader lets each grace time begin anew.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from swarmd.model.cluster import Incident, Notice, Receiver, Severity
+from swarmd.notify.messages import alert, all_clear
+from swarmd.ports import Timestamp
+from swarmd.problems.find import Found
+from swarmd.problems.problem import MINUTE, Problem
+
+#: An incident ends when its problem has been gone for this long.
+CALM = MINUTE
+#: Of one receiver.  What finds no room stays a problem, and is told later.
+MOST_INCIDENTS, MOST_NOTICES = 500, 50
+
+
+class Watch:
+    """Remembers since when each problem lasts, and when it was last seen."""
+
+    def __init__(self, now: Timestamp) -> None:
+        self._began = self._now = now
+        self._first: dict[str, Timestamp] = {}
+        self._last: dict[str, Timestamp] = {}
+        #: the problems that have outlasted their grace time, each before its effects
+        self._ripe: list[Sequence[Problem]] = []
+
+    def look(self, found: Found, now: Timestamp) -> None:
+        """Take the list of problems as of `now`."""
+        incidents = defaultdict[str, list[Problem]](list)
+        for one in found.problems.values():
+            incidents[one.follows or one.key].append(one)
+        self._now, self._first = now, {key: self._first.get(key, now) for key in incidents}
+        self._last = {key: at for key, at in self._last.items() if now - at < CALM}
+        self._last.update(dict.fromkeys(found.unresolved, now))
+        self._ripe = [
+            problems
+            for key, problems in incidents.items()
+            if (grace := problems[0].grace) is not None and now - self._first[key] >= grace
+        ]
+
+    def advanced(self, receiver: Receiver) -> Receiver:
+        """The receiver with a notice for each incident that has begun or ended."""
+        if receiver.heartbeat or self._now < receiver.muted_until:
+            return receiver
+        incidents, outbox = dict(receiver.incidents), list[Notice](receiver.outbox)
+        for key in receiver.incidents:
+            is_over = key not in self._last and self._now - self._began >= CALM
+            if is_over and len(outbox) < MOST_NOTICES:
+                outbox.append(all_clear(key, incidents.pop(key), self._now - CALM))
+        for problem, *effects in self._ripe:
+            known = incidents.get(problem.key)
+            is_new = known is None or known.occasion != problem.occasion
+            has_room = len(outbox) < MOST_NOTICES and len(incidents) < MOST_INCIDENTS
+            own = [one for one in effects if _concerns(receiver, one)]
+            if is_new and has_room and (_concerns(receiver, problem) or own):
+                since = problem.since or self._first[problem.key]
+                outbox.append(alert(problem, own, since))
+                incidents[problem.key] = Incident(
+                    title=problem.title, since=since, occasion=problem.occasion
+                )
+        return replace(receiver, incidents=incidents, outbox=tuple(outbox))
+
+
+def _concerns(receiver: Receiver, problem: Problem) -> bool:
+    is_bad_enough = receiver.severity is Severity.WARNING or problem.severity is Severity.CRITICAL
+    is_its_own = problem.key == f"receiver/{receiver.name}"
+    is_watched = not receiver.stacks or problem.stack in receiver.stacks
+    return is_bad_enough and is_watched and not is_its_own

@@ -1,0 +1,87 @@
+"""The words of notifications.  Pure.
+
+Text from containers and users stays text: it has no control characters, and no chat reads a
+mention or a disguised link in it.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+
+from swarmd.lib.golang import duration_text
+from swarmd.lib.printable import one_line
+from swarmd.model.cluster import Incident, Notice, Receiver, Severity
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.ports.notifier import Message
+from swarmd.problems.problem import Problem
+from swarmd.wire.times import rfc3339
+
+#: Effects that one notice names.
+_EFFECTS = 8
+_LOG_LINE_CHARS = 300
+#: Chats read these in plain text too: `@here`, `<@id>`, `<!channel>`, `<url|text>` and `[text](url)`.
+_MARKUP = re.compile(r"(?<![^\W_])@(?=\S)|@(?=everyone|here)|<(?=[!@#]|\w+:)|\](?=\()")
+_ZERO_WIDTH_SPACE = "\u200b"
+
+
+def alert(problem: Problem, effects: Sequence[Problem], since: Timestamp) -> Notice:
+    """The notice that an incident has begun."""
+    lines = [*filter(None, [problem.cause]), f"Next: {problem.command}"]
+    lines += (f"Because of it: {one.title}" for one in effects[:_EFFECTS])
+    if more := effects[_EFFECTS:]:
+        lines.append(f"`swarmd status` lists {len(more)} more effects")
+    return Notice(
+        key=problem.key,
+        severity=problem.severity,
+        title=problem.title,
+        lines=(*lines, f"Since {_time(since)}"),
+        task_id=problem.task_id,
+    )
+
+
+def all_clear(key: str, incident: Incident, ended_at: Timestamp) -> Notice:
+    """The notice that an incident is over."""
+    lasted = duration_text(max(1, (ended_at - incident.since) // SECOND) * SECOND)
+    line = f"It ended at {_time(ended_at)}, after {lasted}"
+    return Notice(key=key, severity=None, title=f"resolved: {incident.title}", lines=(line,))
+
+
+def message(
+    receiver: Receiver, notices: Sequence[Notice], logs: Mapping[str, Sequence[str]]
+) -> Message:
+    """One message for all these notices.  `logs` has the last lines by task id."""
+    first, blocks = notices[0], []
+    for notice in notices:
+        lines = [notice.title] * (len(notices) > 1) + list(notice.lines)
+        if last := logs.get(notice.task_id):
+            lines += ["Last log lines:", *(f"  {line[:_LOG_LINE_CHARS]}" for line in last)]
+        blocks.append("\n".join(map(_plain, lines)))
+    more = f" (and {len(notices) - 1} more)" if notices[1:] else ""
+    severities = {notice.severity for notice in notices}
+    return Message(
+        title=_plain(f"{receiver.prefix}: {first.title}{more}"),
+        body="\n\n".join(blocks),
+        kind="failure"
+        if Severity.CRITICAL in severities
+        else ("warning" if Severity.WARNING in severities else "success"),
+    )
+
+
+def heartbeat(receiver: Receiver) -> Message:
+    """The sign that the swarm has a leader."""
+    title = _plain(f"{receiver.prefix}: heartbeat")
+    return Message(title=title, body="The swarm has a leader.", kind="info")
+
+
+def trial(receiver: Receiver) -> Message:
+    """What `notify test` sends."""
+    body = f"The swarm can reach the receiver {receiver.name}."
+    return Message(title=_plain(f"{receiver.prefix}: test"), body=body, kind="info")
+
+
+def _plain(text: str) -> str:
+    return _MARKUP.sub(rf"\g<0>{_ZERO_WIDTH_SPACE}", one_line(text))
+
+
+def _time(at: Timestamp) -> str:
+    return f"{rfc3339(at)[:19].replace('T', ' ')} UTC"

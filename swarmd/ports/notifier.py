@@ -1,0 +1,26 @@
+"""Mail, chat, push services and webhooks, to which the leader sends messages."""
+
+from typing import Literal, Protocol
+
+import msgspec
+
+
+class Message(msgspec.Struct, frozen=True, kw_only=True):
+    """Plain text."""
+
+    title: str
+    body: str
+    #: Apprise's word, by which receivers choose a colour or a sound
+    kind: Literal["info", "success", "warning", "failure"]
+
+
+class Notifier(Protocol):
+    """Both calls raise UnavailableError, whose text has no secret part of the address."""
+
+    async def check(self, address: str) -> str:
+        """The name of the service that the address leads to.  Sends nothing."""
+        ...
+
+    async def send(self, address: str, message: Message) -> None:
+        """Return once the service has accepted the message."""
+        ...

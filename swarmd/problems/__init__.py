@@ -1,0 +1,12 @@
+"""The one list of what is wrong now, for `status`, the console, `/metrics` and notifications.
+
+problem      what a problem is
+find         the whole list, and which problem follows from which
+hosts        nodes, managers and disks
+services     missing replicas and crash loops
+deployments  failed updates and deployments
+jobs         failed and missed runs
+upkeep       backups, certificates, logins and receivers
+shortages    names what waiting tasks lack
+survey       the leader's facts beside the records: disks, and which managers answer
+"""

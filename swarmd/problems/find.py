@@ -1,0 +1,101 @@
+"""The whole list of problems, and which one follows from which.  Pure."""
+
+from collections.abc import Iterator, Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.model.cluster import Severity
+from swarmd.model.dependencies import awaited_names
+from swarmd.ports import Crypto, Timestamp
+from swarmd.problems import deployments, hosts, jobs, upkeep
+from swarmd.problems.problem import PLANNED, SLOW, Facts, Finding, Problem, Topic, of_service
+from swarmd.problems.services import Examiner, service_key
+from swarmd.stacks.progress import Judge
+from swarmd.store.view import View
+
+#: A task's error or its health check's output may be long.
+_CAUSE_CHARS = 500
+_OF_TASKS = (Topic.REPLICAS, Topic.CRASH_LOOP)
+
+
+class Found(msgspec.Struct, frozen=True):
+    """What is wrong at one moment."""
+
+    #: by key; the worst first, each followed by those that it has caused
+    problems: Mapping[str, Problem]
+    #: the keys of all problems, and of those that may not be over
+    unresolved: frozenset[str]
+
+
+def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
+    """Examine the whole swarm."""
+    findings = list(_findings(view, facts, crypto, now))
+    unresolved = frozenset(one.key for one in findings)
+    known = {one.key: one for one in findings if isinstance(one, Problem)}
+    causes = {key: _cause_of(view, one, known) for key, one in known.items()}
+    problems, undecided = {}, unresolved - known.keys()
+    for key, one in known.items():
+        root, grace = _root(key, causes), one.grace
+        if grace and one.service_id and deployments.stack_key(one.stack) in undecided:
+            grace = max(grace, SLOW)  # the deployment's verdict comes first
+        cause = one.cause[:_CAUSE_CHARS]
+        problems[key] = replace(one, cause=cause, grace=grace, follows="" if root == key else root)
+    for one in [one for one in problems.values() if one.follows]:
+        problems[one.follows] = _worsened(problems[one.follows], one)
+
+    def order(one: Problem) -> tuple[bool, str, str, bool, str]:
+        root = problems[one.follows or one.key]
+        return root.severity is Severity.WARNING, root.title, root.key, root is not one, one.title
+
+    return Found({one.key: one for one in sorted(problems.values(), key=order)}, unresolved)
+
+
+def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding]:
+    yield from hosts.findings(view, facts)
+    judge = Judge(view, now)
+    examiner = Examiner(judge)
+    for service in view.services().values():
+        is_work = view.spec(service).runs_to_completion
+        own = jobs.findings(view, service, examiner, now) if is_work else examiner.server(service)
+        for one in (*own, *deployments.of_update(service, judge)):
+            yield of_service(view, service, one) if isinstance(one, Problem) else one
+    for stack in view.stacks():
+        yield from deployments.of_stack(view, stack, now)
+    yield from upkeep.backups(view, now)
+    yield from upkeep.routes(view, crypto, now)
+    yield from upkeep.logins(view)
+    yield from upkeep.receivers(view)
+
+
+def _cause_of(view: View, problem: Problem, known: Mapping[str, Problem]) -> str:
+    """The key of the problem from which this one follows directly; empty if there is none."""
+    service, keys = view.service(problem.service_id), [problem.follows]
+    if service and problem.topic is Topic.DEPLOYMENT:
+        keys.append(deployments.stack_key(problem.stack))
+    elif service and problem.key == service_key(service.id):
+        status = service.update_status
+        if status and (status.state.is_paused or status.state.is_under_way):
+            keys.append(deployments.update_key(service.id))
+        needed = filter(None, map(view.service_named, awaited_names(view.spec(service))))
+        troubles = filter(None, (known.get(service_key(one.id)) for one in needed))
+        if problem.topic in _OF_TASKS:
+            keys += (one.key for one in troubles if one.severity is Severity.CRITICAL)
+    return next((key for key in keys if key in known), "")
+
+
+def _root(key: str, causes: Mapping[str, str]) -> str:
+    """The first cause.  In a cycle, which an older version may have stored, each is its own."""
+    root, seen = key, {key}
+    while causes[root]:
+        root = causes[root]
+        if root in seen:
+            return key
+        seen.add(root)
+    return root
+
+
+def _worsened(root: Problem, effect: Problem) -> Problem:
+    """An incident is as bad as its worst effect.  A drained node is missed once it has one."""
+    severity = Severity.CRITICAL if effect.severity is Severity.CRITICAL else root.severity
+    return replace(root, severity=severity, grace=PLANNED if root.grace is None else root.grace)

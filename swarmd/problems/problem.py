@@ -1,0 +1,100 @@
+"""What a problem is, and how long each may last before somebody is told."""
+
+from collections.abc import Mapping
+from collections.abc import Set as AbstractSet
+from enum import StrEnum
+
+import msgspec
+
+from swarmd.model.cluster import HOUR, Severity
+from swarmd.model.ids import NodeID
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.service import Service
+from swarmd.model.spec import SECOND
+from swarmd.model.task import Task
+from swarmd.ports import DiskSpace, Timestamp
+from swarmd.store.view import View
+
+MINUTE = 60 * SECOND
+DAY = 24 * HOUR
+#: Grace times: of what is certain, of what may heal at once, of what may only be slow, of planned work.
+CERTAIN, BRIEF, SLOW, PLANNED = 5 * SECOND, 30 * SECOND, 10 * MINUTE, 30 * MINUTE
+
+
+class Topic(StrEnum):
+    """The kinds of problems."""
+
+    NODE = "node"
+    MANAGERS = "managers"
+    DISK = "disk"
+    REPLICAS = "replicas"
+    CRASH_LOOP = "crash-loop"
+    SCALING = "scaling"
+    DEPLOYMENT = "deployment"
+    JOB = "job"
+    BACKUP = "backup"
+    CERTIFICATE = "certificate"
+    ROUTE = "route"
+    LOGIN = "login"
+    RECEIVER = "receiver"
+
+
+class Problem(msgspec.Struct, frozen=True, kw_only=True):
+    """One thing that is wrong now."""
+
+    #: the same for as long as it is one incident, such as `node/ID`
+    key: str
+    topic: Topic
+    severity: Severity = Severity.WARNING
+    #: "node2 is down": names and numbers, and no text from containers
+    title: str
+    cause: str = ""
+    #: what to run next
+    command: str
+    #: 0 if the records do not tell
+    since: Timestamp = 0
+    #: how long it must last before a receiver is told; None for never
+    grace: int | None = BRIEF
+    #: another value under the same key is a new incident
+    occasion: int = 0
+    #: the key of the problem that has caused it; the two are one incident
+    follows: str = ""
+    stack: str = ""
+    service_id: str = ""
+    node_id: str = ""
+    #: a task whose log may tell more
+    task_id: str = ""
+
+
+class Undecided(msgspec.Struct, frozen=True):
+    """No problem, but too early for an all-clear: a job runs again, or a disk was not measured."""
+
+    key: str
+
+
+Finding = Problem | Undecided
+
+
+class Facts(msgspec.Struct, frozen=True, kw_only=True):
+    """What the leader knows beside the records."""
+
+    disks: Mapping[NodeID, DiskSpace] = {}
+    #: voters without a connection to the leader
+    unreachable: AbstractSet[NodeID] = frozenset()
+
+
+def stack_of(view: View, service: Service) -> str:
+    """Empty for a service of no stack."""
+    return view.spec(service).labels.get(NAMESPACE_LABEL, "")
+
+
+def of_service(view: View, service: Service, problem: Problem) -> Problem:
+    """The problem with the service's id and stack."""
+    return msgspec.structs.replace(problem, service_id=service.id, stack=stack_of(view, service))
+
+
+def called(view: View, task: Task) -> str:
+    """Such as "web.2 on node3"; "agent on node3" for a global task."""
+    name, node = view.spec_of(task).name, view.node(task.node_id)
+    name = task.short_name(name) if task.slot else name
+    return f"{name} on {node.hostname}" if node and node.hostname else name

@@ -1,0 +1,218 @@
+"""What receivers get from a simulated swarm of three managers."""
+
+import json
+
+from swarmd.explain.event_text import event_text
+from tests.unit.stacks.simulated import Shop
+
+CREATE = "service create -d --no-resolve-image --name"
+LOOP = "--restart-delay 1s broken"
+
+
+def address(name: str) -> str:
+    return f"json://user:hunter2@hooks.test/{name}"
+
+
+def add(shop: Shop, name: str = "ops", flags: str = "") -> None:
+    shop.ok(f"notify add {flags} {name} {address(name)}")
+
+
+def got(shop: Shop, name: str = "ops"):
+    return [one for _, one in shop.swarm.world.notifier.received.get(address(name), ())]
+
+
+def titles(shop: Shop, name: str = "ops") -> list[str]:
+    return [one.title.removeprefix("swarmd: ") for one in got(shop, name)]
+
+
+def change_leader(shop: Shop) -> None:
+    """The leader's swarmd is killed, and started again."""
+    world = shop.swarm.world
+    leader = next(one for one in world.machines if one.manager and one.manager.is_leader())
+    world.kill(leader)
+    shop.wait(3)
+    shop.revive(leader)
+    shop.wait(5)
+
+
+def test_a_crash_loop_gives_one_message_and_one_all_clear_across_leaders(shop: Shop) -> None:
+    add(shop)
+    shop.ok(f"{CREATE} web {LOOP}")
+    shop.wait(20)
+    (message,) = got(shop)
+    assert (message.title, message.kind) == ("swarmd: web crashes again and again", "failure")
+    cause, command, _since = message.body.splitlines()
+    assert cause.endswith("exited with 1")
+    assert command == "Next: swarmd service logs --tail 50 web"
+    change_leader(shop)
+    shop.wait(70)
+    shop.ok("service update -d --no-resolve-image --image busybox web")
+    change_leader(shop)
+    assert len(got(shop)) == 1
+    shop.wait(80)
+    assert titles(shop)[1:] == ["resolved: web crashes again and again"]
+
+
+def test_a_host_that_dies_with_thirty_tasks_is_one_message_soon_after_the_grace(shop: Shop) -> None:
+    add(shop)
+    for number in range(10):
+        shop.ok(f"{CREATE} s{number} --replicas 3 --constraint node.hostname==h3 busybox")
+    shop.wait(15)
+    world, third = shop.swarm.world, shop.swarm.third
+    world.kill(third, power=True)
+    shop.swarm.loop.run_until_complete(
+        world.until(lambda: shop.swarm.node(third).status.state == "down", 30)
+    )
+    down_at = shop.swarm.loop.now
+    shop.wait(120)
+    ((sent_at, message),) = world.notifier.received[address("ops")]
+    assert 28 < sent_at - down_at < 35
+    assert message.title == "swarmd: h3 is down"
+    assert "Because of it: s0 has 0 of 3 replicas\n" in message.body
+    assert "`swarmd status` lists 3 more effects\n" in message.body
+    shop.revive(third)
+    shop.wait(90)
+    assert titles(shop)[1:] == ["resolved: h3 is down"]
+
+
+def test_planned_work_is_silent(shop: Shop) -> None:
+    add(shop)
+    shop.ok(f"{CREATE} web --replicas 4 busybox")
+    shop.ok(f"{CREATE} db --constraint node.hostname==h3 busybox")
+    shop.wait(10)
+    shop.ok("service update -d --force web")
+    shop.ok("node update --availability drain h3")
+    shop.wait(100)
+    shop.swarm.world.kill(shop.swarm.third, power=True)
+    shop.wait(150)
+    shop.revive(shop.swarm.third)
+    shop.wait(10)
+    shop.ok("node update --availability active h3")
+    shop.wait(70)
+    assert got(shop) == []
+
+
+def test_each_failed_release_is_told_and_the_next_good_one_clears_them(shop: Shop) -> None:
+    add(shop)
+    shop.ok(f"{CREATE} web --replicas 2 --update-failure-action rollback busybox")
+    shop.wait(10)
+    for change in ("--image broken", "--image broken --env-add A=1", "--env-add A=2"):
+        shop.ok(f"service update -d --no-resolve-image {change} web")
+        shop.wait(85)
+    failed = "the update of web failed, and is rolled back"
+    assert titles(shop) == [failed, failed, f"resolved: {failed}"]
+
+
+def test_a_job_that_fails_run_after_run_is_one_incident_until_a_run_completes(shop: Shop) -> None:
+    add(shop)
+    shop.ok(f"{CREATE} dump --mode replicated-job --restart-condition none broken")
+    shop.wait(15)
+    shop.ok("service run -d dump")
+    shop.wait(15)
+    shop.ok("service update -d --no-resolve-image --image busybox dump")  # it runs for ever
+    shop.wait(75)
+    assert titles(shop) == ["the job dump failed"]
+    shop.ok("service update -d --no-resolve-image --image script dump")
+    shop.wait(80)
+    assert titles(shop)[1:] == ["resolved: the job dump failed"]
+
+
+def test_receivers_get_what_their_filters_allow_and_log_lines_only_on_request(shop: Shop) -> None:
+    add(shop, "all")
+    add(shop, "pager", "--severity critical")
+    add(shop, "team", "--stack shop --log-lines 5 --prefix prod")
+    shop.deploy({"web": {"image": "broken"}})
+    shop.wait(40)
+    shop.ok(f"{CREATE} other --update-failure-action rollback busybox")
+    shop.wait(10)
+    shop.ok("service update -d --no-resolve-image --image broken other")
+    shop.wait(20)
+    loop = "shop_web crashes again and again"
+    assert titles(shop, "all") == [loop, "the update of other failed, and is rolled back"]
+    assert (titles(shop, "pager"), titles(shop, "team")) == ([loop], [f"prod: {loop}"])
+    assert got(shop, "team")[0].body.endswith("Last log lines:\n  it is broken")
+    assert "it is broken" not in got(shop, "all")[0].body
+
+
+def test_a_receiver_that_hangs_holds_up_no_other_and_gets_all_when_it_is_back(shop: Shop) -> None:
+    add(shop, "mail")
+    add(shop)
+    notifier = shop.swarm.world.notifier
+    notifier.down[address("mail")] = 60
+    shop.ok(f"{CREATE} web {LOOP}")
+    shop.wait(20)
+    assert len(got(shop)) == 1
+    shop.ok("service rm web")
+    shop.wait(70)
+    assert "2 to send; failing: Connection refused" in shop.ok("notify ls")
+    assert "the receiver mail gets no messages" in shop.ok("status")
+    change_leader(shop)
+    notifier.down.clear()
+    shop.wait(80)
+    (message,) = got(shop, "mail")
+    assert message.title == "swarmd: web crashes again and again (and 1 more)"
+    assert "\n\nresolved: web crashes again and again\nIt ended at " in message.body
+    assert "Nothing is wrong" in shop.ok("status")
+
+
+def test_after_a_mute_only_what_is_still_wrong_is_told_and_heartbeats_went_on(shop: Shop) -> None:
+    add(shop)
+    add(shop, "pulse", "--heartbeat 20s")
+    assert shop.ok("notify mute --for 1m") == "Muted for 1m0s: ops\n"
+    shop.ok(f"{CREATE} brief {LOOP}")
+    shop.ok(f"{CREATE} lasting {LOOP}")
+    shop.wait(30)
+    shop.ok("service rm brief")
+    shop.wait(25)
+    assert (titles(shop), titles(shop, "pulse")) == ([], ["heartbeat"] * 3)
+    shop.wait(10)
+    assert titles(shop) == ["lasting crashes again and again"]
+    assert "whose silence is an alarm" in shop("notify mute pulse").err
+
+
+def test_heartbeats_stop_without_a_majority(shop: Shop) -> None:
+    add(shop, "pulse", "--heartbeat 10s")
+    shop.wait(5)
+    shop.swarm.world.kill(shop.swarm.second)
+    shop.swarm.world.kill(shop.swarm.third)
+    shop.wait(40)
+    assert len(got(shop, "pulse")) == 1
+
+
+def test_a_receiver_with_a_new_address_is_told_nothing_twice_and_no_answer_has_one(
+    shop: Shop,
+) -> None:
+    add(shop)
+    shop.ok(f"{CREATE} web {LOOP}")
+    shop.wait(20)
+    shop.ok(f"notify add ops {address('new')}")
+    shop.ok("notify test ops")
+    shop.ok("service rm web")
+    shop.wait(70)
+    assert titles(shop, "new") == ["test", "resolved: web crashes again and again"]
+    chunks = shop.view.object_history.chunks()
+    news = [event_text(one) for chunk in chunks for one in chunk.events()]
+    assert "changed the receiver ops (JSON)" in news
+    records = repr(shop.view.receivers())
+    assert "hunter2" not in shop.ok("notify ls --json") + shop.ok("history --json") + records
+    assert shop.ok("notify rm ops") == "ops\n"
+    assert json.loads(shop.ok("notify ls --json")) == []
+
+
+def test_bad_input_is_refused_with_its_cause(shop: Shop) -> None:
+    lines = {
+        "add ops nonsense": "an address is one URL",
+        "add ops gopher://x": "the address is not stored: Unsupported URL",
+        "add a/b json://x": "a receiver's name has at most 63",
+        "add --heartbeat 1s ops json://x": "between 10s and 24h",
+        "add --heartbeat 1m --stack a ops json://x": "a heartbeat has no filters",
+        "add --log-lines 500 ops json://x": "0 to 50 log lines",
+        "test ops": "receiver ops not found",
+        "rm ops": "receiver ops not found",
+        "mute": "add one with `swarmd notify add`",
+        "mute --for 9000h": "at most 30 days",
+    }
+    for line, said in lines.items():
+        ran = shop(f"notify {line}")
+        assert (ran.code, said in ran.err) == (1, True), ran
+    assert not shop.view.receivers()
