@@ -21,6 +21,7 @@ from swarmd.doctor.host_findings import PACKAGES, ROUTE_PORTS, ports
 from swarmd.doctor.limits import limits
 from swarmd.doctor.nftables import read_drops
 from swarmd.errors import EngineError
+from swarmd.linux.listings import has_route_to
 from swarmd.linux.memory_files import proxy_root_for
 from swarmd.model.cluster import DEFAULT_ADDR_POOL
 from swarmd.model.devices import BRIDGE_PREFIX, TUNNEL
@@ -118,7 +119,7 @@ async def _look(
         has_ufw="ufw-user-input" in rules,
         has_proxy=has_proxy,
         is_forwarding=info is None or _is_forwarding(),
-        has_route_out=await has_route_out(kernel),
+        has_route_out=await _has_route_out(),
         taken=() if missing else await _taken(kernel, overlay_port),
         overlay_port=overlay_port or VXLAN_PORT,
         node_port=node_port,
@@ -133,12 +134,12 @@ async def _look(
     )
 
 
-async def has_route_out(kernel: Kernel) -> bool | None:
-    """The kernel's own lookup, which sends nothing, and counts policy rules and the routes of VPNs."""
+async def _has_route_out() -> bool | None:
+    """Policy rules and the routes of VPNs count too.  None if the kernel does not say."""
     try:
-        return bool(await kernel.output("ip", "route", "get", _FAR_AWAY)) or None
-    except OSError as error:
-        return False if "Network is unreachable" in str(error) else None
+        return await asyncio.to_thread(has_route_to, _FAR_AWAY)
+    except OSError:
+        return None
 
 
 async def _lacks_engine_rules(info: EngineInfo | None, kernel: Kernel) -> bool:

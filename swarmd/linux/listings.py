@@ -5,6 +5,7 @@ devices of newer kernels.  Each function blocks, asks this thread's network name
 OSError.
 """
 
+import errno
 import socket
 import struct
 import sys
@@ -12,7 +13,7 @@ from _socket import inet_ntop  # pysyncobj replaces the one in `socket` with a f
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache
 
-from swarmd.linux.netlink import attributes_of, packed, route_dump
+from swarmd.linux.netlink import attributes_of, packed, route_dump, route_query
 from swarmd.ports import Entry, Link, Route, RoutingRule, Vxlan
 
 #: linux/rtnetlink.h: the requests for listings.
@@ -114,6 +115,18 @@ def routes() -> list[Route]:
         for (length, table, protocol, kind, flags), found in rows
         if kind not in _LEADS_NOWHERE and not flags & _CACHED
     ]
+
+
+def has_route_to(address: str) -> bool:
+    """The kernel's own lookup for an IPv4 address.  It follows routing rules, and sends nothing."""
+    header = bytes([socket.AF_INET, 32]).ljust(_ROUTE.size, b"\0")
+    try:
+        route_query(_GETROUTE, header + packed(_DESTINATION, socket.inet_aton(address)), "a route")
+    except OSError as error:
+        if error.errno != errno.ENETUNREACH:
+            raise
+        return False
+    return True
 
 
 def _destination(address: str, length: int) -> str:

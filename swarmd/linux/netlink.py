@@ -20,9 +20,9 @@ _GROUPS = 0x1 | 0x80
 _DELLINK, _DELRULE = 17, 33
 _IFNAME = 3
 _IFINFO_BYTES = 16
-#: linux/netlink.h: the message of an error, a flag of requests, a flag of attributes.
+#: linux/netlink.h: the message of an error, flags of requests, a flag of attributes.
 _ERROR = 2
-CREATE = 0x400
+CREATE, _ACKNOWLEDGE = 0x400, 0x4
 NESTED = 0x8000
 #: linux/if_link.h: messages of links, and the attributes that lead to a bridge port's hairpin mode.
 _GETLINK = 18
@@ -168,6 +168,13 @@ def route_dump(request: int, query: bytes, what: str) -> list[bytes]:
             if not flags & _INTERRUPTED:
                 break
     return bodies
+
+
+def route_query(request: int, query: bytes, what: str) -> list[bytes]:
+    """As `route_dump`, for a question about one object.  The OSError has the kernel's number."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as asked:
+        asked.send(message(request, _ACKNOWLEDGE, query))
+        return _listing(asked, what)[0]
 
 
 def _listing(asked: socket.socket, what: str) -> tuple[list[bytes], int]:

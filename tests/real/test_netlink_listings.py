@@ -66,6 +66,15 @@ def test_routes_and_rules_of_all_tables_are_listed():
     assert RoutingRule(520, 0x5D00_0000, 0xFF00_0000, 5200) in rules
 
 
+def test_a_route_of_another_table_counts_only_if_a_rule_leads_there():
+    with new_namespace():
+        run("ip -batch -", LINKS + "route add default via 10.0.0.2 table 52")
+        assert listings.has_route_to("10.0.0.9")
+        assert not listings.has_route_to("10.9.0.1")
+        run("ip rule add pref 100 lookup 52")
+        assert listings.has_route_to("10.9.0.1")
+
+
 def test_thousands_of_entries_are_listed_whole():
     macs = {
         f"10.1.{n >> 8}.{n & 255}": f"02:42:0a:01:{n >> 8:02x}:{n & 255:02x}" for n in range(3000)
