@@ -75,16 +75,21 @@ def _selectors(view: View, rights: Rights, query: Mapping[str, str]) -> tuple[Se
         case [("stack", name)]:
             return (Selector(stack=visible_id(view, rights, Scope.STACK, name)),)
         case [("name", name)]:
-            return _named(view, rights, name)
+            return _named(view, rights, name, has_pattern=bool(query.get("grep")))
     raise BadRequestError("give either the name of a service or task, or a stack")
 
 
-def _named(view: View, rights: Rights, name: str) -> tuple[Selector, ...]:
-    """What `web`, `web.1`, `web.1.ID` or an id means.  What the caller cannot see counts as gone."""
+def _named(view: View, rights: Rights, name: str, *, has_pattern: bool) -> tuple[Selector, ...]:
+    """What `web`, `web.1`, `web.1.ID` or an id means.  What the caller cannot see counts as gone.
+
+    The name of a present service means that service alone, as for Docker.  With a pattern or a
+    task's id, it also means the removed services of that name.
+    """
     service, _, rest = name.partition(".")
     slot, _, task_id = rest.partition(".")
     with contextlib.suppress(NotFoundError):
-        service = find_service(view, visible_id(view, rights, Scope.SERVICE, service)).name
+        present = find_service(view, visible_id(view, rights, Scope.SERVICE, service))
+        service = present.name if has_pattern or task_id else present.id
         if not rest:
             return (Selector(service=service),)
     with contextlib.suppress(NotFoundError):

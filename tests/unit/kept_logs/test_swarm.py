@@ -87,6 +87,25 @@ def test_a_search_names_the_node_that_did_not_answer(shop: Shop) -> None:
         shop.wait(30)
 
 
+def test_only_a_pattern_adds_the_lines_of_a_removed_service_to_a_new_one_of_its_name(
+    shop: Shop,
+) -> None:
+    def tasks(words: str) -> list[str]:
+        return [line.partition("@")[0] for line in shop.ok(f"service logs {words}").splitlines()]
+
+    create = CRASH.replace("--mode global", "")
+    shop.ok(create)
+    shop.wait(5)
+    (old,) = tasks("web")
+    shop.ok("service rm web")
+    shop.ok(create)
+    shop.wait(10)
+    (new,) = tasks("web")
+    assert tasks("--since 1h web") == tasks("--since 1h web.1") == [new]
+    assert tasks("--grep broken web") == [old, new]
+    assert tasks(old) == [old]
+
+
 def test_an_older_node_gives_the_logs_of_its_present_tasks(
     shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -129,8 +148,8 @@ def test_a_limited_caller_reads_no_other_stack_and_no_former_owner_of_a_name(sho
     shop.wait(5)
     shop.ok(create)
     shop.wait(5)
-    assert (found("", name="web"), found("", name=first.id)) == (2, 1)
-    assert (found("shop", name="web"), found("shop", stack="shop")) == (1, 1)
+    assert (found("", name="web", grep="broken"), found("", name=first.id)) == (2, 1)
+    assert (found("shop", name="web", grep="broken"), found("shop", stack="shop")) == (1, 1)
     assert found("shop", name=first.id) == found("shop", name=first.service_id) == 0
     shop.ok("service update -d --replicas 0 web")
     shop.wait(5)
