@@ -55,7 +55,7 @@ def main() -> int:
         "--quick", action="store_true", help="only unit tests, house tests and a few seeds"
     )
     parser.add_argument(
-        "--also", metavar="PYTHON", help="also run the quick tests with this Python"
+        "--also", metavar="PYTHON", help="also run most unit tests with this Python"
     )
     asked = parser.parse_args()
     # Or each run of pytest, and each start of a daemon, compiles the same files again.
@@ -63,10 +63,10 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as scratch:
         notes = Path(scratch)
         groups = _quick(notes) if asked.quick else _whole(notes)
-        if asked.also:
-            groups[-1].append(Command((asked.also, *_SEEDS)))
-            for group in groups:
-                group.append(_unit(notes / "also", asked.also))
+        if asked.also:  # before the last commands, which share what is left and so end together
+            groups[-1].insert(-1, Command((asked.also, *_SEEDS), gives_way=True))
+            for group in groups[:2]:
+                group.insert(-1, _also(notes / "also", asked.also))
         has_passed = asyncio.run(Suite().run(groups))
         _tell("the slowest tests, with their setup and teardown:")
         for seconds, name in slowest(notes, _SLOWEST):
@@ -93,14 +93,18 @@ def _whole(notes: Path) -> list[list[Command]]:
     return [[*group, _all_but(notes, _REAL, _COMPARED)] for group in groups]
 
 
-def _unit(notes: Path, python: str = sys.executable) -> Command:
-    return _all_but(notes, _REAL, _COMPARED, *_COMPUTING, python=python)
+def _unit(notes: Path) -> Command:
+    return _all_but(notes, _REAL, _COMPARED, *_COMPUTING)
 
 
-def _all_but(notes: Path, *folders: str, python: str = sys.executable) -> Command:
+def _also(notes: Path, python: str) -> Command:
+    return Command(_pytest(notes, "-q", "-p", "tests.few_swarms", "tests/unit", python=python))
+
+
+def _all_but(notes: Path, *folders: str) -> Command:
     """Some unit tests use sockets and processes in real time, so they never give way."""
     ignored = (f"--ignore={folder}" for folder in folders)
-    return Command(_pytest(notes, "-q", "tests", *ignored, python=python))
+    return Command(_pytest(notes, "-q", "tests", *ignored))
 
 
 def _pytest(notes: Path, *words: str, python: str = sys.executable) -> tuple[str, ...]:
