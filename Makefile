@@ -5,7 +5,7 @@ PYTHON ?= python3
 VENV ?= .venv
 BIN = $(VENV)/bin
 
-.PHONY: demo demo-down package package-arm64 check test booted lint seeds setup system clean
+.PHONY: demo demo-down package package-arm64 check test test-tools booted lint seeds setup system clean
 
 demo: system setup
 	@$(MAKE) --silent $(BIN)/restic || echo "demo: to back up volumes, install restic 0.17.1 or newer yourself" >&2
@@ -31,10 +31,12 @@ package-arm64: setup
 check: lint
 	$(BIN)/python -m tools.suite --quick
 
-# ALSO=PYTHON: also run the tests that need no engine with that Python.
-test: system setup package .engine/bin/docker-compose .firewalls/fetched .sshd/fetched
-	@tools/system test
+# ALSO=PYTHON: also run most unit tests and a few seeds with that Python.
+test: test-tools
 	$(BIN)/python -m tools.suite $(if $(ALSO),--also $(ALSO))
+
+test-tools: system setup package .engine/bin/docker-compose .firewalls/fetched .sshd/fetched
+	@tools/system test
 
 lint: setup
 	$(BIN)/ruff format --check .
@@ -67,28 +69,28 @@ RELEASED = 2a29bf8
 	tools/get-engine .engine
 
 # The images of the shop in tests/real.
-test: .images/built
+test-tools: .images/built
 .images/built: $(wildcard tools/images/*.py) | setup
 	$(BIN)/python -m tools.images
 	@touch $@
 
 # The current docker command, for tests/compat.
-test: .cli/bin/docker
+test-tools: .cli/bin/docker
 .cli/bin/docker:
 	tools/get-cli .cli
 
 # Traefik, for the test of its example.
-test: .traefik/bin/traefik
+test-tools: .traefik/bin/traefik
 .traefik/bin/traefik:
 	tools/get-traefik .traefik
 
 # rclone, as the S3 server for the tests of backups.
-test: .rclone/bin/rclone
+test-tools: .rclone/bin/rclone
 .rclone/bin/rclone:
 	tools/get-rclone .rclone
 
 # swarmd looks for restic beside its Python.  Not part of `setup`, which also works without Debian.
-test: $(BIN)/restic
+test-tools: $(BIN)/restic
 $(BIN)/restic: $(VENV)/installed tools/get-restic
 	tools/get-restic $(VENV)
 
