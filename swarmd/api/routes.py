@@ -134,6 +134,7 @@ _OURS = """
     POST   /swarmd/whatif                          whatif               operate     swarm
     POST   /swarmd/plan                            plan                 operate     own
     GET    /swarmd/services/{id}/explain           service_explain      read        service
+    GET    /swarmd/services/{id}/runs              service_runs         read        service
     GET    /swarmd/tasks/{id}/explain              task_explain         read        task
     POST   /swarmd/tasks/{id}/terminal             task_terminal        deploy      task
     GET    /swarmd/stacks                          stack_list           read        own

@@ -11,6 +11,7 @@ For a user who is limited to stacks or has the role deploy, it asks with that us
     feed       keeps one copy of the swarm's state for all pages, in the form that `summary` gives it
     mirror shortages    its copy of nodes and tasks, and its phrases for what waiting tasks lack
     details    what a page loads on demand
+    tokens     lists and revokes the tokens of the API
     volumes    the volumes of all nodes and their operations, loaded once for all pages
     actions    scale, update, restart, roll back, steer an update and drain, each with its plan
     stacks     deploys uploaded Compose files, and rolls stacks back

@@ -81,6 +81,11 @@ class Client:
             data = await response.read()
         return msgspec.json.decode(data) if data.strip() else None
 
+    async def delete(self, path: str) -> None:
+        """Delete what is at `path`."""
+        async with self._request("DELETE", path):
+            pass
+
     def stream(
         self, path: str, query: Mapping[str, str]
     ) -> contextlib.AbstractAsyncContextManager[aiohttp.ClientResponse]:

@@ -2,14 +2,17 @@
 
 import json
 from collections.abc import Collection, Mapping, Sequence
+from urllib.parse import quote
 
 from swarmd.console.client import Client, HttpError, Json
 from swarmd.console.summary import ListedTask, task_row
 from swarmd.model.reason import Cause
 from swarmd.model.task import TaskState
 from swarmd.model.user import User, UserRole
+from swarmd.wire.times import parse_rfc3339
 
 _EVENTS_PER_PAGE = 30
+_DEPLOYMENTS = 5
 #: The phases of up-to-date tasks that are no longer changing.
 _PHASES = {
     TaskState.RUNNING: "new",
@@ -65,13 +68,24 @@ def _phases(listed: Sequence[ListedTask], current: Collection[str]) -> dict[str,
 async def routes(client: Client, service: str) -> Json:
     """A service's routes, and the faults of the nodes that should answer them."""
     name = (await client.get(f"/services/{service}"))["Spec"]["Name"]
+    return await all_routes(client, name)
+
+
+async def all_routes(client: Client, service_name: str = "") -> Json:
+    """The routes that the client may see, and the faults of the nodes that should answer them."""
     try:
-        found = await client.get("/swarmd/routes", {"service": name})
+        found = await client.get("/swarmd/routes", {"service": service_name})
     except HttpError as error:
         if error.status != 404:
             raise
         return {"Routes": [], "Problems": []}  # the daemon is older than routes
     return {"Routes": found["Routes"], "Problems": found["Problems"]}
+
+
+async def backups(client: Client) -> list[Json]:
+    """The latest backup of each slot that the client may see, and that of the swarm's state."""
+    found = await client.get("/swarmd/operations")
+    return [one for one in found["Operations"] if one["Action"] == "backup"]
 
 
 async def specs(client: Client, service: str) -> Json:
@@ -107,3 +121,16 @@ async def revisions(client: Client, user: User, stack: str) -> list[Json]:
         {**one, "Outcome": "failed"} if one["Outcome"].startswith("failed") else one
         for one in found
     ]
+
+
+async def deployments(client: Client, user: User) -> list[Json]:
+    """The newest revisions of all stacks, newest first.  Only the stacks that have one are asked."""
+    revised = [one for one in await client.get("/swarmd/stacks") if one.get("RevisedAt")]
+    revised.sort(key=lambda one: parse_rfc3339(one["RevisedAt"]))
+    found = [
+        {**revision, "Stack": stack["Name"]}
+        for stack in revised[-_DEPLOYMENTS:]
+        for revision in await revisions(client, user, quote(stack["Name"], safe=""))
+    ]
+    found.sort(key=lambda one: (parse_rfc3339(one["CreatedAt"]), one["Number"]), reverse=True)
+    return found[:_DEPLOYMENTS]

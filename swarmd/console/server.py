@@ -11,7 +11,7 @@ import msgspec
 from aiohttp import WSMsgType, web
 from aiohttp.typedefs import Handler
 
-from swarmd.console import actions, assets, details, logs, stacks, terminal
+from swarmd.console import actions, assets, details, logs, stacks, terminal, tokens
 from swarmd.console.access import Authenticator
 from swarmd.console.client import ID, Client, HttpError
 from swarmd.console.feed import Feed
@@ -43,6 +43,7 @@ _FORWARDED = (
     "/stacks",
     f"/services/{_ID}/usage",
     f"/services/{_ID}/explain",
+    f"/services/{_ID}/runs",
     f"/tasks/{_ID}/explain",
 )
 
@@ -66,13 +67,19 @@ class Console:
     def application(self) -> web.Application:
         """All routes behind the guards."""
         read, operate, deploy = UserRole.READ, UserRole.OPERATE, UserRole.DEPLOY
-        volumes = self._volumes
+        root, volumes = UserRole.ADMINISTER, self._volumes
         calls: list[tuple[str, str, UserRole, _Call]] = [
             ("GET", "/session", read, self._session),
             ("POST", "/logout", read, self._log_out),
             ("GET", "/history", read, self._history),
             ("GET", f"/stacks/{_ID}/revisions", read, self._revisions),
             *(("GET", path, read, self._forward) for path in _FORWARDED),
+            ("GET", "/deployments", read, self._deployments),
+            ("GET", "/backups", read, self._list(details.backups)),
+            ("GET", "/routes", read, self._list(details.all_routes)),
+            ("GET", "/tokens", root, self._list(tokens.listed)),
+            ("POST", "/tokens/plan", root, self._change(tokens.plan, tokens.Revocation)),
+            ("POST", "/tokens/apply", root, self._change(tokens.revoke, tokens.Revocation)),
             ("GET", "/volumes", read, _of_swarm(volumes.listed.get)),
             ("GET", "/volumes/sizes", read, _of_swarm(volumes.measured.get)),
             ("GET", "/operations", read, _of_swarm(volumes.operations.get)),
@@ -205,6 +212,9 @@ class Console:
     async def _revisions(self, request: web.Request, user: User) -> object:
         return await details.revisions(self._client.of(user), user, request.match_info["id"])
 
+    async def _deployments(self, _request: web.Request, user: User) -> object:
+        return await details.deployments(self._client.of(user), user)
+
     async def _plan_upload(self, request: web.Request, user: User) -> object:
         """Each plan may take much of the manager's memory, so only root gets several at once."""
         upload = await _body(request, stacks.Upload)
@@ -215,6 +225,9 @@ class Console:
             return await stacks.plan(self._client.of(user), user, upload)
         finally:
             self._planning.discard(user.name)
+
+    def _list(self, load: Callable[[Client], Awaitable[object]]) -> _Call:
+        return lambda _request, user: load(self._client.of(user))
 
     def _detail(self, load: Callable[[Client, str], Awaitable[object]]) -> _Call:
         return lambda request, user: load(self._client.of(user), request.match_info["id"])

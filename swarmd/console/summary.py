@@ -194,6 +194,7 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
     template, mode = spec["TaskTemplate"], next(iter(spec["Mode"]))
     container, endpoint = template["ContainerSpec"], service.get("Endpoint", {})
     reserved = template.get("Resources", {}).get("Reservations", {})
+    limits = template.get("Resources", {}).get("Limits", {})
     networks = {one["Target"] for one in template.get("Networks", ())}
     networks.update(one["NetworkID"] for one in endpoint.get("VirtualIPs", ()))
     return {
@@ -206,7 +207,8 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         "running": counts["RunningTasks"],
         "desired": counts["DesiredTasks"],
         "completed": counts.get("CompletedTasks", 0),
-        "jobState": counts.get("JobState", ""),
+        "jobState": _job_state(counts, tasks) if "JobStatus" in service else "",
+        "lastRun": service.get("JobStatus", {}).get("LastExecution"),
         "update": service.get("UpdateStatus"),
         "canaryShare": counts.get("CanaryShare"),
         "steering": _steering(service.get("UpdateStatus") or {}, "CanaryShare" in counts),
@@ -219,12 +221,23 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         ],
         "reservedCpus": reserved.get("NanoCPUs", 0) / 1e9,
         "reservedMemory": reserved.get("MemoryBytes", 0),
+        "limitCpus": limits.get("NanoCPUs", 0) / 1e9,
+        "limitMemory": limits.get("MemoryBytes", 0),
         "networks": sorted(networks),
         "secrets": [one["SecretName"] for one in container.get("Secrets", ())],
         "configs": [one["ConfigName"] for one in container.get("Configs", ())],
         # Tells the service's page when to reload its details.
         "stamp": [service["Version"]["Index"], sum(task.version.index for task in tasks)],
     }
+
+
+def _job_state(counts: Json, tasks: Sequence[ListedTask]) -> str:
+    """The state of a job's newest run."""
+    if state := counts.get("JobState") or ("running" if counts["RunningTasks"] else ""):
+        return str(state)
+    if any(task.is_wanted and not task.status.state.is_terminal for task in tasks):
+        return "waiting"
+    return "complete" if counts.get("CompletedTasks") else "no tasks"
 
 
 def _has_failed(update: Json) -> bool:

@@ -10,4 +10,5 @@ differences   compares the states before and after, object by object
 fields        shows specs as Compose keys
 history       searches the history, and rebuilds past states
 event_text    describes its events and reasons
+runs          reads the runs of a job from it
 """

@@ -141,7 +141,9 @@ class ProxyLoop:
             return ()
 
     async def requests(self) -> Mapping[ServiceID, int]:
-        """The requests for each service so far.  Raises OSError."""
+        """The requests for each service so far; none while no proxy counts.  Raises OSError."""
+        if self._serving is None:
+            return {}
         totals: Counter[ServiceID] = Counter()
         for (service_id, _), counts in (await self._proxy.counts(self._routes)).items():
             totals[ServiceID(service_id)] += counts.requests

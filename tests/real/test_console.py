@@ -120,7 +120,9 @@ def test_a_limited_user_deploys_and_sees_only_its_stack(
         expect(page.get_by_role("dialog")).to_contain_text("Quota: afterwards")
         confirm(page, "Quota: afterwards", "Deploy")
         sees(page, "2 tasks running")
-        expect(page.locator("body")).not_to_contain_text(re.compile("foreign|Volumes|Memory"))
+        expect(page.locator("body")).not_to_contain_text(
+            re.compile("foreign|Volumes|Tokens|Memory")
+        )
         follow(page, swarm.host(3))
         sees(page, "Events")
         expect(page.get_by_role("button", name="Drain")).to_have_count(0)
@@ -205,10 +207,12 @@ def test_all_pages_fit_each_screen_and_work_by_keyboard(swarm: RealSwarm, page: 
         "Services",
         "Nodes",
         "Stacks",
+        "Routes",
         "Volumes",
         "Networks",
         "Secrets",
         "Configs",
+        "Tokens",
         "History",
         "Overview",
     )

@@ -1,6 +1,7 @@
 """What the console's pages show in Chromium, for a simulated swarm whose figures the test chooses."""
 
 import asyncio
+import colorsys
 import contextlib
 import json
 import re
@@ -18,6 +19,7 @@ from swarmd.api import respond
 from swarmd.api.message import Request, Response
 from swarmd.model.assignment import LogBatch, LogMessage
 from swarmd.model.cluster import HOUR
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.operation import Action, Phase
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.model.usage import POINTS, STEP_S, Current
@@ -29,7 +31,7 @@ from tests.browser import SET_HIDDEN, checked_page, chromium, confirm, console, 
 from tests.real.swarm import LONGEST_S
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import request, service, worker
-from tests.unit.console.parts import Daemon, canary
+from tests.unit.console.parts import Daemon, add_token, canary
 
 pytestmark = pytest.mark.real
 
@@ -42,6 +44,12 @@ DAY = {
     "Connections": [7] * POINTS,
     "Missing": [],
 }
+SWATCHES = """all => all.map(one => {
+    const canvas = new OffscreenCanvas(1, 1).getContext("2d");
+    canvas.fillStyle = getComputedStyle(one, "::before").backgroundColor;
+    canvas.fillRect(0, 0, 1, 1);
+    return [...canvas.getImageData(0, 0, 1, 1).data].slice(0, 3);
+})"""
 COUNT_CALLS = """() => {
     const original = fetch;
     window.calls = 0;
@@ -168,9 +176,82 @@ def test_a_service_shows_its_day_and_why_a_task_ended(swarm: Simulated, page: Pa
         expect(chart).to_contain_text(re.compile(text))
         assert len(chart.locator("polyline").get_attribute("points").split()) == POINTS
     expect(page.locator(".timeline")).to_contain_text("<b>exit 3</b>")
-    expect(page.locator(".track button")).to_have_count(2)
+    expect(page.locator(".track button")).to_have_class(["old mark", "new"])
+    expect(page.get_by_label("Legend")).to_contain_text("failed here")
     page.get_by_role("button", name="web.1 on host-n1: failed").press("Enter")
     expect(page.get_by_role("dialog")).to_contain_text("<b>exit 3</b>")
+
+
+def test_charts_show_the_limit_and_leave_out_what_was_not_measured(
+    swarm: Simulated, page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for key, values in (("MemoryBytes", [GIB, GIB, 0, GIB]), ("Cores", [1, 1, 0, 0])):
+        monkeypatch.setitem(DAY, key, values)
+    monkeypatch.setitem(DAY, "Connections", [])
+    swarm.create("web", 2, Resources={"Limits": {"MemoryBytes": 2 * GIB}})
+    follow(page, "web")
+    cpu, memory, connections = (page.get_by_role("figure").nth(index) for index in range(3))
+    expect(memory).to_contain_text("limit 4 GiB (2 \N{MULTIPLICATION SIGN} 2 GiB)")
+    expect(memory.locator(".limit")).to_have_attribute("y1", "10")
+    expect(memory.locator("polyline").last).to_have_attribute("points", "100,76 100,76")
+    expect(cpu).to_contain_text(re.compile("0 cores.*no limit"))
+    expect(cpu.locator("polyline")).to_have_count(2)
+    expect(connections).to_contain_text("Not measured")
+    expect(connections).not_to_contain_text("0/s")
+
+
+def test_no_service_is_red_amber_or_green(swarm: Simulated, page: Page) -> None:
+    for number in range(9):
+        swarm.create(f"web{number}", 0)
+    expect(page.locator(".legend .service")).to_have_count(9)
+    for scheme in ("light", "dark"):
+        page.emulate_media(color_scheme=scheme)
+        found = page.locator(".legend .service").evaluate_all(SWATCHES)
+        assert len(set(map(tuple, found))) == 8
+        assert all(185 < 360 * colorsys.rgb_to_hsv(*one)[0] < 285 for one in found), found
+
+
+def test_the_overview_leads_to_revisions_and_runs(swarm: Simulated, page: Page) -> None:
+    swarm.run(backed_up(swarm.api))
+    failed = operation(Action.BACKUP, Phase.FAILED, swarm.cluster.now, problem="<b>no room</b>")
+    swarm.run(swarm.cluster.commit(failed))
+    job = service("shop_dump", Mode={"ReplicatedJob": {}}, Labels={NAMESPACE_LABEL: "shop"})
+    swarm.run(swarm.api.create(job, {"x-swarmd-deployment": "one;message=%3Cb%3Efirst"}))
+    swarm.run(swarm.cluster.settle())
+    page.reload()
+    for title, text in (
+        ("deployments", "shop, revision 1converged.*<b>first"),
+        ("jobs", "shop_dumpcomplete"),
+        ("backups", "db.1failed.*<b>no room</b>"),
+    ):
+        expect(page.get_by_role("region", name=f"Last {title}")).to_contain_text(re.compile(text))
+    follow(page, "shop, revision 1")
+    expect(page.get_by_role("heading", level=2)).to_have_text(["Revisions", "Services"])
+    expect(row(page, "1: deploy")).to_contain_text(re.compile("<b>first.*busybox:latest"))
+    follow(page, "shop_dump")
+    press(page, "Run now")
+    confirm(page, "starts on host-n1", "Run now")
+    swarm.run(swarm.cluster.settle())
+    runs = [re.compile(f"^Run {number}complete") for number in (1, 0)]
+    expect(page.locator("tbody tr")).to_have_text(runs)
+    press(page, "Explain")
+    expect(page.get_by_role("dialog")).to_contain_text("host-n1")
+
+
+def test_a_phone_reaches_routes_and_tokens_from_one_row(swarm: Simulated, page: Page) -> None:
+    swarm.run(swarm.api.create(service(Labels={"swarmd.route": "shop.test:80"})))
+    swarm.run(add_token(swarm, "ci", days=3))
+    page.set_viewport_size({"width": 360, "height": 800})
+    for title, text in (("Routes", "shop.test.*web"), ("Tokens", "ciexpires soon")):
+        expect(page.get_by_role("navigation")).to_have_count(0)
+        press(page, "Menu")
+        follow(page, title)
+        expect(page.locator("tbody tr")).to_contain_text(re.compile(text))
+        assert page.locator("header").bounding_box()["height"] < 60
+        assert page.evaluate("document.documentElement.scrollWidth") <= 360
+    press(page, "Revoke ci")
+    confirm(page, "This is the plan", "Revoke")
+    sees(page, "There are no tokens.")
 
 
 def test_an_update_is_shown_by_slot_and_leaves_its_differences(
@@ -207,7 +288,7 @@ def test_a_service_shows_its_routes_requests_and_unready_tasks(
     follow(page, "web")
     routes = page.get_by_role("region", name="Routes")
     expect(routes.get_by_role("link")).to_have_attribute("href", "https://shop.test/api")
-    expect(row(page, "*.shop.test")).to_contain_text("2 tasksswarm CA" + "\N{EN DASH}" * 2)
+    expect(row(page, "*.shop.test")).to_contain_text("2 tasks8000swarm CA" + "\N{EN DASH}" * 2)
     expect(routes.get_by_role("alert").first).to_contain_text(re.compile("shop.test: .*gone"))
     chart = page.get_by_role("figure", name="Requests")
     expect(chart).to_contain_text("Not measured")
@@ -219,7 +300,7 @@ def test_a_service_shows_its_routes_requests_and_unready_tasks(
     expect(row(page, "*.shop.test")).to_contain_text("1 task")
     monkeypatch.setitem(DAY, "Requests", [40, 0])
     page.reload()
-    expect(chart).to_contain_text(re.compile("0/s.*peak 40/s"))
+    expect(chart).to_contain_text(re.compile("Not measured.*peak 40/s"))  # no proxy reports now
     for width in (1060, 640, 390):
         page.set_viewport_size({"width": width, "height": 900})
         assert page.evaluate("document.documentElement.scrollWidth") <= width
@@ -327,7 +408,8 @@ def test_volumes_are_shown_with_their_problems_and_operations(swarm: Simulated, 
     for width in (1160, 1060, 640, 390):
         page.set_viewport_size({"width": width, "height": 900})
         assert page.evaluate("document.documentElement.scrollWidth") <= width
-        assert page.get_by_role("navigation").evaluate("one => one.scrollWidth <= one.clientWidth")
+        assert page.locator("header nav").evaluate("one => one.scrollWidth <= one.clientWidth")
+    page.set_viewport_size({"width": 1280, "height": 900})
 
     swarm.run(swarm.cluster.commit(operation(Action.MOVE, Phase.DONE, now + 1, **copying)))
     expect(row(page, "move of db.1")).to_contain_text("done")

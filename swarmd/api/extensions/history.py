@@ -1,4 +1,4 @@
-"""`GET /swarmd/history` and `/swarmd/history/state`: what happened, and the cluster as it was."""
+"""`GET /swarmd/history`: what happened.  Also the cluster as it was, and the runs of a job."""
 
 import asyncio
 import heapq
@@ -17,6 +17,7 @@ from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError
 from swarmd.explain.event_text import ShownEvent, shown
 from swarmd.explain.history import EventQuery, Objects, rewind, search
+from swarmd.explain.runs import beginnings, runs
 from swarmd.model.features import ACCESS_LEVEL, HISTORY_LEVEL
 from swarmd.model.history import (
     Event,
@@ -32,13 +33,15 @@ from swarmd.model.reason import Cause, Reason
 from swarmd.model.task import UNPLACED_STATES, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Kind, PatchTask, PutNode
-from swarmd.store.find import find_node, find_task
+from swarmd.store.find import find_node, find_service, find_task
 from swarmd.store.recording import SUMMARIES
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
 DEFAULT_LIMIT = 100
 MAX_LIMIT = 1_000
+#: The newest runs of a job that are listed, and the events of each kind that are read for that.
+MAX_RUNS, _RUN_EVENTS = 50, 5_000
 #: Events and objects described between two turns of the loop.
 _EVENTS_PER_TURN = 25
 _OBJECTS_PER_TURN = 2_000
@@ -77,6 +80,23 @@ async def newest(view: View, query: EventQuery, limit: int) -> list[Event]:
         found += batch
         await asyncio.sleep(0)
     return heapq.nlargest(limit, found, key=lambda event: event.number)[::-1]
+
+
+async def job_runs(call: Call) -> Response:
+    """Respond with the newest runs of a job, oldest first.  Another service has none."""
+    view = _recording(call.view)
+    service = find_service(view, call.request.params["id"])
+    own = EventQuery(object=service.id, kinds=frozenset([Kind.SERVICE]))
+    begun = beginnings(await newest(view, own, _RUN_EVENTS))[-MAX_RUNS:]
+    if not begun:
+        return respond.json([])
+    query = EventQuery(object=service.id, kinds=frozenset([Kind.TASK]), since=begun[0].time)
+    of_tasks = await newest(view, query, _RUN_EVENTS)
+    known = [one.number for one in begun if one.time >= view.task_history.complete_since]
+    known_from = min(known, default=begun[-1].number + 1)
+    if len(of_tasks) == _RUN_EVENTS:
+        known_from = max(known_from, of_tasks[0].number)
+    return respond.json(runs(begun, of_tasks, known_from))
 
 
 async def state(call: Call) -> Response:
@@ -217,6 +237,7 @@ def _query(request: Request) -> EventQuery:
 HANDLERS: Mapping[str, CallHandler] = {
     "history": events,
     "history_state": state,
+    "service_runs": job_runs,
     "history_exec": record_exec,
     "history_backup": record_backup,
     "history_refusal": record_refusal,

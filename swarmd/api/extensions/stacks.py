@@ -54,7 +54,17 @@ async def list_(call: Call) -> Response:
     view = call.view
     present = {one.stack for _, one in everything(view)} - {""}
     names = sorted(filter(call.rights.sees, {*present, *view.stacks()}))
-    return respond.json([{"Name": name, "IsRemoved": name not in present} for name in names])
+    newest = {name: one.created_at for name in names for one in revisions(view, name)[-1:]}
+    return respond.json(
+        [
+            {
+                "Name": name,
+                "IsRemoved": name not in present,
+                "RevisedAt": rfc3339(newest[name]) if name in newest else None,
+            }
+            for name in names
+        ]
+    )
 
 
 async def history(call: Call) -> Response:

@@ -11,7 +11,9 @@ import msgspec
 from swarmd.api import respond
 from swarmd.api.access.ownership import scoped
 from swarmd.api.message import Handler, Request, Response
+from swarmd.model.autoscale import policy_of
 from swarmd.model.ids import NodeID, ServiceID
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.usage import STEP_S, Current, Series
 from swarmd.store.find import find_service
 from swarmd.store.view import View
@@ -52,16 +54,25 @@ class UsageHandlers:
         view = self._view()
         service = find_service(view, scoped(view, "service_usage", request).params["id"])
         series, answered = await self._collecting().series(view, service.id)
+        is_counted = any(series.connections) or _counts_connections(view.spec(service))
+        connections = series.connections if is_counted else ()
         return respond.json(
             {
                 "StepSeconds": STEP_S,
                 "Cores": [round(value, 4) for value in series.cores],
                 "MemoryBytes": [round(value) for value in series.memory_bytes],
-                "Connections": [round(value, 3) for value in series.connections],
+                "Connections": [round(value, 3) for value in connections],
                 "Requests": [round(value, 3) for value in series.requests],
                 "Missing": _missing(view, answered),
             }
         )
+
+
+def _counts_connections(spec: ServiceSpec) -> bool:
+    """Nodes count them at the ports of the mesh, and for the autoscaler."""
+    policy = policy_of(spec)
+    is_published = any(port.is_ingress for port in spec.ports)
+    return is_published or (policy is not None and policy.counts_connections)
 
 
 def _missing(view: View, answered: Collection[NodeID]) -> list[NodeID]:

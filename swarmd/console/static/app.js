@@ -6,8 +6,10 @@ import { HistoryPage } from "./history.js";
 import { Configs, Networks, Nodes, Secrets, Services, Stack, Stacks } from "./lists.js";
 import { Node } from "./node.js";
 import { Overview } from "./overview.js";
+import { AllRoutes } from "./routes.js";
 import { Service } from "./service.js";
 import { useSwarm } from "./swarm.js";
+import { Tokens } from "./tokens.js";
 import { Alert, href, html, Loading, Missing, useEffect, useRef, useState } from "./ui.js";
 import { Volumes } from "./volumes.js";
 
@@ -16,16 +18,18 @@ const PAGES = [
   { path: "services", title: "Services", List: Services, Detail: Service },
   { path: "nodes", title: "Nodes", List: Nodes, Detail: Node },
   { path: "stacks", title: "Stacks", List: Stacks, Detail: Stack },
+  { path: "routes", title: "Routes", List: AllRoutes },
   { path: "volumes", title: "Volumes", List: Volumes, isOfSwarm: true },
   { path: "networks", title: "Networks", List: Networks },
   { path: "secrets", title: "Secrets", List: Secrets },
   { path: "configs", title: "Configs", List: Configs },
+  { path: "tokens", title: "Tokens", List: Tokens, role: "administer" },
   { path: "history", title: "History", List: HistoryPage },
 ];
 const LINK = "#login=";
 const THEME = "swarmd-theme";
 
-const brand = () => html`<img src="/icon.svg" alt="" width="20" height="20" />swarmd`;
+const brand = () => html`<img src="/icon.svg" alt="" width="20" height="20" /><span>swarmd</span>`;
 
 /** Switching back to the system's theme follows the system again. */
 function switchTheme() {
@@ -61,15 +65,18 @@ function Console() {
   const [swarm, error] = useSwarm(user);
   const [hash, setHash] = useState(location.hash);
   const [upload, setUpload] = useState(null);
+  const [isMenuOpen, setMenuOpen] = useState(false);
   const main = useRef();
   // Only an administrator deploys what belongs to no stack.
   const may = (role, object) => Boolean(user?.roles.includes(role === "deploy" && object?.stack === "" ? "administer" : role));
   const [path = "", id, tab] = hash.split("/").slice(1);
-  const pages = PAGES.filter((one) => !one.isOfSwarm || !user?.stacks.length);
+  const pages = PAGES.filter((one) => !(one.isOfSwarm && user?.stacks.length) && (!one.role || may(one.role)));
   const page = pages.find((one) => one.path === path);
   const Page = (id ? page?.Detail : page?.List) ?? Missing;
 
   useEvent("hashchange", () => setHash(location.hash));
+  useEvent("click", ({ target }) => setMenuOpen(!isMenuOpen && target.matches(".menu")));
+  useEvent("keydown", ({ key }) => key === "Escape" && setMenuOpen(false));
   useEvent("dragover", (event) => event.preventDefault());
   useEvent("drop", async (event) => {
     if (!event.dataTransfer.files.length) return;
@@ -86,7 +93,8 @@ function Console() {
   });
 
   return html`<header>
-      <a class="brand" href="#/">${brand()}</a>
+      <a class="brand" href="#/" aria-label="swarmd">${brand()}</a>
+      <button class="menu" aria-label="Menu" aria-expanded=${isMenuOpen}>${page?.title ?? "Pages"}</button>
       <nav class="tabs" aria-label="Pages">${pages.map((one) => html`
         <a href=${href(one.path)} aria-current=${one === page && "page"}>${one.title}</a>`)}
       </nav>
@@ -94,7 +102,7 @@ function Console() {
         <span class="muted user" title=${user && [user.roles.at(-1), ...user.stacks].join(", ")}>${user?.name}</span>
         <button class="quiet" onClick=${switchTheme} aria-label="Switch between dark and light"><i class="theme" /></button>
         <button class="quiet" onClick=${logOut}>Log out</button>
-        ${may("deploy") && html`<button class="primary" onClick=${() => setUpload([])}>Deploy</button>`}
+        ${may("deploy") && html`<button onClick=${() => setUpload([])}>Deploy</button>`}
       </div>
     </header>
     <div role="status" class="banner">${error && html`<p>

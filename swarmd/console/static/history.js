@@ -1,13 +1,13 @@
 // What happened, who did it, and why.
 import { useLoaded } from "./api.js";
 import { Change, Fields } from "./plan.js";
-import { count, Heading, html, Loading, Table, time, useState } from "./ui.js";
+import { Badge, count, Heading, html, Loading, Table, time, useFirst, useState } from "./ui.js";
 
 const OBJECTS = "service,node,network,secret,config,swarm";
 const OWN_PRINCIPALS = new Map([["control", "leader"], ["membership", "leader"], ["volume operations", "leader"], ["dispatcher", ""]]);
 
 /** A user's name is only what a client claims, so the client stays beside it. */
-function who(principal) {
+export function who(principal) {
   const [, user, client] = principal.match(/^(.*)( via .*)$/) ?? [];
   if (user) return html`<div>${user}<span class="muted">${client}</span></div>`;
   const name = OWN_PRINCIPALS.get(principal) ?? principal;
@@ -47,23 +47,41 @@ export function HistoryPage() {
     <${History} key=${withTasks} query=${{ kind: withTasks ? "" : OBJECTS }} />`;
 }
 
+export const changedText = ({ Changed }) =>
+  Changed.length > 3 ? count(Changed.length, "object") : Changed.map(({ Name }) => Name).join(", ");
+
+const OUTCOMES = [
+  [/^converged$/, "converged", "good"],
+  [/^removed$/, "removed", "plain"],
+  [/^failed|: (update|rollback) paused/, "failed", "bad"],
+  [/: rolled back/, "rolled back", "bad"],
+  [/: awaits /, "waiting", "warn"],
+  [/^/, "not converged", "warn"],
+];
+
+/** A word for the outcome. `isFull` adds the rest of it. */
+export function Outcome({ revision: { Outcome: full }, isFull }) {
+  const [, text, tone] = OUTCOMES.find(([pattern]) => pattern.test(full));
+  return html`<div><${Badge} text=${text} tone=${tone} /> ${isFull && full !== text && full.replace(/^failed: /, "")}</div>`;
+}
+
 export function Revisions({ stack, stamp, may }) {
   const { data, error } = useLoaded(`/stacks/${stack}/revisions`, { stamp, everyMs: 10000 });
   const [to, setTo] = useState();
+  const [rows, more] = useFirst(data?.toReversed() ?? [], 6);
   if (!data) return html`<${Loading} error=${error} />`;
-  const rows = data.toReversed();
   const rollback = (one) => one !== rows[0] && one.Action !== "remove" &&
     html`<button class="link" onClick=${() => setTo(one.Number)}>Roll back to ${one.Number}</button>`;
   return html`<${Table} rows=${rows} empty="No revisions are recorded." columns=${{
       Revision: (one) => `${one.Number}: ${one.Action}`,
+      Outcome: (one) => html`<${Outcome} revision=${one} isFull />`,
       Created: (one) => html`<time>${time(one.CreatedAt)}</time>`,
       By: (one) => (one.Principals.length ? one.Principals.map(who) : "leader"),
-      Changed: (one) => (one.Changed.length > 3
-        ? count(one.Changed.length, "object")
-        : one.Changed.map(({ Name }) => Name).join(", ")),
-      Outcome: (one) => one.Outcome,
+      Changed: (one) => html`<div>${one.Message && html`<p>${one.Message}</p>`}
+        <p class=${one.Message && "muted"}>${changedText(one)}</p></div>`,
+      Images: (one) => one.Images?.length > 0 && html`<div>${one.Images.map((image) => html`<p><code>${image.split("@")[0]}</code></p>`)}</div>`,
       ...(may("deploy") && { Action: rollback }),
-    }} />
+    }} />${more}
     ${to && html`<${Change} title="Roll ${stack} back to revision ${to}" verb="Roll back"
       endpoint="/api/revert" build=${() => ({ stack, to })} onClose=${() => setTo()} />`}`;
 }

@@ -7,11 +7,12 @@ import {
   Replicas, Search, ServiceLink, Table, time, useFirst, useState,
 } from "./ui.js";
 
-function List({ noun, rows, columns }) {
+export function List({ noun, rows, columns, children }) {
   const [search, setSearch] = useState("");
   return html`<${Heading} title="${noun[0].toUpperCase()}${noun.slice(1)}s" facts=${[count(rows.length, noun)]}>
       <${Search} label="Filter by name" value=${search} onChange=${setSearch} />
     <//>
+    ${children}
     <${Table} rows=${rows.filter((row) => includes(row.name, search))} columns=${columns}
       empty=${rows.length ? `No ${noun} matches.` : `There are no ${noun}s.`} />`;
 }
@@ -75,10 +76,10 @@ const useStacks = (swarm) => useLoaded("/stacks", { stamp: [swarm.services.lengt
 
 function totals(services, isRemoved) {
   if (isRemoved && !services.length) return html`<${Badge} tone="plain" text="removed" />`;
-  const lasting = services.filter((one) => !one.mode.endsWith("job"));
-  const counted = lasting.length ? lasting : services;
-  const sums = ["running", "desired", "completed"].map((key) => [key, counted.reduce((sum, one) => sum + one[key], 0)]);
-  return html`<${Replicas} service=${{ mode: counted[0]?.mode ?? "", ...Object.fromEntries(sums) }} />`;
+  const lasting = services.filter((one) => !one.jobState);
+  if (services.length && !lasting.length) return html`<${Badge} tone="plain" text=${count(services.length, "job")} />`;
+  const sums = ["running", "desired"].map((key) => [key, lasting.reduce((sum, one) => sum + one[key], 0)]);
+  return html`<${Replicas} service=${Object.fromEntries(sums)} />`;
 }
 
 export function Stacks({ swarm }) {
@@ -86,9 +87,11 @@ export function Stacks({ swarm }) {
   const { data, error } = useStacks(swarm);
   for (const { Name } of data ?? []) groups.set(Name, groups.get(Name) ?? []);
   const rows = [...groups].map(([name, services]) => ({ id: name, name, services })).sort(byName);
+  const listed = new Map(data?.map((one) => [one.Name, one]));
   return html`<${List} noun="stack" rows=${rows} columns=${{
     Name: (one) => stackLink({ stack: one.name }),
-    Tasks: (one) => totals(one.services, data?.find(({ Name }) => Name === one.name)?.IsRemoved),
+    Tasks: (one) => totals(one.services, listed.get(one.name)?.IsRemoved),
+    Revised: (one) => listed.get(one.name)?.RevisedAt && html`<time>${time(listed.get(one.name).RevisedAt)}</time>`,
     Services: (one) => html`<${ServiceLinks} services=${one.services} />`,
   }} /><${Alert} text=${error && `Removed stacks cannot be loaded. ${error}`} />`;
 }
@@ -104,9 +107,9 @@ export function Stack({ swarm, may, id }) {
     rows.length > 0 && html`<section><h2>${title}</h2><${Table} rows=${rows} columns=${columns} /></section>`;
   return html`<${Heading} title=${name} badge=${totals(services, listed?.IsRemoved)} facts=${["stack", count(services.length, "service")]} />
     ${listed?.IsRemoved && !services.length && html`<${Empty}>This stack was removed. A rollback to an earlier revision restores it, except for its secrets.<//>`}
+    <section><h2>Revisions</h2><${Revisions} stack=${id} stamp=${services.map((one) => one.stamp)} may=${may} /></section>
     ${section("Services", services, serviceColumns)}
     ${section("Networks", own(swarm.networks), networkColumns(swarm))}
     ${section("Secrets", own(swarm.secrets), payloadColumns(swarm, "secrets"))}
-    ${section("Configs", own(swarm.configs), payloadColumns(swarm, "configs"))}
-    <section><h2>Revisions</h2><${Revisions} stack=${id} stamp=${services.map((one) => one.stamp)} may=${may} /></section>`;
+    ${section("Configs", own(swarm.configs), payloadColumns(swarm, "configs"))}`;
 }

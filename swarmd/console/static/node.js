@@ -46,7 +46,7 @@ export const Meters = ({ node, usage }) => html`<div class="meters">
   <${Meter} name="Disk" used=${usage?.DiskBytes} total=${usage?.DiskTotalBytes} format=${bytes} />
 </div>`;
 
-export const MeterKey = () => html`<p class="key muted"><i class="used" /> used <i class="reserved" /> reserved</p>`;
+export const MeterKey = () => html`<p class="key muted"><span><i class="used" />used</span><span><i class="reserved" />reserved</span></p>`;
 
 function Room({ node, services }) {
   const cpus = Math.max(0, node.cpus - node.reservedCpus);

@@ -1,5 +1,6 @@
 // The swarm at a glance: what is wrong, then each node with its tasks.
 import { MeterKey, Meters, NodeState, nodeState, useUsage } from "./node.js";
+import { Recent } from "./recent.js";
 import {
   count, Empty, Heading, href, html, includes, Search, ServiceLink, useFirst, useMemo, useState,
 } from "./ui.js";
@@ -7,6 +8,8 @@ import {
 // With more nodes than this, or more tasks on one node, blocks have no names.
 const MAX_COLUMNS = 24;
 const MAX_NAMED = 40;
+// More nodes than this would push the last deployments off the screen.
+const MAX_ABOVE = 4;
 
 function Problems({ problems }) {
   const [shown, more] = useFirst(problems, 5);
@@ -44,8 +47,8 @@ const Column = ({ node, tasks, usage, hasMeters }) => html`<section class="card 
 function Tile({ node, tasks, usage }) {
   const load = usage ? Object.entries({
     CPU: usage.Cores / node.cpus, memory: usage.MemoryBytes / node.memory, disk: usage.DiskBytes / usage.DiskTotalBytes,
-  }).map(([name, share]) => [name, Math.min(100, Math.round(100 * share) || 0)]) : [];
-  const label = load.map(([name, percent]) => `${name} ${percent}%`).join(", ");
+  }).map(([name, share]) => [name, Math.min(100, Math.round(100 * share))]) : [];
+  const label = load.map(([name, percent]) => `${name} ${Number.isNaN(percent) ? "not measured" : `${percent}%`}`).join(", ");
   const state = nodeState(node);
   const look = tasks.map((task) => task.id + task.state + task.service.colour).join();
   return useMemo(() => html`<a class="card tile ${state}" href=${href("nodes", node.id)}>
@@ -53,7 +56,7 @@ function Tile({ node, tasks, usage }) {
     ${state !== "ready" && html`<${NodeState} node=${node} />`}
     <${Squares} tasks=${tasks} />
     ${usage && html`<div class="load" role="img" aria-label=${label} title=${label}>
-      ${load.map(([, percent]) => html`<b class=${percent > 90 ? "bad" : ""} style="--used:${percent}%" />`)}
+      ${load.map(([, percent]) => html`<b class=${percent > 90 ? "bad" : ""} style="--used:${percent || 0}%" />`)}
     </div>`}
   </a>`, [node.name, state, look, label]);
 }
@@ -102,6 +105,7 @@ export function Overview({ swarm, may }) {
     `${count(swarm.tasks.filter((task) => task.state === "running").length, "task")} running`,
     !swarm.problems.length && "no problems",
   ];
+  const recent = html`<${Recent} key="recent" swarm=${swarm} />`;
   return html`<${Heading} title="Overview" facts=${facts}>
       <${Search} label="Filter nodes and services" value=${search} onChange=${setSearch} />
     <//>
@@ -109,9 +113,11 @@ export function Overview({ swarm, may }) {
     ${!swarm.services.length && html`<${Empty}>
       There are no services yet. ${may("deploy") && "Drop a Compose file on this page to deploy it."}
     <//>`}
+    ${swarm.nodes.length > MAX_ABOVE && recent}
     <div class="links legend">${legend.map((service) => html`<span key=${service.id}>
       <${ServiceLink} service=${service} />${" "}
-      <span class="muted">${service.mode.endsWith("job") ? "job" : `${service.running}/${service.desired}`}</span>
+      <span class="muted">${service.jobState ? "job" : `${service.running}/${service.desired}`}</span>
     </span>`)}${more}</div>
-    <${Nodes} swarm=${swarm} shown=${shown} />`;
+    <${Nodes} swarm=${swarm} shown=${shown} />
+    ${swarm.nodes.length <= MAX_ABOVE && recent}`;
 }

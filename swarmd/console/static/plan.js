@@ -30,7 +30,7 @@ function Difference({ one }) {
   ];
   return html`<section class="card">
     <h3 class="row">
-      ${one.Action && html`<${Badge} text=${one.Action} tone=${{ create: "good", remove: "bad" }[one.Action]} />`}
+      ${one.Action && html`<${Badge} text=${one.Action} tone="plain" />`}
       ${one.Kind} ${one.Name}
     </h3>
     <${Fields} fields=${one.Fields} />
@@ -86,10 +86,10 @@ export function Change({ title, verb, endpoint, build, effect, onClose, children
 }
 
 /** A button that changes a service or node. `request` is an object, or a function of the form's values. */
-export function Action({ verb, target, request, effect, children }) {
+export function Action({ verb, title, target, request, effect, children }) {
   const [isOpen, setOpen] = useState(false);
   const build = (values) => ({ id: target.id, ...(children ? request(values) : request) });
   return html`<button onClick=${() => setOpen(true)}>${verb}</button>
-    ${isOpen && html`<${Change} title="${verb} ${target.name}" verb=${verb} endpoint="/api/actions"
+    ${isOpen && html`<${Change} title=${title || `${verb} ${target.name}`} verb=${verb} endpoint="/api/actions"
       build=${build} effect=${effect} onClose=${() => setOpen(false)} children=${children} />`}`;
 }

@@ -1,14 +1,16 @@
-// A service's routes, and what is wrong with them.
-import { Alert, Badge, count, html, Table, useFirst } from "./ui.js";
+// The routes of a service or of the swarm, and what is wrong with them.
+import { useLoaded } from "./api.js";
+import { List } from "./lists.js";
+import { usagePeriodMs } from "./node.js";
+import { Alert, Badge, count, day, html, Loading, ServiceLink, Table, useFirst } from "./ui.js";
 
 const address = (route) => route.Host + route.Path;
-const day = (value) => value.slice(0, 10);
 
 const COLUMNS = {
   Route: (route) => route.Host.startsWith("*") ? address(route)
     : html`<a href="https://${address(route)}" target="_blank" rel="noreferrer">${address(route)}</a>`,
-  Port: (route) => route.Port,
   Ready: (route) => html`<${Badge} text=${count(route.ReadyTasks, "task")} tone=${route.ReadyTasks ? "good" : "warn"} />`,
+  Port: (route) => route.Port,
   Certificate: (route) => route.Certificate + (route.ExpiresAt && `, until ${day(route.ExpiresAt)}`),
 };
 
@@ -18,12 +20,31 @@ function counters(isPartial) {
   return { Requests: cell("Requests"), Errors: cell("Errors") };
 }
 
-export function Routes({ data: { Routes: routes = [], Problems: ofNodes = [] } = {}, error }) {
+function Faults({ routes, ofNodes, error }) {
   const own = routes.filter((route) => route.Problem).map((route) => `${address(route)}: ${route.Problem}`);
   const [problems, more] = useFirst([...own, ...ofNodes], 3);
+  return html`<${Alert} text=${error && `Routes cannot be loaded. ${error} Retrying…`} />
+    ${problems.map((text) => html`<${Alert} text=${text} />`)}${more}`;
+}
+
+export function Routes({ data: { Routes: routes = [], Problems: ofNodes = [] } = {}, error }) {
   return html`<section aria-label="Routes">
-    <${Alert} text=${error && `Routes cannot be loaded. ${error} Retrying…`} />
-    ${problems.map((text) => html`<${Alert} text=${text} />`)}${more}
+    <${Faults} ...${{ routes, ofNodes, error }} />
     ${routes.length > 0 && html`<${Table} rows=${routes} columns=${{ ...COLUMNS, ...counters(ofNodes.length > 0) }} />`}
   </section>`;
+}
+
+export function AllRoutes({ swarm }) {
+  const stamp = swarm.services.map((one) => [one.stamp[0], one.running]);
+  const { data, error } = useLoaded("/routes", { stamp, everyMs: 3 * usagePeriodMs(swarm) });
+  if (!data) return html`<${Loading} error=${error} />`;
+  const { Routes: routes, Problems: ofNodes } = data;
+  const services = new Map(swarm.services.map((one) => [one.name, one]));
+  const { Route, Ready, ...rest } = COLUMNS;
+  const Service = ({ Service: name }) => (services.has(name) ? html`<${ServiceLink} service=${services.get(name)} />` : name);
+  return html`<${List} noun="route" rows=${routes.map((one) => ({ ...one, name: `${address(one)} ${one.Service}` }))}
+      columns=${{ Route, Ready, Service, ...rest, ...counters(ofNodes.length > 0) }}>
+      <section><${Faults} ...${{ routes, ofNodes, error }} /></section>
+    <//>
+    <p class="muted">To add one, run <code>swarmd service update --route HOST:PORT SERVICE</code>.</p>`;
 }

@@ -7,6 +7,7 @@ import { Logs } from "./logs.js";
 import { usagePeriodMs } from "./node.js";
 import { Action } from "./plan.js";
 import { Routes } from "./routes.js";
+import { Runs } from "./runs.js";
 import { taskName } from "./swarm.js";
 import { Terminal } from "./terminal.js";
 import { Timeline } from "./timeline.js";
@@ -89,7 +90,8 @@ const Actions = ({ service, may }) => html`
   ${may("deploy", service) && html`<${Action} verb="Update" target=${service} request=${updateRequest}>
     <${UpdateForm} service=${service} />
   <//>`}
-  <${Action} verb="Restart" target=${service} request=${{ action: "restart" }} />
+  <${Action} verb=${service.jobState ? "Run now" : "Restart"} title=${service.jobState && `Run ${service.name} now`}
+    target=${service} request=${{ action: "restart" }} />
   ${service.canRollBack && html`<${Action} verb="Roll back" target=${service} request=${{ action: "rollback" }} />`}`;
 
 function Spec({ service }) {
@@ -107,12 +109,13 @@ function Tasks(props) {
   const { swarm, service } = props;
   const routes = useLoaded(`/services/${service.id}/routes`, { stamp: service.stamp, everyMs: 3 * usagePeriodMs(swarm) });
   return html`<${Routes} ...${routes} />
-    <${Usage} ...${props} hasRoutes=${routes.data?.Routes.length > 0} /><${Timeline} ...${props} />`;
+    <${Usage} ...${props} routes=${routes.data} /><${Timeline} ...${props} />`;
 }
 
 const Changes = ({ service }) => html`<${History} query=${{ object: service.id, kind: "service" }} />`;
 
 const TABS = [
+  { path: "runs", title: "Runs", role: "read", View: Runs, isOfJobs: true },
   { path: "tasks", title: "Tasks", role: "read", View: Tasks },
   { path: "logs", title: "Logs", role: "read", View: Logs },
   { path: "spec", title: "Spec", role: "operate", View: Spec },
@@ -122,7 +125,7 @@ const TABS = [
 
 function Tabs({ swarm, service, may, tab }) {
   const { data, error } = useLoaded(`/services/${service.id}/tasks`, { stamp: service.stamp });
-  const tabs = TABS.filter((one) => may(one.role, service));
+  const tabs = TABS.filter((one) => may(one.role, service) && (service.jobState || !one.isOfJobs));
   const current = tabs.find((one) => one.path === tab) ?? tabs[0];
   const tasks = data?.map((task) => {
     const node = swarm.byId.get(task.node);

@@ -5,7 +5,7 @@ import { Badge, Dialog, Empty, html, Loading, NodeLink, Table, time, useFirst, u
 const MAX_SLOTS = 50;
 const PERIOD_MINUTES = { "All tasks": Infinity, "Last day": 1440, "Last hour": 60, "Last 5 minutes": 5 };
 
-function Explanation({ task, onClose }) {
+export function Explanation({ task, onClose }) {
   const { data, error } = useLoaded(`/tasks/${task.id}/explain`);
   return html`<${Dialog} title=${task.name} onClose=${onClose}><form method="dialog">
     <p class="facts"><span><code>${task.id}</code></span><span>${task.image}</span><span>${task.state}</span></p>
@@ -35,11 +35,17 @@ function Progress({ update, tasks }) {
   </section>`;
 }
 
+const Legend = () => html`<p class="key muted" aria-label="Legend">
+  ${Object.entries({ new: "running", changing: "starting, stopping or not ready", old: "ended", mark: "failed here" })
+    .map(([kind, text]) => html`<span><i class=${kind} />${text}</span>`)}
+</p>`;
+
 const stateOf = (task) => (task.isUnready && !task.ended ? "not ready" : task.state);
 
+/** A task that failed may have served well until then, so only its end is marked. */
 function barKind(task) {
-  if (["failed", "rejected", "orphaned", "lost"].includes(task.state)) return "failed";
-  return task.ended ? "old" : stateOf(task) === "running" ? "" : "changing";
+  if (["failed", "rejected", "orphaned", "lost"].includes(task.state)) return "old mark";
+  return task.ended ? "old" : stateOf(task) === "running" ? "new" : "changing";
 }
 
 function Slot({ tasks, percent, onChoose }) {
@@ -83,7 +89,7 @@ export function Timeline({ service, tasks }) {
   const end = tasks.reduce((most, task) => Math.max(most, Date.parse(task.since) + 1000), Date.now());
   const start = Math.max(first, end - minutes * 60000);
   const percent = (at) => (100 * (Date.parse(at) - start)) / (end - start);
-  return html`<section style=${service.colour}>
+  return html`<section>
     ${service.update && html`<${Progress} update=${service.update} tasks=${tasks} />`}
     ${filter}
     <div class="card timeline">
@@ -96,6 +102,7 @@ export function Timeline({ service, tasks }) {
         <div class="track axis"><span>${time(start)}</span><span>${time((start + end) / 2)}</span><span>now</span></div>
       </div>
       ${shown.map((slot) => html`<${Slot} key=${rowOf(slot[0])} tasks=${slot} percent=${percent} onChoose=${setChosen} />`)}
+      <${Legend} />
     </div>
     ${shown.length ? more : html`<${Empty}>No task matches.<//>`}
     <p class="muted">Each bar is a task. Select one to see why it started there, and why it ended.</p>

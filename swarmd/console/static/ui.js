@@ -27,14 +27,24 @@ export function time(value) {
   return `${isToday ? "" : `${calendar.format(date)}, `}${clock.format(date)}`;
 }
 
-// No red, which means failure.
-const HUES = [255, 175, 75, 310, 135, 215, 350, 105, 285, 52];
-export const colour = (index) => `--hue:${HUES[index % HUES.length]}`;
+export const day = (value) => value.slice(0, 10);
+
+export function duration(ms) {
+  const seconds = Math.round(ms / 1000);
+  if (seconds < 120) return `${number(ms / 1000)} s`;
+  return seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${number(seconds / 3600)} h`;
+}
+
+// Lightness, chroma and hue. Red, amber and green mean state, so these go only from cyan to violet.
+const COLOURS = [
+  "0.6 0.19 260", "0.78 0.12 220", "0.6 0.2 305", "0.48 0.09 235", "0.78 0.11 295", "0.45 0.19 285", "0.64 0.11 225", "0.6 0.06 280",
+];
+export const colour = (index) => `--own:oklch(${COLOURS[index % COLOURS.length]})`;
 
 const TONES = {
   good: ["running", "ready", "complete"],
   bad: ["down", "failed", "rejected", "unreachable", "orphaned"],
-  plain: ["shutdown", "remove"],
+  plain: ["shutdown", "remove", "stopped", "not run yet", "no tasks"],
 };
 
 export function Badge({ text, tone }) {
@@ -77,11 +87,10 @@ export const ServiceLink = ({ service, text = service.name }) =>
 export const NodeLink = ({ node }) =>
   node ? html`<a href=${href("nodes", node.id)}>${node.name}</a>` : "no node";
 
-export function Replicas({ service: { mode, running, desired, completed, jobState, canaryShare, update } }) {
-  if (mode.endsWith("job")) {
-    return html`<${Badge} tone=${jobState === "failed" ? "bad" : "plain"} text=${jobState || `${running} running, ${completed} completed`} />`;
-  }
-  const notes = [canaryShare !== null && `canary ${canaryShare}%`, update?.Awaits === "resume" && "paused"];
+export function Replicas({ service: { running, desired, completed, jobState, canaryShare, update } }) {
+  if (jobState === "running") return html`<${Badge} tone="good" text="${running} running, ${completed} completed" />`;
+  if (jobState) return html`<${Badge} text=${jobState} />`;
+  const notes = [canaryShare != null && `canary ${canaryShare}%`, update?.Awaits === "resume" && "paused"];
   const tone = !desired ? "plain" : running >= desired ? "good" : running ? "warn" : "bad";
   return html`<${Badge} tone=${tone} text="${running}/${desired} running" />
     ${notes.filter(Boolean).map((text) => html`${" "}<${Badge} tone="plain" text=${text} />`)}`;

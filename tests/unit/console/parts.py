@@ -1,6 +1,7 @@
 """The API's real handlers on a socket, and a client that behaves like the console's page."""
 
 import contextlib
+import hashlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -110,6 +111,12 @@ async def canary(daemon: Daemon, labels: dict[str, str] | None = None) -> str:
     await _outlast_monitor(daemon)
     await release(daemon, web, "busybox:2")
     return web
+
+
+async def add_token(daemon: Daemon, name: str, days: int = 90) -> None:
+    digest, lifetime = hashlib.sha256(name.encode()).hexdigest(), days * 86400 * 10**9
+    body = {"Name": name, "Digest": digest, "Lifetime": lifetime, "Role": "read"}
+    assert (await daemon.api.ask("token_create", body=body)).status == 201
 
 
 async def release(daemon: Daemon, web: str, image: str) -> None:

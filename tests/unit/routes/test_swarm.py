@@ -42,6 +42,11 @@ def tasks(shop: Shop) -> set[str]:
     return {task.id for task in shop.view.tasks() if task.is_running and task.is_wanted}
 
 
+def counts_requests(shop: Shop, machine: int, service: str) -> bool:
+    recorder = shop.swarm.world.machines[machine].daemon.node.sampler.recorder
+    return bool(recorder.series(shop.view.service_named(service).id).requests)
+
+
 def test_the_first_route_replaces_the_tasks_and_later_changes_need_less(shop: Shop):
     do(shop, create("web", ""))
     before = tasks(shop)
@@ -113,15 +118,18 @@ def test_a_route_that_the_proxy_refuses_is_closed_alone(shop: Shop):
 def test_a_missing_proxy_and_a_taken_port_are_named_until_they_are_mended(shop: Shop):
     first = proxies(shop)[0]
     first.is_missing = True
-    do(shop, create("old", "-p 80:80"), create("web", "--route shop.test:80"))
+    do(shop, create("old", "-p 80:80"), create("web", "--route shop.test:80"), wait_s=15)
     listed = shop.ok("route ls")
     assert "HAProxy is not installed" in listed
     assert listed.count("not answered on port 80: service old publishes it") == 3
+    assert [counts_requests(shop, number, "web") for number in range(3)] == [False, True, True]
 
     first.is_missing = False
     do(shop, "service rm old", wait_s=10)
     assert [proxy.serving and proxy.serving.ports for proxy in proxies(shop)] == [(80, 443)] * 3
     assert len(shop.ok("route ls").splitlines()) == 2
+    shop.wait(10)
+    assert counts_requests(shop, 0, "web")
 
 
 def test_only_the_nodes_with_the_label_get_the_table(shop: Shop):
