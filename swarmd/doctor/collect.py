@@ -21,7 +21,6 @@ from swarmd.doctor.host_findings import PACKAGES, ROUTE_PORTS, ports
 from swarmd.doctor.limits import limits
 from swarmd.doctor.nftables import read_drops
 from swarmd.errors import EngineError
-from swarmd.linux.listings import has_route_to
 from swarmd.linux.memory_files import proxy_root_for
 from swarmd.model.cluster import DEFAULT_ADDR_POOL
 from swarmd.model.devices import BRIDGE_PREFIX, TUNNEL
@@ -119,7 +118,7 @@ async def _look(
         has_ufw="ufw-user-input" in rules,
         has_proxy=has_proxy,
         is_forwarding=info is None or _is_forwarding(),
-        has_route_out=await _has_route_out(),
+        has_route_out=await _has_route_out(kernel),
         taken=() if missing else await _taken(kernel, overlay_port),
         overlay_port=overlay_port or VXLAN_PORT,
         node_port=node_port,
@@ -134,10 +133,10 @@ async def _look(
     )
 
 
-async def _has_route_out() -> bool | None:
+async def _has_route_out(kernel: Kernel) -> bool | None:
     """Policy rules and the routes of VPNs count too.  None if the kernel does not say."""
     try:
-        return await asyncio.to_thread(has_route_to, _FAR_AWAY)
+        return await kernel.has_route_to(_FAR_AWAY)
     except OSError:
         return None
 

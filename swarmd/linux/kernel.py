@@ -156,6 +156,10 @@ class LinuxKernel:
         """As `Kernel.list_routes`."""
         return await self._listed(listings.routes, pid)
 
+    async def has_route_to(self, address: str) -> bool:
+        """As `Kernel.has_route_to`."""
+        return await self._listed(partial(listings.has_route_to, address))
+
     async def list_rules(self) -> Sequence[RoutingRule]:
         """As `Kernel.list_rules`."""
         return await self._listed(listings.rules)

@@ -163,6 +163,10 @@ class Kernel(Protocol):
         """The routes of all tables, likewise; not those of the types local, broadcast and throw."""
         ...
 
+    async def has_route_to(self, address: str) -> bool:
+        """Whether a route leads to the IPv4 address, after the routing rules.  Sends nothing."""
+        ...
+
     async def list_rules(self) -> Sequence[RoutingRule]:
         """The routing rules."""
         ...

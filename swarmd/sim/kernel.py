@@ -279,6 +279,11 @@ class SimKernel:
         """As `Kernel.list_routes`, likewise."""
         return [] if pid else list(self._state.routes.values())
 
+    async def has_route_to(self, address: str) -> bool:
+        """As `Kernel.has_route_to`: each host has a default route."""
+        assert address
+        return True
+
     async def list_rules(self) -> Sequence[RoutingRule]:
         """As `Kernel.list_rules`."""
         return list(self._state.rules.values())
