@@ -7,7 +7,12 @@ import socket
 import pytest
 
 from swarmd.daemon import metrics_server
-from swarmd.errors import StateError
+from swarmd.errors import StateError, UnavailableError
+
+
+class _Worker:
+    async def problems(self):
+        raise UnavailableError("it is not the leader")
 
 
 async def test_a_new_connection_displaces_the_oldest(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -17,7 +22,7 @@ async def test_a_new_connection_displaces_the_oldest(monkeypatch: pytest.MonkeyP
         port = probe.getsockname()[1]
     readers = []
     with contextlib.ExitStack() as writers:
-        async with asyncio.timeout(30), metrics_server.exporting(None, f"127.0.0.1:{port}"):
+        async with asyncio.timeout(30), metrics_server.exporting(_Worker(), f"127.0.0.1:{port}"):
             for _ in range(3):
                 reader, writer = await asyncio.open_connection("127.0.0.1", port)
                 writers.callback(writer.close)
@@ -34,7 +39,7 @@ async def test_a_malformed_request_is_not_logged_but_a_failure_is(
     monkeypatch.setattr(metrics_server._Exporter, "collect", lambda _: 1 / 0)
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
-    async with asyncio.timeout(30), metrics_server.exporting(None, f"127.0.0.1:{port}"):
+    async with asyncio.timeout(30), metrics_server.exporting(_Worker(), f"127.0.0.1:{port}"):
         for header, status, logged in ((b"no colon", b" 400 ", 0), (b"Host: a", b" 500 ", 1)):
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
             with contextlib.closing(writer):
