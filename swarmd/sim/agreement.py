@@ -8,15 +8,12 @@ from typing import Protocol
 import msgspec
 
 from swarmd.dispatcher.control.loop import PRINCIPAL as CONTROL
-from swarmd.model.cluster import Certificate, Login
 from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.ids import RequestID, Version
-from swarmd.model.payload import Secret
-from swarmd.model.stack import SavedPlan
 from swarmd.raft.member import RaftDriver
 from swarmd.sim.trace import Trace
 from swarmd.store.apply import Touched
-from swarmd.store.entry import Entry, reason_of
+from swarmd.store.entry import Entry, Sealed, reason_of
 from swarmd.store.rows import ROW_OF, ROWS
 from swarmd.store.store import Store
 from swarmd.store.view import View
@@ -159,11 +156,7 @@ def _written(view: View, touched: Sequence[Touched]) -> Iterator[msgspec.Struct]
 
 def _without_key(record: msgspec.Struct) -> msgspec.Struct:
     """A manager that starts again reads a secret that is gone by now without its key."""
-    return (
-        msgspec.structs.replace(record, key=b"")
-        if isinstance(record, Secret | SavedPlan | Certificate | Login)
-        else record
-    )
+    return msgspec.structs.replace(record, key=b"") if isinstance(record, Sealed) else record
 
 
 def _whole(view: View) -> Iterator[msgspec.Struct]:

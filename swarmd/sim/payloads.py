@@ -23,7 +23,7 @@ from swarmd.wire.payload_files import payload_files
 
 #: Name → what it is.
 PAYLOADS = {"site": "config", "pw": "secret"}
-MARK = b"top secret "
+MARK = b"top-secret-"
 #: Only to open seals.
 _CRYPTO = SimCrypto(bytes)
 

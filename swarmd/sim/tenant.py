@@ -118,10 +118,12 @@ class Tenant:
                 self._world.violate(f"a valid spec was refused: {error}")
 
     async def _log_in(self) -> None:
-        """The password must reach no disk in plain text, like the secret."""
-        body = {"Registry": "docker.io", "Username": STACK, "Password": MARK.decode()}
+        """A login and a receiver.  Their password must reach no disk in plain text."""
+        login = {"Registry": "docker.io", "Username": STACK, "Password": MARK.decode()}
+        receiver = {"Name": STACK, "Address": f"json://{STACK}:{MARK.decode()}@hooks.test"}
         with contextlib.suppress(UnansweredError, UnavailableError, PreconditionError):
-            await self._client.write("login_create", "POST", "", json.dumps(body).encode())
+            await self._client.write("login_create", "POST", "", json.dumps(login).encode())
+            await self._client.write("receiver_create", "POST", "", json.dumps(receiver).encode())
 
     async def _change(self, name: str) -> None:
         write, roll = partial(self._client.write_as, self._caller), self._chance.random()

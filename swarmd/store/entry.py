@@ -213,6 +213,7 @@ Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)
 #: Changes whose records are sealed with a key of their own.
 _SEALED = (PutSecret, PutPlan, PutCertificate, PutLogin, PutReceiver)
+Sealed = Secret | SavedPlan | Certificate | Login | Receiver
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -338,9 +339,7 @@ def _with_keys(changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:
     )
 
 
-def _with_key(
-    secret: Secret | SavedPlan | Certificate | Login | Receiver, keys: Keys
-) -> msgspec.Struct:
+def _with_key(secret: Sealed, keys: Keys) -> msgspec.Struct:
     key = keys.get(secret.id, NO_KEY)
     return msgspec.structs.replace(secret, key=b"" if key == NO_KEY else key)
 
