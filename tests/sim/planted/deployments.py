@@ -9,6 +9,7 @@ from swarmd.dispatcher.scheduler import readiness
 from swarmd.dispatcher.server import Dispatcher
 from swarmd.sim.outcome import Mix
 from swarmd.stacks import progress
+from tests.sim.planted import stories
 from tests.sim.planted.bug import Seed, breaks
 
 
@@ -16,13 +17,19 @@ def under(fault: str, seed: int = 0) -> Seed:
     return Seed(seed, Mix(application=True, managers=1, workers=2, faults=(fault,)))
 
 
-@breaks("a rollback goes to a version that has worked", under("image-pushed", 5), "never worked")
+@breaks(
+    "a rollback goes to a version that has worked",
+    stories.two_broken_releases_in_a_row,
+    "never worked",
+)
 def a_rollback_to_the_previous_spec(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(update, "way_back", versions.previous)
 
 
 @breaks(
-    "a lost task comes back in its slot's version", under("container-dies", 26), "a broken version"
+    "a lost task comes back in its slot's version",
+    stories.a_task_lost_while_an_update_is_paused,
+    "a broken version",
 )
 def a_restart_in_the_newest_version(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(restart, "slot_version", lambda _view, service, _old: service.task_version)
@@ -41,14 +48,16 @@ def silent_nodes_trusted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Dispatcher, "is_silent", lambda *_: False)
 
 
-@breaks("every deployment ends", under("image-pushed", 2), "deployment has not ended")
+@breaks("every deployment ends", stories.a_broken_migration, "deployment has not ended")
 def a_migration_that_gave_up_awaited(patch: pytest.MonkeyPatch) -> None:
     for module in (readiness, progress):
         patch.setattr(module, "given_up_task", lambda *_: None)
 
 
 @breaks(
-    "an atomic deployment ends without its client", under("image-pushed", 80), "atomic deployment"
+    "an atomic deployment ends without its client",
+    stories.an_atomic_deployment_whose_client_is_killed,
+    "atomic deployment",
 )
 def a_killed_client_awaited(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(decide_atomic, "ABANDONED", 1 << 60)

@@ -11,6 +11,7 @@ from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.sim.outcome import Mix
 from swarmd.store.view import View
+from tests.sim.planted import stories
 from tests.sim.planted.bug import Seed, breaks
 
 #: What needs no fault to be seen is seen soonest where nothing else happens.
@@ -32,11 +33,10 @@ def a_node_forgotten_by_its_task(patch: pytest.MonkeyPatch) -> None:
 
 @breaks(
     "a stalled leader reads pending heartbeats before it marks nodes down",
-    Seed(4, Mix(managers=1, workers=4, faults=("stall",))),
+    stories.a_leader_that_stalls,
     "was marked down although it had no fault",
 )
 def its_own_silence_taken_for_that_of_nodes(patch: pytest.MonkeyPatch) -> None:
-    """One manager: where there are others, they have elected one of them long before."""
     patch.setattr(Sessions, "_forgive_lateness", lambda _sessions, _now: None)
 
 
@@ -60,12 +60,16 @@ def _lives(node: Node) -> bool:
     return node.status.state is NodeState.READY and node.status.engine_reachable
 
 
-@breaks("reservations stay within what a node has", Seed(0, CALM), "reserve more than it has")
+@breaks(
+    "reservations stay within what a node has",
+    stories.more_tasks_than_fit,
+    "reserve more than it has",
+)
 def reservations_not_counted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(filters, "_resource", lambda _spec: None)
 
 
-@breaks("a port of a host is bound once", Seed(2, CALM), "bind one port twice")
+@breaks("a port of a host is bound once", stories.more_tasks_than_fit, "bind one port twice")
 def host_ports_not_counted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(filters, "_host_port", lambda _spec: None)
 

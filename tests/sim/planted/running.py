@@ -18,9 +18,9 @@ from swarmd.ports import Crypto, MemoryFile
 from swarmd.sim.disk import DiskState, _Content
 from swarmd.sim.host import Host
 from swarmd.sim.memory_files import SimMemoryFiles
-from swarmd.sim.outcome import Mix
 from swarmd.sim.payloads import data_of
 from swarmd.store.view import View
+from tests.sim.planted import stories
 from tests.sim.planted.bug import Seed, breaks
 from tests.sim.planted.placing import CALM
 
@@ -42,7 +42,7 @@ def a_part_of_the_assignments_taken_for_all(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(AssignmentFeed, "next", complete)
 
 
-@breaks("a job keeps to its concurrency limit", Seed(0, Mix()), "of 2 at once")
+@breaks("a job keeps to its concurrency limit", stories.a_job_of_many_completions, "of 2 at once")
 def a_busy_slot_left_out_of_the_count(patch: pytest.MonkeyPatch) -> None:
     class OneLess(frozenset[SlotKey]):
         def __len__(self) -> int:

@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from tests.house.tree import ROOT
+from tests.sim.planted.stories import STORIES, violation_in
 from tests.sim.planted.table import BUGS, search, table
 
 
@@ -14,6 +15,13 @@ from tests.sim.planted.table import BUGS, search, table
 def test_the_planted_bug_is_found(outcome: tuple[str, str]) -> None:
     finder, _violation = outcome
     assert finder, "no run finds it: look for a seed with `python -m tests.sim.planted NAME`"
+
+
+@pytest.mark.parametrize(
+    "outcome", [partial(violation_in, name) for name in STORIES], ids=STORIES, indirect=True
+)
+def test_a_story_without_a_bug_ends_well(outcome: str) -> None:
+    assert outcome == ""
 
 
 def test_the_readme_has_the_table_of_planted_bugs() -> None:

@@ -12,6 +12,7 @@ from swarmd.dns.packets import NOERROR, REFUSED, Answer
 from swarmd.dns.zone import Found, Zone
 from swarmd.ingress import balance, rules
 from swarmd.model.network import Network
+from tests.sim.planted import stories
 from tests.sim.planted.bug import Seed, breaks
 from tests.sim.planted.placing import CALM
 
@@ -26,22 +27,32 @@ def an_address_given_twice(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(allocate, "free_addresses", careless)
 
 
-@breaks("a published port leads to all of the tasks", Seed(0, CALM), "published ports lead to")
+@breaks(
+    "a published port leads to all of the tasks",
+    stories.two_services_in_two_networks,
+    r"published ports lead to \{\d+: \[Backend\([^)]*\)\]",
+)
 def a_port_that_leads_to_one_task(patch: pytest.MonkeyPatch) -> None:
     whole = balance.to_ports
 
-    def part(chain: str, protocol: str, targets: Sequence[str], port: int, _slots):
-        return whole(chain, protocol, list(targets)[:1], port)
+    def part(chain: str, protocol: str, targets: Sequence[str], port: int, _slots, **more):
+        return whole(chain, protocol, list(targets)[:1], port, **more)
 
     patch.setattr(rules, "to_ports", part)
 
 
-@breaks("a port answers only on its addresses", Seed(0, CALM), "ports are limited to")
+@breaks(
+    "a port answers only on its addresses",
+    stories.two_services_in_two_networks,
+    "ports are limited to",
+)
 def a_loopback_port_that_is_open(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(rules, "_limit", lambda _port: ())
 
 
-@breaks("a name resolves only within its network", Seed(5, CALM), "resolves to")
+@breaks(
+    "a name resolves only within its network", stories.two_services_in_two_networks, "resolves to"
+)
 def names_told_to_everybody(patch: pytest.MonkeyPatch) -> None:
     """A resolver that does not look from which network it is asked."""
 

@@ -1,0 +1,161 @@
+"""What few seeds do by chance, done for certain: the acts of users and faults, written down.
+
+A story takes the place of a run's random requests and faults.  The checks are the run's own.
+"""
+
+import json
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
+
+import msgspec
+import pytest
+
+from swarmd.sim import jobs, releases, run, workload
+from swarmd.sim.application import MIGRATE, WEB
+from swarmd.sim.checkers import QUIET_S
+from swarmd.sim.engine_state import SICK
+from swarmd.sim.faults import STALLS_S
+from swarmd.sim.outcome import Mix
+from swarmd.sim.wishes import JobWish, ServiceWish
+
+Acts = Callable[[Any], Awaitable[None]]
+#: Virtual seconds for converging: a story has waited for what takes long.
+SETTLING_S = 20.0
+PAIR = Mix(managers=1, workers=1)
+SHOP = Mix(application=True, managers=1, workers=1)
+
+
+class Story(msgspec.Struct, frozen=True):
+    """A run of a whole swarm that follows a script."""
+
+    acts: Acts
+    mix: Mix
+    seed: int = 0
+
+    @property
+    def words(self) -> str:
+        return f"the story `{self.acts.__name__}`"
+
+    def find(self) -> str:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(run._Run, "_break", self.acts)
+            patch.setattr(run, "LIVENESS_S", SETTLING_S)
+            return run.run(self.seed, mix=self.mix).violation
+
+    def others(self) -> Iterator["Story"]:
+        return (Story(self.acts, self.mix, seed) for seed in range(1, 100))
+
+
+STORIES: dict[str, Story] = {}
+
+
+def story(mix: Mix) -> Callable[[Acts], Story]:
+    def register(acts: Acts) -> Story:
+        return STORIES.setdefault(acts.__name__, Story(acts, mix))
+
+    return register
+
+
+def violation_in(name: str) -> str:
+    """By name, so that another process can be asked."""
+    return STORIES[name].find()
+
+
+async def _wait(one: run._Run, seconds: float) -> None:
+    """Less after a violation."""
+    await one._world.until(lambda: False, seconds)
+
+
+async def _create(one: run._Run, name: str, **wished: Any) -> None:
+    one._wishes.services[name] = None
+    await one._workload._wish(name, ServiceWish(**wished), "service_create", "POST")
+
+
+async def _update(one: run._Run, name: str, body: bytes, **more: str) -> None:
+    found = await one._client.read("service_inspect", name)
+    version = str(found.version["Index"])
+    await one._client.write("service_update", "POST", found.id, body, version=version, **more)
+
+
+@story(PAIR)
+async def a_broken_release(one: run._Run) -> None:
+    await one._client.write("service_create", "POST", "", releases._spec(1))
+    one._wishes.release = 1
+    await _wait(one, 10)
+    await _update(one, releases.RELEASED, releases._spec(2, is_broken=True))
+    await _wait(one, 10)
+
+
+@story(PAIR)
+async def two_services_in_two_networks(one: run._Run) -> None:
+    """The second publishes its port on loopback."""
+    for mark, (name, network) in enumerate(zip(workload.NAMES, workload.NETWORKS, strict=False)):
+        await one._workload._network(network)
+        await _create(one, name, replicas=2, mark=mark, network=network, published_port=8000 + mark)
+
+
+@story(PAIR)
+async def more_tasks_than_fit(one: run._Run) -> None:
+    await _create(one, "alpha", replicas=5, mark=0, memory_bytes=3000 << 20)
+    await _create(one, "beta", replicas=3, mark=0, host_port=9000)
+
+
+@story(PAIR)
+async def a_job_of_many_completions(one: run._Run) -> None:
+    name, wish = jobs.JOBS[0], JobWish(total=8, force=1)
+    await one._client.write("service_create", "POST", "", jobs._spec(name, wish))
+    one._wishes.jobs[name] = wish
+    await _wait(one, 40)
+
+
+@story(Mix(managers=1, workers=0))
+async def a_leader_that_stalls(one: run._Run) -> None:
+    """Alone: the silence of several nodes at once is doubted anyway."""
+    await _wait(one, QUIET_S)
+    for _ in range(20):
+        one._world.machines[0].host.clock.jump(max(STALLS_S))
+        await _wait(one, 1.1)
+
+
+async def _release(one: run._Run, name: str, image: str, action: str) -> None:
+    shop = one._workload
+    shop._images[name] = image
+    shop._updates[name]["FailureAction"] = action
+    await shop._deploy("")
+
+
+@story(SHOP)
+async def two_broken_releases_in_a_row(one: run._Run) -> None:
+    await _release(one, WEB, f"{SICK}:1", "pause")
+    await _wait(one, 20)
+    await _release(one, WEB, f"{SICK}:2", "rollback")
+    await _wait(one, 20)
+
+
+@story(SHOP)
+async def a_task_lost_while_an_update_is_paused(one: run._Run) -> None:
+    one._workload._replicas, one._workload._most_per_node = 3, 0
+    await one._workload._deploy("")
+    await _wait(one, 15)
+    await _release(one, WEB, f"{SICK}:1", "pause")
+    await _wait(one, 15)
+    for engine in (machine.engine for machine in one._world.machines):
+        for container in tuple(engine.containers.values()):
+            if container.name.startswith(WEB) and container.status == "running":
+                engine.exited(container.id, 1)
+    await _wait(one, 15)
+
+
+@story(SHOP)
+async def a_broken_migration(one: run._Run) -> None:
+    one._workload._images[WEB], one._workload._needs = "busybox:1", 1
+    await _release(one, MIGRATE, f"{SICK}:1", "pause")
+    await _wait(one, 30)
+
+
+@story(SHOP)
+async def an_atomic_deployment_whose_client_is_killed(one: run._Run) -> None:
+    one._workload._images[WEB] = "busybox:1"
+    body = json.dumps(one._workload._spec(WEB)).encode()
+    await _update(one, WEB, body, deployment="killed; atomic")
+    await _wait(one, 70)
