@@ -122,6 +122,10 @@ class UnavailableError(SwarmError):
     """The request cannot be served now, through no fault of its own."""
 
 
+class PartlyDeliveredError(UnavailableError):
+    """Some of a receiver's targets have accepted a message, and others have not."""
+
+
 class NoLeaderError(UnavailableError):
     """The cluster has no leader.  The message is Docker's."""
 

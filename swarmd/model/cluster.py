@@ -235,6 +235,7 @@ class Incident(Record, frozen=True, kw_only=True):
     since: Timestamp
     #: see `problems.problem.Problem`
     occasion: int = 0
+    stack: str = ""
 
 
 class Notice(Record, frozen=True, kw_only=True):

@@ -4,7 +4,7 @@ A receiver's record has the incidents that it knows of, so a new leader repeats 
 times are in memory: a new leader lets each grace time begin anew.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -13,12 +13,14 @@ from swarmd.model.cluster import Incident, Notice, Receiver, Severity
 from swarmd.notify.messages import alert, all_clear
 from swarmd.ports import Timestamp
 from swarmd.problems.find import Found
-from swarmd.problems.problem import MINUTE, Problem
+from swarmd.problems.problem import MINUTE, Problem, Topic
 
 #: An incident ends when its problem has been gone for this long.
 CALM = MINUTE
 #: Of one receiver.  What finds no room stays a problem, and is told later.
 MOST_INCIDENTS, MOST_NOTICES = 500, 50
+#: Incidents of one stack, and of all.  So no tenant takes the room of another, or that of a dead node.
+_OF_ONE_STACK, _OF_STACKS = 25, 400
 
 
 class Watch:
@@ -54,18 +56,34 @@ class Watch:
             is_over = key not in self._last and self._now - self._began >= CALM
             if is_over and len(outbox) < MOST_NOTICES:
                 outbox.append(all_clear(key, incidents.pop(key), self._now - CALM))
-        for problem, *effects in self._ripe:
+        counts = Counter(one.stack for one in incidents.values())
+        for problem, *effects in filter(None, (_told(receiver, one) for one in self._ripe)):
             known = incidents.get(problem.key)
-            is_new = known is None or known.occasion != problem.occasion
-            has_room = len(outbox) < MOST_NOTICES and len(incidents) < MOST_INCIDENTS
-            own = [one for one in effects if _concerns(receiver, one)]
-            if is_new and has_room and (_concerns(receiver, problem) or own):
-                since = problem.since or self._first[problem.key]
-                outbox.append(alert(problem, own, since))
+            is_new = known.occasion != problem.occasion if known else _fits(problem.stack, counts)
+            if is_new and len(outbox) < MOST_NOTICES:
+                since = problem.since or self._first[problem.follows or problem.key]
+                outbox.append(alert(problem, effects, since))
+                counts[problem.stack] += not known
                 incidents[problem.key] = Incident(
-                    title=problem.title, since=since, occasion=problem.occasion
+                    title=problem.title, since=since, occasion=problem.occasion, stack=problem.stack
                 )
         return replace(receiver, incidents=incidents, outbox=tuple(outbox))
+
+
+def _fits(stack: str, counts: Counter[str]) -> bool:
+    """Whether there is room for another incident.  `counts` has the open ones by stack."""
+    if stack:
+        return counts[stack] < _OF_ONE_STACK and counts.total() < _OF_STACKS
+    return counts.total() < MOST_INCIDENTS
+
+
+def _told(receiver: Receiver, incident: Sequence[Problem]) -> Sequence[Problem]:
+    """The problems of an incident that the receiver is told of.  Another stack's stay hidden."""
+    root, *effects = incident
+    own = [one for one in effects if _concerns(receiver, one)]
+    if _concerns(receiver, root) or (own and root.topic is Topic.NODE):
+        return [root, *own]
+    return own
 
 
 def _concerns(receiver: Receiver, problem: Problem) -> bool:

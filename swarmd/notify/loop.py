@@ -12,7 +12,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from swarmd.errors import SwarmError, UnavailableError
+from swarmd.errors import PartlyDeliveredError, SwarmError, UnavailableError
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.cluster import Notice, Receiver
 from swarmd.model.ids import RequestID, id_of
@@ -42,8 +42,6 @@ _SHARE = 0.05
 _FIRST_RETRY_S: Seconds = 5.0
 _LAST_RETRY_S: Seconds = 300.0
 _LOGS_S: Seconds = 2.0
-#: Notices in one message.
-_AT_ONCE = 10
 
 
 class Notifications:
@@ -70,7 +68,8 @@ class Notifications:
                     began = clock()
                     watch.look(self._survey.found(), self._store.now())
                     took_s = clock() - began
-                    await self._update(watch.advanced)
+                    for one in list(self._store.glance().receivers().values()):
+                        await self._update(one.name, watch.advanced)
                 else:
                     watch = Watch(self._store.now())
                 receivers = self._store.view().receivers()
@@ -86,11 +85,11 @@ class Notifications:
                 await self._survey.measure()
             await asyncio.sleep(MEASURE_S)
 
-    async def _update(self, change: Callable[[Receiver], Receiver]) -> bool:
-        """Change each receiver; False if that may not have been written."""
+    async def _update(self, name: str, change: Callable[[Receiver], Receiver]) -> bool:
+        """Change a receiver; False if that may not have been written.  All would not fit one write."""
 
         def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-            pairs = ((one, change(one)) for one in view.receivers().values())
+            pairs = ((one, change(one)) for one in view.receivers().values() if one.name == name)
             return [PutReceiver(record=new) for old, new in pairs if new != old]
 
         if decide(self._store.glance(), 0):
@@ -109,17 +108,18 @@ class Notifications:
             if not receiver.heartbeat and (is_muted or not receiver.outbox):
                 await asyncio.sleep(PERIOD_S / 2)
                 continue
-            notices = receiver.outbox[:_AT_ONCE]
-            problem = await self._send(receiver, notices)
-            outcome = partial(_after, receiver.name, () if problem else notices, problem)
-            while not await self._update(outcome):  # noqa: ASYNC110 - it must not be sent again
+            notices = messages.next_notices(receiver.outbox)
+            is_sent, problem = await self._send(receiver, notices)
+            outcome = partial(_after, notices if is_sent else (), problem)
+            # Until it is stored, or the message would be sent again.
+            while not await self._update(receiver.name, outcome):  # noqa: ASYNC110
                 await asyncio.sleep(PERIOD_S)
             period_s = receiver.heartbeat / SECOND
-            await asyncio.sleep(min(retry_s, period_s or retry_s) if problem else period_s)
-            retry_s = min(2 * retry_s, _LAST_RETRY_S) if problem else _FIRST_RETRY_S
+            await asyncio.sleep(period_s if is_sent else min(retry_s, period_s or retry_s))
+            retry_s = _FIRST_RETRY_S if is_sent else min(2 * retry_s, _LAST_RETRY_S)
 
-    async def _send(self, receiver: Receiver, notices: Sequence[Notice]) -> str:
-        """Why the message has not arrived; empty if it has."""
+    async def _send(self, receiver: Receiver, notices: Sequence[Notice]) -> tuple[bool, str]:
+        """Whether the message has arrived, and what went wrong."""
         if receiver.heartbeat:
             message = messages.heartbeat(receiver)
         else:
@@ -129,9 +129,10 @@ class Notifications:
             await self._ports.notifier.send(address_of(self._ports.crypto, receiver), message)
         except UnavailableError as error:
             extra = {"receiver": receiver.name, "reason": str(error)}
-            log.warning("could not send a notification, trying again", extra=extra)
-            return str(error)
-        return ""
+            log.warning("could not send a notification", extra=extra)
+            # A retry would repeat it to the other targets, for as long as one is wrong.
+            return isinstance(error, PartlyDeliveredError), str(error)
+        return True, ""
 
     async def _last_lines(self, notices: Sequence[Notice], count: int) -> dict[str, list[str]]:
         """By task id, as far as the nodes answer in time."""
@@ -150,9 +151,7 @@ class Notifications:
         return found
 
 
-def _after(name: str, sent: Sequence[Notice], problem: str, receiver: Receiver) -> Receiver:
-    """A receiver after an attempt to reach the one with this name."""
-    if receiver.name != name:
-        return receiver
+def _after(sent: Sequence[Notice], problem: str, receiver: Receiver) -> Receiver:
+    """The receiver after an attempt to reach it."""
     is_still_there = receiver.outbox[: len(sent)] == tuple(sent)
     return replace(receiver, outbox=receiver.outbox[len(sent) * is_still_there :], problem=problem)

@@ -5,7 +5,8 @@ mention or a disguised link in it.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import accumulate
 
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
@@ -19,6 +20,8 @@ from swarmd.wire.times import rfc3339
 #: Effects that one notice names.
 _EFFECTS = 8
 _LOG_LINE_CHARS = 300
+#: Of the notices in one message, and of all its text.  Push services refuse more than 4 KiB.
+_NOTICE_BYTES, _MESSAGE_BYTES = 2000, 3600
 #: Chats read these in plain text too: `@here`, `<@id>`, `<!channel>`, `<url|text>` and `[text](url)`.
 _MARKUP = re.compile(r"(?<![^\W_])@(?=\S)|@(?=everyone|here)|<(?=[!@#]|\w+:)|\](?=\()")
 _ZERO_WIDTH_SPACE = "\u200b"
@@ -46,16 +49,24 @@ def all_clear(key: str, incident: Incident, ended_at: Timestamp) -> Notice:
     return Notice(key=key, severity=None, title=f"resolved: {incident.title}", lines=(line,))
 
 
+def next_notices(outbox: Sequence[Notice]) -> Sequence[Notice]:
+    """The first ones that fit into a message; at least one."""
+    return outbox[: max(1, _fitting(map(_size, outbox), _NOTICE_BYTES))]
+
+
 def message(
     receiver: Receiver, notices: Sequence[Notice], logs: Mapping[str, Sequence[str]]
 ) -> Message:
     """One message for all these notices.  `logs` has the last lines by task id."""
     first, blocks = notices[0], []
+    logged = sum(bool(logs.get(notice.task_id)) for notice in notices)
+    room = (_MESSAGE_BYTES - sum(map(_size, notices))) // max(1, logged)
     for notice in notices:
-        lines = [notice.title] * (len(notices) > 1) + list(notice.lines)
-        if last := logs.get(notice.task_id):
-            lines += ["Last log lines:", *(f"  {line[:_LOG_LINE_CHARS]}" for line in last)]
-        blocks.append("\n".join(map(_plain, lines)))
+        lines = list(map(_plain, [notice.title] * (len(notices) > 1) + list(notice.lines)))
+        last = [f"  {_plain(line)[:_LOG_LINE_CHARS]}" for line in logs.get(notice.task_id, ())]
+        if count := _fitting((len(line.encode()) + 1 for line in reversed(last)), room):
+            lines += ["Last log lines:", *last[-count:]]
+        blocks.append("\n".join(lines))
     more = f" (and {len(notices) - 1} more)" if notices[1:] else ""
     severities = {notice.severity for notice in notices}
     return Message(
@@ -77,6 +88,15 @@ def trial(receiver: Receiver) -> Message:
     """What `notify test` sends."""
     body = f"The swarm can reach the receiver {receiver.name}."
     return Message(title=_plain(f"{receiver.prefix}: test"), body=body, kind="info")
+
+
+def _size(notice: Notice) -> int:
+    return sum(len(_plain(line).encode()) + 1 for line in (notice.title, *notice.lines))
+
+
+def _fitting(sizes: Iterable[int], room: int) -> int:
+    """How many of the first ones fit."""
+    return sum(total <= room for total in accumulate(sizes))
 
 
 def _plain(text: str) -> str:

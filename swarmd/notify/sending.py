@@ -8,7 +8,7 @@ import asyncio
 
 import msgspec
 
-from swarmd.errors import ProgramError, UnavailableError
+from swarmd.errors import PartlyDeliveredError, ProgramError, UnavailableError
 from swarmd.lib.printable import one_line
 from swarmd.linux import programs
 from swarmd.linux.background import own_command
@@ -16,6 +16,8 @@ from swarmd.notify.addresses import without
 from swarmd.ports import Seconds
 from swarmd.ports.notifier import Message
 
+#: Exit statuses of the sender: no target has accepted the message, or only some have.
+FAILED, PARTLY = 1, 3
 _ATTEMPT_S: Seconds = 60.0
 _ANSWER_CHARS = 300
 
@@ -46,5 +48,6 @@ async def _run(address: str, message: Message | None) -> str:
     answer = b" ".join(lines).decode(errors="replace")
     if ended.status:
         why = answer or ": ".join((f"the sender {ended.how}", *list(ended.errors)[-1:]))
-        raise UnavailableError(one_line(without(address, why))[:_ANSWER_CHARS])
+        failure = PartlyDeliveredError if ended.status == PARTLY else UnavailableError
+        raise failure(one_line(without(address, why))[:_ANSWER_CHARS])
     return one_line(answer)[:_ANSWER_CHARS]

@@ -22,5 +22,5 @@ class Notifier(Protocol):
         ...
 
     async def send(self, address: str, message: Message) -> None:
-        """Return once the service has accepted the message."""
+        """Return once all targets have accepted the message.  May raise PartlyDeliveredError."""
         ...

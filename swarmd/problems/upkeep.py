@@ -1,5 +1,6 @@
 """Failures of what the swarm does by itself: backups, certificates, logins and notifications.  Pure."""
 
+from collections import Counter
 from collections.abc import Iterator
 
 from swarmd.model.cluster import Severity
@@ -11,6 +12,7 @@ from swarmd.routes.report import certified
 from swarmd.routes.table import all_routes
 from swarmd.store.view import View
 from swarmd.volumes import status
+from swarmd.volumes.slots import homes_of
 from swarmd.wire.times import rfc3339
 
 #: A certificate that expires within this time needs the operator.
@@ -21,6 +23,7 @@ def backups(view: View, now: Timestamp) -> Iterator[Problem]:
     """Scheduled backups, trials and prunes that have failed, and overdue backups."""
     for one, text in status.problems(view, now):
         is_late = not one.has_ended and status.overdue(one, now)
+        homes = homes_of(view, one.service, one.slot)  # one that waits has no node yet
         problem = Problem(
             key=f"backup/{one.id}",
             topic=Topic.BACKUP,
@@ -30,7 +33,7 @@ def backups(view: View, now: Timestamp) -> Iterator[Problem]:
             command="swarmd volume ps",
             since=one.owed_since,
             grace=CERTAIN,
-            follows=node_key(one.node_id),
+            follows=node_key(one.node_id or next((home.id for home in homes), "")),
         )
         service = view.service_named(one.service)
         yield of_service(view, service, problem) if service else problem
@@ -40,13 +43,15 @@ def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
     """Routes that are closed, and certificates that are missing or about to expire."""
     found = all_routes(view, crypto)
     hosts = certified(view, crypto, found, now)
+    faults = Counter(entry.route.service_id for entry in found.entries if entry.problem)
     for entry in found.entries:
         host, address, service_id = entry.route.host, entry.route.key[1], entry.route.service_id
-        if entry.problem:
+        if entry.problem and (count := faults.pop(service_id, 0)):
+            which = f"{count} routes" if count > 1 else f"the route {address}"
             yield Problem(
-                key=f"route/{service_id}/{address}",
+                key=f"route/{service_id}",
                 topic=Topic.ROUTE,
-                title=f"the route {address} of {entry.service} has a fault",
+                title=f"{which} of {entry.service} {'have' if count > 1 else 'has'} a fault",
                 cause=entry.problem,
                 command="swarmd route ls",
                 stack=entry.stack,
@@ -94,7 +99,7 @@ def receivers(view: View) -> Iterator[Problem]:
             yield Problem(
                 key=f"receiver/{one.name}",
                 topic=Topic.RECEIVER,
-                title=f"the receiver {one.name} gets no messages",
+                title=f"the receiver {one.name} misses messages",
                 cause=one.problem,
                 command=f"swarmd notify test {one.name}",
                 grace=SLOW,

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Mapping
 
-from swarmd.errors import UnavailableError
+from swarmd.errors import PartlyDeliveredError, UnavailableError
 from swarmd.ports import DiskSpace, Reading, Seconds
 from swarmd.ports.notifier import Message
 
@@ -47,6 +47,8 @@ class SimNotifier:
         self.received: dict[str, list[tuple[Seconds, Message]]] = {}
         #: by address: after how long an attempt fails
         self.down: dict[str, Seconds] = {}
+        #: addresses with a second target that refuses all messages
+        self.half_wrong: set[str] = set()
 
     async def check(self, address: str) -> str:
         """See `Notifier`."""
@@ -60,3 +62,5 @@ class SimNotifier:
         if address in self.down:
             raise UnavailableError("Connection refused")
         self.received.setdefault(address, []).append((asyncio.get_running_loop().time(), message))
+        if address in self.half_wrong:
+            raise PartlyDeliveredError("no such user")

@@ -83,7 +83,7 @@ IO = {
         "certificate_renewal container_inventory gossip_verdicts identity_writer liveness_probe "
         "manager_addresses node"
     ),
-    "notify": "loop sending",
+    "notify": "loop sender sending",
     "overlay": "loop prober routing tunnel",
     "peers": "api_tunnel dispatcher_client fan_out listener pool",
     "ports": "bundle",

@@ -6,6 +6,7 @@ from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.model.user import Rights
+from swarmd.problems.deployments import stack_key
 from swarmd.problems.problem import Problem, Topic
 from swarmd.wire.times import rfc3339
 
@@ -21,7 +22,7 @@ async def problems(call: Call) -> Response:
                 "Kind": one.topic,
                 "Severity": one.severity,
                 "Title": one.title,
-                "Cause": one.cause,
+                "Cause": "" if _may_quote_a_spec(one) and not call.rights.sees_specs else one.cause,
                 "Command": one.command,
                 "Since": rfc3339(one.since) if one.since else "",
                 "Follows": one.follows if one.follows in seen else "",
@@ -33,6 +34,10 @@ async def problems(call: Call) -> Response:
             for one in seen.values()
         ]
     )
+
+
+def _may_quote_a_spec(problem: Problem) -> bool:
+    return problem.key == stack_key(problem.stack)
 
 
 def _sees(rights: Rights, problem: Problem) -> bool:

@@ -93,7 +93,7 @@ class Receivers:
         def decide(view: View, _now: Timestamp) -> Sequence[Change]:
             _check_room(view, body.name)
             old, new = _named(view, body.name), receiver
-            if old and not new.heartbeat:
+            if old and not new.heartbeat and _may_know(new, old):
                 new = replace(
                     new, incidents=old.incidents, outbox=old.outbox, muted_until=old.muted_until
                 )
@@ -115,6 +115,11 @@ class Receivers:
             why = str(error) or f"it did not answer within {_ANSWER_S:.0f} s"
             raise ConflictError(f"the leader could not reach {receiver.name}: {why}") from error
         return respond.empty(204)
+
+
+def _may_know(new: Receiver, old: Receiver) -> bool:
+    """Whether `new` watches all stacks that `old` was told of."""
+    return not new.stacks or (bool(old.stacks) and {*old.stacks} <= {*new.stacks})
 
 
 def _check_form(body: _Body) -> None:

@@ -134,6 +134,19 @@ def test_receivers_get_what_their_filters_allow_and_log_lines_only_on_request(sh
     assert "it is broken" not in got(shop, "all")[0].body
 
 
+def test_a_receiver_of_one_stack_learns_nothing_of_another(shop: Shop) -> None:
+    add(shop, "team")
+    shop.swarm.world.notifier.down[address("team")] = 1
+    shop.ok(f"{CREATE} bank {LOOP}")
+    waits = "--label com.docker.stack.namespace=shop --label swarmd.depends-on=bank"
+    shop.ok(f"{CREATE} shop_web {waits} {LOOP}")
+    shop.wait(45)
+    assert json.loads(shop("status --json").out)[1]["Follows"]
+    shop.ok(f"notify add --stack shop team {address('new')}")
+    shop.wait(10)
+    assert [title.split()[0] for title in titles(shop, "new")] == ["shop_web"]
+
+
 def test_a_receiver_that_hangs_holds_up_no_other_and_gets_all_when_it_is_back(shop: Shop) -> None:
     add(shop, "mail")
     add(shop)
@@ -145,7 +158,7 @@ def test_a_receiver_that_hangs_holds_up_no_other_and_gets_all_when_it_is_back(sh
     shop.ok("service rm web")
     shop.wait(70)
     assert "2 to send; failing: Connection refused" in shop.ok("notify ls")
-    assert "the receiver mail gets no messages" in shop.ok("status")
+    assert "the receiver mail misses messages" in shop.ok("status")
     change_leader(shop)
     notifier.down.clear()
     shop.wait(80)
@@ -153,6 +166,15 @@ def test_a_receiver_that_hangs_holds_up_no_other_and_gets_all_when_it_is_back(sh
     assert message.title == "swarmd: web crashes again and again (and 1 more)"
     assert "\n\nresolved: web crashes again and again\nIt ended at " in message.body
     assert "Nothing is wrong" in shop.ok("status")
+
+
+def test_one_wrong_target_is_a_problem_and_repeats_nothing_to_the_others(shop: Shop) -> None:
+    add(shop)
+    shop.swarm.world.notifier.half_wrong.add(address("ops"))
+    shop.ok(f"{CREATE} web {LOOP}")
+    shop.wait(60)
+    assert titles(shop) == ["web crashes again and again"]
+    assert "no such user" in shop("status").out
 
 
 def test_after_a_mute_only_what_is_still_wrong_is_told_and_heartbeats_went_on(shop: Shop) -> None:

@@ -96,8 +96,10 @@ def test_the_old_certificate_goes_on_while_the_ca_is_down(shop: Shop, ca: SimAcm
     shop.wait(15)
     assert shown(shop) == {"order0"}
     assert "its certificate is not renewed: the CA cannot be reached" in shop.ok("route ls")
+    assert "a.test needs a new certificate" in shop("status").out
     ca.errors.clear()
     shop.wait(20)
+    assert "Nothing is wrong" in shop.ok("status")
     assert (shown(shop), len(shop.ok("route ls").splitlines())) == ({"order1"}, 2)
 
 
