@@ -214,6 +214,17 @@ def history(gist: Gist) -> Shape:
     return _only("HasMore Since TasksSince", Events=event)
 
 
+def problem(gist: Gist) -> Shape:
+    """A problem.  Its key, title and command may name a route, a registry or a receiver."""
+    numbers: dict[str, int] = {}
+
+    def number(key: str) -> int | None:
+        return numbers.setdefault(key, len(numbers) + 1) if key else None
+
+    plain = "Kind Severity Since Stack ServiceID NodeID TaskID"
+    return _only(plain, Key=number, Follows=number, Title=gist, Cause=gist)
+
+
 def doctor(gist: Gist) -> Shape:
     """The findings.  One is whole only if the daemon says that it quotes nothing."""
 

@@ -25,6 +25,7 @@ Left out, on purpose:
 - variables, commands, health checks' commands, and the sources of mounts
 - labels, but for the stack's name and the names of swarmd's settings with plain values
 - options of log, volume and network drivers; URLs; the values in constraints
+- the names and addresses of receivers of notifications
 - users' names, and the values that an event of the history changed
 - the output of containers
 - free text, such as errors: only known phrases and names are kept, and "…" stands for the rest
@@ -72,7 +73,9 @@ class _Report:
         gist = self._gist
         nodes = self._part("nodes.json", "the nodes", self._get("/nodes"), allowed.node(gist))
         if nodes is None:  # each further question would wait for a leader as long
-            self.missing["services, tasks, networks and history"] = self.missing["nodes.json"]
+            self.missing["services, tasks, networks, problems and history"] = self.missing[
+                "nodes.json"
+            ]
             return {}
         hostnames = {one["ID"]: one.get("Description", {}).get("Hostname", "") for one in nodes}
         gist.learn([*hostnames, *hostnames.values()])
@@ -83,6 +86,8 @@ class _Report:
         networks = self._part("networks.json", "the swarm's networks", asked, allowed.NETWORK)
         gist.learn(one["Name"] for one in networks or ())
         self._part("tasks.json", "the tasks", self._get("/tasks"), allowed.task(gist))
+        about = "what is wrong now; Follows is the Key of a problem's cause"
+        self._part("problems.json", about, self._get("/swarmd/problems"), allowed.problem(gist))
         asked = self._get("/swarmd/history", {"limit": str(_EVENTS)})
         self._part("history.json", f"the last {_EVENTS} events", asked, allowed.history(gist))
         return hostnames

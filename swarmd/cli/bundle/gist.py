@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 GAP = "…"
 
-#: Of tasks, updates, nodes and the history; of the engine; of connections.
+#: Of tasks, updates, nodes, the history and problems; of the engine; of connections.
 _PHRASES = """
     created, removed, updated, joined, pending, assigned to, accepted, preparing, ready, starting,
     started, running, complete, completed, finished, shutdown, failed, rejected, orphaned, paused,
@@ -32,7 +32,11 @@ _PHRASES = """
     invalid mount config, bind source path does not exist, failed to initialize logging driver,
     oci runtime, no such host, no answer, timeout, timed out, deadline exceeded, connection closed,
     connection lost, unexpected eof, tls, handshake, expired, not yet valid, invalid, damaged,
-    task exception was never retrieved, error handling request
+    task exception was never retrieved, error handling request,
+    unreachable, drained, managers are left, two managers, disk, waits, no node has,
+    no node meets, of memory, crashes again and again, cannot start, cannot scale down, job, missed a run,
+    deployment, stuck, is taken back, could not be taken back, login, not renewed, receiver,
+    gets no messages
 """
 _KNOWN = {
     *(phrase.strip() for phrase in _PHRASES.split(",")),
@@ -41,6 +45,7 @@ _KNOWN = {
 #: Longer phrases come first.  Any other word is matched whole, so no phrase is found within one.
 _PIECE = re.compile(
     r"(?P<known>non-zero exit \([0-9]{1,3}\)|on [0-9]{1,4} nodes?\b|"
+    r"has [0-9]{1,6} of [0-9]{1,6} replicas\b|is [0-9]{1,3}% full\b|"
     rf"(?:{'|'.join(map(re.escape, sorted(_KNOWN, key=len, reverse=True)))})(?=[.,:;)]*(?:\s|$)))"
     r"|(?P<word>[^\s(),.:;]\S*)",
     re.IGNORECASE,

@@ -14,6 +14,7 @@ import msgspec
 import pytest
 
 from swarmd.api.extensions.doctor import report
+from swarmd.cli.bundle import allowed
 from swarmd.cli.bundle.archive import writing
 from swarmd.cli.bundle.gist import Gist
 from swarmd.config import DaemonConfig
@@ -21,8 +22,9 @@ from swarmd.daemon.logs import keeping
 from swarmd.doctor import log_files
 from swarmd.doctor.facts import Answered, Examined, Finding, HostFacts, Severity
 from swarmd.errors import InvalidArgumentError, NoLeaderError
+from swarmd.model.cluster import Receiver
 from swarmd.model.task import TaskState, TaskStatus
-from swarmd.store.entry import PatchTask, PutNode
+from swarmd.store.entry import PatchTask, PutNode, PutReceiver
 from tests.unit.api.fake_cluster import Api, FakeCluster, service, worker
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.commands.test_node_logs import entry
@@ -103,7 +105,10 @@ async def marked_swarm() -> dict[str, Any]:
     await api.cluster.settle()
     failed = TaskStatus(state=TaskState.FAILED, message=MARK, err=ERROR)
     await api.cluster.commit(PatchTask(id=next(iter(api.cluster.view().tasks())).id, status=failed))
+    receiver = Receiver(id="r", name=MARK, problem=f"{URL} ({MARK}.example.org) refused")
+    await api.cluster.commit(PutReceiver(record=receiver))
     routes = {
+        "/swarmd/problems": "problem_list",
         "/nodes": "node_list",
         "/services": "service_list",
         "/tasks": "task_list",
@@ -162,6 +167,10 @@ def test_a_mark_in_every_place_for_secrets_is_nowhere_in_the_report(
 
     gist, log = "failed to mount … permission denied", files["nodes/host1-n1/swarmd.log"]
     assert all(gist in text for text in (files["tasks.json"], files["history.json"], log))
+    problems = {one["Kind"]: one for one in json.loads(files["problems.json"])}
+    assert problems["replicas"]["Title"] == "db has 0 of 1 replicas"
+    assert problems["replicas"]["Cause"].endswith(gist)
+    assert problems["receiver"]["Title"] == "… receiver … gets no messages"
     assert "ERROR a task failed task=t1 " in log
     assert ", in marked_log\n    ValueError: …" in log
     assert "The clock is not synchronized" in files["doctor.json"]
@@ -172,6 +181,15 @@ def test_a_mark_in_every_place_for_secrets_is_nowhere_in_the_report(
     assert "- the log of host-n2-n2: … host-n2 … down" in files["README.txt"]
     assert "it lacks the log of host-n2-n2: node host-n2 is down" in warnings
     assert (tmp_path / "report").stat().st_mode & 0o777 == 0o600
+
+
+def test_a_problem_keeps_its_cause_without_the_key_that_names_a_host() -> None:
+    listed = [
+        {"Key": f"certificate/{MARK}", "Follows": ""},
+        {"Key": "b", "Follows": f"certificate/{MARK}"},
+    ]
+    found = allowed.kept(listed, allowed.problem(Gist()))
+    assert found == [{"Key": 1, "Follows": None}, {"Key": 2, "Follows": 1}]
 
 
 def test_without_a_leader_it_waits_once_and_has_the_nodes_logs(cli: Cli, tmp_path: Path) -> None:
