@@ -1,15 +1,16 @@
 """One copy of the swarm's state for all open pages.  Without a page it makes no request."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Collection
+from collections.abc import AsyncGenerator
 
 import msgspec
 
-from swarmd.console.client import Client, HttpError
+from swarmd.console import problems
+from swarmd.console.client import Client, HttpError, Json
 from swarmd.console.mirror import Mirror
-from swarmd.console.shortages import Shortages
-from swarmd.console.summary import Tables, delta, limited, summarize, unplaced
+from swarmd.console.summary import Tables, delta, limited, summarize
 from swarmd.lib.bell import Bell
+from swarmd.model.user import Rights
 
 _POLL_S = 0.5
 #: After a reload the feed pauses for this multiple of its duration, to spare a large swarm's leader.
@@ -19,6 +20,8 @@ _MAX_PAUSE_S = 10.0
 _LEADER_S = 3.0
 #: A page that hears nothing for much longer knows that its connection is dead.
 _KEEPALIVE_S = 10.0
+#: Problems also come with time, and from disks, while the state's index stays.
+_PROBLEMS_S = 10.0
 _LISTS = {
     "services": {"status": "1"},
     "networks": {"filters": '{"scope":["swarm"]}'},
@@ -32,15 +35,17 @@ class Feed:
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._mirror, self._shortages = Mirror(client), Shortages(client)
+        self._mirror = Mirror(client)
         self._pages: set[Bell] = set()
         self._wanted = Bell()
         self._index: object = None
         self._tables: Tables = {}
+        self._problems: list[Json] = []
+        #: when they were last asked for, and how long that took
+        self._asked_at = self._asked_s = 0.0
         self._error = ""
-        #: counts the changes; `_change` is the message for the last one
+        #: counts the changes
         self._serial = 0
-        self._change = ""
 
     async def run(self) -> None:
         """Poll while there are pages."""
@@ -54,14 +59,11 @@ class Feed:
             except HttpError as error:
                 # The daemon may come back with another state, such as a backup's.
                 taken_s, self._mirror = 0, Mirror(self._client)
-                self._publish(self._tables, str(error))
+                self._publish(self._tables, self._problems, str(error))
             await asyncio.sleep(min(max(_POLL_S, taken_s * _PAUSE_FACTOR), _MAX_PAUSE_S))
 
-    async def messages(self, stacks: Collection[str] = ()) -> AsyncGenerator[str, None]:
-        """The whole state, or that of `stacks`, then changes.
-
-        A page that falls behind gets the whole state again.
-        """
+    async def messages(self, rights: Rights) -> AsyncGenerator[str, None]:
+        """The state as far as `rights` show it, then its changes."""
         bell, seen = Bell(), None
         sent: Tables = {}
         self._pages.add(bell)
@@ -69,18 +71,20 @@ class Feed:
         try:
             while True:
                 if seen != self._serial and (self._tables or self._error):
-                    is_next = seen == self._serial - 1
-                    seen = self._serial
-                    if stacks and self._tables:
-                        before, sent = sent, limited(self._tables, stacks)
-                        news = {"changes": delta(before, sent)} if before else {"tables": sent}
-                        yield _json(**news, error=self._error)
-                    else:
-                        yield self._change if is_next else self._snapshot()
+                    seen, before, sent = self._serial, sent, self._seen_with(rights)
+                    news = {"changes": delta(before, sent)} if before else {"tables": sent or None}
+                    del before  # a whole copy of the state
+                    yield _json(**news, error=self._error)
                 if not await bell.wait(_KEEPALIVE_S):
                     yield "{}"
         finally:
             self._pages.remove(bell)
+
+    def _seen_with(self, rights: Rights) -> Tables:
+        if not self._tables:
+            return {}
+        tables = limited(self._tables, rights.stacks) if rights.stacks else self._tables
+        return {**tables, "problems": problems.table(self._problems, rights)}
 
     async def _poll(self) -> float:
         """Returns how long the reload took."""
@@ -92,30 +96,27 @@ class Feed:
                 503, "No leader answers. More than half of the managers must be up."
             ) from None
         clock = asyncio.get_running_loop().time
-        began = clock()
+        began, tables = clock(), self._tables
         if index != self._index or self._error:
             lists = {key: await self._client.get(f"/{key}", query) for key, query in _LISTS.items()}
             await self._mirror.update()
             lists["nodes"] = list(self._mirror.nodes.values())
-            tasks = list(self._mirror.tasks.values())
-            waiting = unplaced(lists["services"], tasks)
-            shortages = await self._shortages.update(waiting, began)
-            self._publish(summarize(lists, tasks, shortages), "")
-            self._index = index if len(shortages) == len(waiting) else None
-        return clock() - began
+            tables = summarize(lists, list(self._mirror.tasks.values()))
+        elif began < self._asked_at + _PROBLEMS_S:
+            return 0
+        self._index, self._asked_at = index, clock()
+        self._publish(tables, await problems.load(self._client), "")
+        # One slow answer is no sign of load: now and then the leader waits for the nodes' disks.
+        earlier_s, self._asked_s = self._asked_s, clock() - self._asked_at
+        return self._asked_at - began + min(earlier_s, self._asked_s)
 
-    def _publish(self, tables: Tables, error: str) -> None:
-        changes, is_first = delta(self._tables, tables), not self._tables
-        if not changes and error == self._error:
+    def _publish(self, tables: Tables, found: list[Json], error: str) -> None:
+        if (tables, found, error) == (self._tables, self._problems, self._error):
             return
-        self._tables, self._error = tables, error
+        self._tables, self._problems, self._error = tables, found, error
         self._serial += 1
-        self._change = self._snapshot() if is_first else _json(changes=changes, error=error)
         for bell in self._pages:
             bell.ring()
-
-    def _snapshot(self) -> str:
-        return _json(tables=self._tables or None, error=self._error)
 
 
 def _json(**message: object) -> str:

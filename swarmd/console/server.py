@@ -241,7 +241,7 @@ class Console:
     # ---- streams
 
     async def _state(self, _request: web.Request, user: User, page: web.WebSocketResponse) -> None:
-        await _send_all(self._feed.messages(user.stacks), page)
+        await _send_all(self._feed.messages(user.rights), page)
 
     async def _logs(self, request: web.Request, user: User, page: web.WebSocketResponse) -> None:
         if self._log_streams[user.name] >= MAX_LOG_STREAMS:

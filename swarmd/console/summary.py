@@ -1,10 +1,10 @@
-"""Reduces the API's lists to the rows that pages show, and finds what is wrong in them.
+"""Reduces the API's lists to the rows that pages show.
 
 Every role sees these rows.  They hold no variables, commands, or data of configs.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import TypeAlias
 
 import msgspec
@@ -78,21 +78,8 @@ class ListedTask(_Part, frozen=True, kw_only=True):
         is_live = self.is_wanted and not self.status.state.is_terminal
         return is_live and self.status.err.startswith(NOT_READY)
 
-    @property
-    def is_waiting(self) -> bool:
-        """Whether the scheduler has tried it, and cannot assign it yet."""
-        return bool(self.status.err) and self.status.state is TaskState.PENDING and self.is_wanted
 
-
-def unplaced(services: Sequence[Json], tasks: Sequence[ListedTask]) -> dict[str, object]:
-    """For each service whose tasks find no node, a value that changes with the cause."""
-    errors = {task.service_id: task.status.err for task in tasks if task.is_waiting}
-    return {s["ID"]: (s["Version"], errors[s["ID"]]) for s in services if s["ID"] in errors}
-
-
-def summarize(
-    lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask], shortages: Mapping[str, str]
-) -> Tables:
+def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask]) -> Tables:
     """The tables for the API's lists of nodes, services, networks, secrets and configs."""
     by_service, by_node = defaultdict(list), defaultdict(list)
     down = {node["ID"] for node in lists["nodes"] if node["Status"]["State"] == "down"}
@@ -115,7 +102,6 @@ def summarize(
         "networks": {n["Id"]: _network(n) for n in lists["networks"] if n["Scope"] == "swarm"},
         "secrets": {one["ID"]: _payload(one) for one in lists["secrets"]},
         "configs": {one["ID"]: _payload(one) for one in lists["configs"]},
-        "problems": dict(_problems(nodes, services, by_service, shortages)),
     }
 
 
@@ -140,9 +126,6 @@ def limited(tables: Tables, stacks: Collection[str]) -> Tables:
         **own,
         "nodes": {key: node(row) for key, row in nodes.items()},
         "tasks": {key: row for key, row in tables["tasks"].items() if row["service"] in services},
-        "problems": {
-            key: row for key, row in tables["problems"].items() if key in services or key in nodes
-        },
     }
 
 
@@ -283,62 +266,3 @@ def _network(network: Json) -> Json:
 
 def _payload(payload: Json) -> Json:
     return {**_named(payload["Spec"]), "updated": payload["UpdatedAt"]}
-
-
-def _problems(
-    nodes: Mapping[str, Json],
-    services: Mapping[str, Json],
-    tasks: Mapping[str, Sequence[ListedTask]],
-    shortages: Mapping[str, str],
-) -> Iterator[tuple[str, Json]]:
-    """At most one line for each node and service."""
-    for key, node in nodes.items():
-        if node["state"] == "down":
-            yield key, {"page": "nodes", "text": f"{node['name']} is down"}
-        elif node["unreachable"]:
-            yield key, {"page": "nodes", "text": f"the manager {node['name']} is unreachable"}
-    for key, service in services.items():
-        if text := _problem(service, tasks[key], shortages.get(key, "")):
-            yield key, {"page": "services", "text": text}
-
-
-def _problem(service: Json, tasks: Sequence[ListedTask], shortage: str) -> str:
-    """Tasks that are merely starting are no problem."""
-
-    def name(task: ListedTask) -> str:
-        return f"{service['name']}.{task.slot}" if task.slot else str(service["name"])
-
-    waiting = [task for task in tasks if task.is_waiting]
-    if waiting:
-        first = min(waiting, key=lambda task: task.slot)
-        verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
-        text = f"{name(first)} {verb}: {shortage or first.status.err}"
-        return text.replace(f"{verb}: waiting for ", f"{verb} for ", 1)
-    update = service["update"] or {}
-    if _has_failed(update):
-        return f"{service['name']}: {update.get('Message', 'update paused')}"
-    if unready := [task for task in tasks if task.is_unready]:
-        first = min(unready, key=lambda task: task.slot)
-        verb = f"and {len(unready) - 1} more are" if unready[1:] else "is"
-        return f"{name(first)} {verb} {first.status.err}"
-    is_short = service["running"] < service["desired"]
-    if is_short and (failed := _last_ended(tasks, TaskState.FAILED, TaskState.REJECTED)):
-        return f"{name(failed)} failed: {failed.status.err}"
-    if is_short and not service["mode"].endswith("job"):
-        live = {t.slot or t.node_id for t in tasks if not t.status.state.is_terminal}
-        ended = _last_ended(tasks, TaskState.COMPLETE)
-        if ended and (ended.slot or ended.node_id) in live:
-            return f"{name(ended)} restarts: its command exited with status 0"
-    missing = service["missingMetric"]
-    return f"{service['name']} cannot scale down: {missing}" if missing else ""
-
-
-def _last_ended(tasks: Sequence[ListedTask], *states: TaskState) -> ListedTask | None:
-    """The newest task in one of the states whose slot has run nothing since."""
-    latest = {
-        task.slot or task.node_id: task
-        for task in sorted(tasks, key=lambda task: task.created_at)
-        if task.status.state.rank >= TaskState.RUNNING.rank
-    }
-    ended = [t for t in latest.values() if t.status.state in states]
-    return max(ended, key=lambda task: task.created_at, default=None)

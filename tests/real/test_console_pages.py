@@ -3,47 +3,36 @@
 import asyncio
 import colorsys
 import contextlib
-import json
 import re
 import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from swarmd.api import respond
-from swarmd.api.message import Request, Response
 from swarmd.model.assignment import LogBatch, LogMessage
-from swarmd.model.cluster import HOUR
+from swarmd.model.cluster import HOUR, Severity
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.operation import Action, Phase
 from swarmd.model.task import TaskState, TaskStatus
-from swarmd.model.usage import POINTS, STEP_S, Current
+from swarmd.model.usage import POINTS
 from swarmd.ports import Volume
+from swarmd.problems.problem import Problem, Topic
 from swarmd.store.entry import PatchTask, PutNode
 from swarmd.volumes.phases import advance
 from swarmd.wire.swarm import Standing
 from tests.browser import SET_HIDDEN, checked_page, chromium, confirm, console, follow, press, sees
 from tests.real.swarm import LONGEST_S
 from tests.unit.api.backed_up import backed_up, good, operation
-from tests.unit.api.fake_cluster import request, service, worker
-from tests.unit.console.parts import Daemon, add_token, canary
+from tests.unit.api.fake_cluster import service, worker
+from tests.unit.console.parts import add_token, canary, has_problems
+from tests.unit.console.simulated import DAY, GIB, Simulated
 
 pytestmark = pytest.mark.real
 
-GIB = 1 << 30
-USED = Current(cores=1, memory_bytes=GIB, disk_bytes=30 * GIB, disk_total_bytes=40 * GIB)
-DAY = {
-    "StepSeconds": STEP_S,
-    "Cores": [3, *[0.5] * (POINTS - 1)],
-    "MemoryBytes": [GIB] * POINTS,
-    "Connections": [7] * POINTS,
-    "Missing": [],
-}
 SWATCHES = """all => all.map(one => {
     const canvas = new OffscreenCanvas(1, 1).getContext("2d");
     canvas.fillStyle = getComputedStyle(one, "::before").backgroundColor;
@@ -55,42 +44,6 @@ COUNT_CALLS = """() => {
     window.calls = 0;
     window.fetch = (...all) => (calls++, original(...all));
 }"""
-
-
-class Simulated(Daemon):
-    """A manager with 4 cores and 8 GiB.  It has a thread, because the browser's calls block."""
-
-    def __init__(self, folder: Path) -> None:
-        super().__init__(folder)
-        self.loop = asyncio.new_event_loop()
-        self.has_leader = asyncio.Event()
-        self.has_leader.set()
-        self.cluster.now = time.time_ns()
-
-    def run(self, work: Awaitable[Any]) -> Any:
-        return asyncio.run_coroutine_threadsafe(work, self.loop).result()
-
-    def create(self, name: str, replicas: int, gib: int = 0, **template: object) -> None:
-        spec = service(name, replicas)
-        spec["TaskTemplate"] |= {"Resources": {"Reservations": {"MemoryBytes": gib * GIB}}}
-        spec["TaskTemplate"] |= template
-        self.run(self.api.create(spec))
-        self.run(self.cluster.settle())
-
-    def add(self, kind: str, name: str, **spec: str) -> str:
-        """Create a network, secret or config, and return its id."""
-        answer = self.run(self._answer(f"{kind}_create", request(body={"Name": name, **spec})))
-        assert answer.status == 201, answer
-        return json.loads(answer.body)["Id" if kind == "network" else "ID"]
-
-    async def _answer(self, name: str, request: Request) -> Response:
-        await self.has_leader.wait()
-        if name == "usage":
-            nodes = dict.fromkeys(self.cluster.view().nodes(), USED)
-            return respond.json({"Nodes": nodes, "Missing": []})
-        if name == "service_usage":
-            return respond.json(DAY)
-        return await super()._answer(name, request)
 
 
 @pytest.fixture(scope="module")
@@ -145,12 +98,38 @@ def test_the_overview_shows_tasks_usage_and_why_a_task_waits(swarm: Simulated, p
     bars = node.get_by_role("img", name="Memory: 6 GiB reserved").locator("i")
     assert bars.evaluate_all("all => all.map(one => one.style.width)") == ["75%", "12.5%"]
 
-    problem = page.get_by_role("region", name="Problems").get_by_role("link")
+    problem = page.get_by_role("region", name="Problems")
     expect(problem).to_contain_text("waits: host-n1 does not have 3 GiB of memory free")
     assert problem.bounding_box()["y"] < node.bounding_box()["y"]
-    problem.click()
+    follow(page, "web has 2 of 3 replicas")
     why = page.get_by_role("region", name="Why").get_by_role("listitem").first
     expect(why).to_have_text("host-n1: each task reserves 3GiB of memory: 2GiB of 8GiB are free")
+
+
+def test_effects_stand_below_their_cause_and_on_their_own_page(
+    swarm: Simulated, page: Page
+) -> None:
+    web = swarm.run(swarm.api.create(service(replicas=0)))
+    disk = Problem(key="a", topic=Topic.DISK, title="full", command="df", node_id="n1")
+    down = replace(disk, key="b", severity=Severity.CRITICAL, title="down", cause="<b>why")
+    short = replace(disk, key="c", title="short", command="explain", follows="b", service_id=web)
+    has_problems(swarm, down, short, replace(short, key="d", title="other", service_id=""), disk)
+    swarm.create("db", 0)
+    incidents = page.get_by_role("article")
+    expect(incidents).to_have_text(["downcritical<b>whyNext: dfshortother", "fullwarningNext: df"])
+    expect(incidents).to_have_class(["bad", "warn"])
+    expect(page).to_have_title("(2) Overview · swarmd")
+    follow(page, "short")
+    expect(incidents).to_have_text(["downcritical<b>whyNext: dfshortNext: explain"])
+    follow(page, "down")
+    expect(page.get_by_role("heading", level=1)).to_have_text("host-n1")
+    expect(incidents).to_have_count(2)
+
+    swarm.unknown = {"problem_list"}
+    swarm.create("cache", 0)
+    follow(page, "Overview")
+    expect(incidents).to_have_text([re.compile("^the problems cannot be listed.*too old")])
+    expect(page.get_by_role("main")).not_to_contain_text("no problems")
 
 
 def test_a_node_shows_what_runs_what_fits_and_its_events(swarm: Simulated, page: Page) -> None:

@@ -88,7 +88,7 @@ function Console() {
     scrollTo(0, 0);
   }, [path, id]);
   useEffect(() => {
-    const problems = swarm?.problems.length ? `(${swarm.problems.length}) ` : "";
+    const problems = swarm?.incidents.length ? `(${swarm.incidents.length}) ` : "";
     document.title = `${problems}${swarm?.byId.get(id)?.name ?? page?.title ?? "Not found"} · swarmd`;
   });
 

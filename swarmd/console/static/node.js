@@ -2,6 +2,7 @@
 import { useLoaded } from "./api.js";
 import { History } from "./history.js";
 import { Action } from "./plan.js";
+import { Problems } from "./problems.js";
 import { Alert, Badge, bytes, count, Heading, html, Missing, ServiceLink, Table } from "./ui.js";
 
 export function nodeState(node) {
@@ -75,8 +76,10 @@ export function Node({ swarm, may, id }) {
       ${may("operate") && swarm.isWhole && verbs.map(([availability, verb]) => availability !== node.availability && html`
         <${Action} key=${verb} verb=${verb} target=${node} request=${{ action: "availability", availability }} />`)}
     <//>
-    <${Alert} text=${(node.state === "down" || node.unreachable) &&
-      `This node does not answer the leader. Check that its host and its swarmd run, then run "swarmd doctor" there.`} />
+    <${Problems} swarm=${swarm} concerns=${(one) => one.target === id} />
+    ${(node.state === "down" || node.unreachable) && html`<p class="muted">
+      This node does not answer the leader. Check that its host and its swarmd run, then run <code>swarmd doctor</code> there.
+    </p>`}
     ${swarm.isWhole && html`<section class="card">${notice}<${Meters} node=${node} usage=${usage[id]} /><${MeterKey} /></section>`}
     <div class="halves">
       <section><h2>Tasks</h2><${Table} rows=${node.tasks} empty="No task ${swarm.isWhole ? "" : "of yours "}runs here." columns=${{

@@ -1,5 +1,6 @@
 // The swarm at a glance: what is wrong, then each node with its tasks.
 import { MeterKey, Meters, NodeState, nodeState, useUsage } from "./node.js";
+import { Problems } from "./problems.js";
 import { Recent } from "./recent.js";
 import {
   count, Empty, Heading, href, html, includes, Search, ServiceLink, useFirst, useMemo, useState,
@@ -10,15 +11,6 @@ const MAX_COLUMNS = 24;
 const MAX_NAMED = 40;
 // More nodes than this would push the last deployments off the screen.
 const MAX_ABOVE = 4;
-
-function Problems({ problems }) {
-  const [shown, more] = useFirst(problems, 5);
-  return html`<section class="problems" aria-label="Problems" aria-live="polite">
-    ${shown.map((one) => html`<a key=${one.id} href=${href(one.page, one.id)}>
-      <span>${one.text}</span><b>Why?</b>
-    </a>`)}${more}
-  </section>`;
-}
 
 const phase = (task) => (task.state === "running" ? "" : "changing");
 
@@ -109,7 +101,7 @@ export function Overview({ swarm, may }) {
   return html`<${Heading} title="Overview" facts=${facts}>
       <${Search} label="Filter nodes and services" value=${search} onChange=${setSearch} />
     <//>
-    <${Problems} problems=${swarm.problems} />
+    <${Problems} swarm=${swarm} />
     ${!swarm.services.length && html`<${Empty}>
       There are no services yet. ${may("deploy") && "Drop a Compose file on this page to deploy it."}
     <//>`}

@@ -6,6 +6,7 @@ import { modeText, stackLink } from "./lists.js";
 import { Logs } from "./logs.js";
 import { usagePeriodMs } from "./node.js";
 import { Action } from "./plan.js";
+import { Problems } from "./problems.js";
 import { Routes } from "./routes.js";
 import { Runs } from "./runs.js";
 import { taskName } from "./swarm.js";
@@ -22,7 +23,10 @@ function refusals(nodes) {
   });
 }
 
-function Why({ service, problem }) {
+/** The kinds of problems on which a service's explanation has more to say. */
+const EXPLAINED = ["replicas", "crash-loop", "job", "deployment"];
+
+function Why({ service }) {
   const { data } = useLoaded(`/services/${service.id}/explain`, { stamp: service.stamp });
   const [lines, more] = useFirst(data ? [
     ...refusals(data.Nodes),
@@ -30,8 +34,9 @@ function Why({ service, problem }) {
     ...data.Failures.map((one) =>
       `${one.Count} × ${one.Text}${one.Hostname && `, last on ${one.Hostname}`}${one.IsReplaced ? " (of an earlier version or run)" : ""}`),
   ] : [], 6);
-  return html`<section class="card why" aria-label="Why">
-    <h2>${problem.text}</h2>
+  if (!lines.length && !data?.Remedy) return null;
+  return html`<section class="card" aria-label="Why">
+    <h2>Why</h2>
     <ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>${more}
     ${data?.Changes.length > 0 && html`<p class="muted">Any one of these changes would place a task:</p>
       <ul>${data.Changes.map((line) => html`<li>${line}</li>`)}</ul>`}
@@ -144,12 +149,14 @@ export function Service(props) {
   const { swarm, may, id } = props;
   const service = swarm.services.find((one) => one.id === id);
   if (!service) return html`<${Missing} kind="service" />`;
-  const problem = swarm.problems.find((one) => one.id === id);
+  const concerns = (one) => one.target === id;
+  const isExplained = swarm.problems.some((one) => concerns(one) && EXPLAINED.includes(one.kind));
   const facts = [service.image, modeText(service), service.schedule, ...service.ports, service.stack && ["stack ", stackLink(service)]];
   return html`<${Heading} title=${service.name} badge=${html`<${Replicas} service=${service} />`} facts=${facts}>
       ${may("operate") && html`<${Actions} service=${service} may=${may} />`}
     <//>
-    ${problem && html`<${Why} service=${service} problem=${problem} />`}
+    <${Problems} swarm=${swarm} concerns=${concerns} />
+    ${isExplained && html`<${Why} service=${service} />`}
     ${(service.limits || service.schedule) && html`<${Automation} service=${service} />`}
     <${Tabs} ...${props} service=${service} />`;
 }

@@ -24,6 +24,8 @@ function linked(tables, isWhole) {
   swarm.services.sort((a, b) => Date.parse(a.created) - Date.parse(b.created) || byName(a, b));
   swarm.services.forEach((service, rank) => Object.assign(service, { rank, colour: colour(rank) }));
   for (const name of ["nodes", "services", "networks", "secrets", "configs"]) swarm[name].sort(byName);
+  swarm.problems.sort((a, b) => a.rank - b.rank);
+  swarm.incidents = swarm.problems.filter((one) => !one.follows);
   for (const row of [...swarm.nodes, ...swarm.services]) swarm.byId.set(row.id, row);
   for (const node of swarm.nodes) node.tasks = [];
   for (const task of swarm.tasks) {

@@ -18,6 +18,8 @@ from swarmd.defaults import AS_HEADER
 from swarmd.engine.version import NEWEST_API
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.ports import Volume
+from swarmd.problems.find import Found
+from swarmd.problems.problem import Problem
 from swarmd.store.view import View
 from tests.unit.api.fake_cluster import Api, FakeCluster, service
 
@@ -111,6 +113,15 @@ async def canary(daemon: Daemon, labels: dict[str, str] | None = None) -> str:
     await _outlast_monitor(daemon)
     await release(daemon, web, "busybox:2")
     return web
+
+
+def has_problems(daemon: Daemon, *problems: Problem) -> None:
+    """From now on the leader finds these."""
+
+    async def found() -> Found:
+        return Found({one.key: one for one in problems}, frozenset())
+
+    daemon.cluster.problems = found
 
 
 async def add_token(daemon: Daemon, name: str, days: int = 90) -> None:

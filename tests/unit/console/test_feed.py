@@ -10,9 +10,8 @@ from swarmd.console.client import Client
 from swarmd.console.logs import Decoder
 from swarmd.console.mirror import Mirror
 from swarmd.console.summary import ListedTask
-from swarmd.dispatcher.control.passes import control
 from swarmd.model.service import Scaling
-from swarmd.model.task import TaskState, TaskStatus
+from swarmd.model.task import TaskState
 from swarmd.store.entry import Delete, Kind, PatchTask, PutNode, PutService
 from swarmd.wire.logs import frame
 from swarmd.wire.swarm import Standing
@@ -23,13 +22,6 @@ from tests.unit.console.parts import Daemon, Page
 async def tables(page: Page) -> dict[str, dict]:
     async with page.stream("/state") as stream:
         return (await stream.receive_json())["tables"]
-
-
-async def decide(daemon: Daemon) -> None:
-    """Run the leader's passes without the agents."""
-    cluster = daemon.cluster
-    dirty_set = cluster.work_queue.take(cluster.tables, cluster.now)
-    await cluster.commit(*control(cluster.view(), dirty_set, cluster.now).changes)
 
 
 async def test_a_page_gets_the_state_and_then_only_changes(daemon: Daemon, page: Page) -> None:
@@ -75,42 +67,13 @@ async def test_a_node_that_is_no_manager_says_so_until_it_is(daemon: Daemon, pag
     assert (message["error"], list(message["tables"]["nodes"])) == ("", ["n1"])
 
 
-async def test_waiting_tasks_are_one_problem(daemon: Daemon, page: Page) -> None:
+async def test_waiting_tasks_reserve_nothing(daemon: Daemon, page: Page) -> None:
     spec = service(replicas=4)
     spec["TaskTemplate"]["Resources"] = {"Reservations": {"MemoryBytes": 3 << 30}}
-    web = await daemon.api.create(spec)
+    await daemon.api.create(spec)
     await daemon.cluster.settle()
     found = await tables(page)
-    assert (
-        "and 1 more wait: host-n1 does not have 3 GiB of memory free"
-        in found["problems"][web]["text"]
-    )
     assert found["nodes"]["n1"]["reservedMemory"] == 6 << 30
-
-
-@pytest.mark.parametrize(
-    ("reserved", "constraints", "text"),
-    [
-        ({"MemoryBytes": 9 << 30}, [], "no node has 9 GiB of memory free"),
-        ({"NanoCPUs": 5 * 10**9}, ["node.role==worker"], "no suitable node has 5 cores free"),
-        ({}, ["node.labels.disk==ssd"], "no node meets node.labels.disk==ssd"),
-    ],
-)
-async def test_each_problem_names_what_is_lacking(
-    daemon: Daemon, page: Page, reserved: object, constraints: list[str], text: str
-) -> None:
-    await daemon.cluster.commit(PutNode(record=worker("n2")))
-    names = "abcdefg"  # more than one update explains
-    for name in names:
-        spec = service(name, 1)
-        spec["TaskTemplate"]["Resources"] = {"Reservations": reserved}
-        spec["TaskTemplate"]["Placement"] = {"Constraints": constraints}
-        await daemon.api.create(spec)
-    await daemon.cluster.settle()
-    async with page.stream("/state") as stream:
-        found = (await stream.receive_json())["tables"]["problems"]
-        found |= (await stream.receive_json())["changes"]["problems"]
-    assert {one["text"] for one in found.values()} == {f"{n}.1 waits: {text}" for n in names}
 
 
 async def test_the_mirror_loads_only_what_changed(daemon: Daemon) -> None:
@@ -134,38 +97,6 @@ async def test_the_mirror_loads_only_what_changed(daemon: Daemon) -> None:
         assert mirror.tasks[kept.id] == kept
 
 
-async def test_a_global_task_names_its_own_node(daemon: Daemon, page: Page) -> None:
-    spec = service(replicas=None)
-    spec["TaskTemplate"]["Resources"] = {"Reservations": {"MemoryBytes": 9 << 30}}
-    web = await daemon.api.create(spec)
-    await decide(daemon)
-    assert "host-n1 does not have 9 GiB" in (await tables(page))["problems"][web]["text"]
-
-
-@pytest.mark.parametrize("condition", ["any", "on-failure"])
-async def test_a_command_that_just_exits_is_a_problem_if_it_restarts(
-    daemon: Daemon, page: Page, condition: str
-) -> None:
-    spec = service(replicas=1)
-    spec["TaskTemplate"]["RestartPolicy"] = {"Condition": condition, "Delay": 3600 * 10**9}
-    await daemon.api.create(spec)
-    await daemon.cluster.settle()
-    (task,) = daemon.cluster.view().tasks()
-    done = TaskStatus(state=TaskState.COMPLETE, timestamp=daemon.cluster.now)
-    await daemon.cluster.commit(PatchTask(id=task.id, status=done))
-    await decide(daemon)
-    assert ("status 0" in str((await tables(page))["problems"])) == (condition == "any")
-
-
-async def test_a_task_that_is_not_ready_is_a_problem(daemon: Daemon, page: Page) -> None:
-    web = await daemon.api.create(service(replicas=1))
-    await daemon.cluster.settle()
-    (task,) = daemon.cluster.view().tasks()
-    status = msgspec.structs.replace(task.status, is_unready=True, err="not ready: status 503")
-    await daemon.cluster.commit(PatchTask(id=task.id, status=status))
-    assert (await tables(page))["problems"][web]["text"] == "web.1 is not ready: status 503"
-
-
 async def test_rows_show_limits_schedules_and_a_missing_metric(daemon: Daemon, page: Page) -> None:
     labels = {"swarmd.autoscale": "cpu=0.5", "swarmd.max": "9"}
     web = await daemon.api.create(service(Labels=labels))
@@ -177,16 +108,8 @@ async def test_rows_show_limits_schedules_and_a_missing_metric(daemon: Daemon, p
     found = await tables(page)
     assert found["services"][web]["limits"] == "1 to 9"
     assert found["services"][job]["schedule"] == "0 3 * * * (UTC)"
-    assert found["problems"][web]["text"] == "web cannot scale down: n1 does not answer"
-
-
-async def test_a_failed_task_is_a_problem(daemon: Daemon, page: Page) -> None:
-    web = await daemon.api.create(service(replicas=1))
-    await daemon.cluster.settle()
-    (task,) = daemon.cluster.view().tasks()
-    failed = TaskStatus(state=TaskState.FAILED, timestamp=daemon.cluster.now, err="exit 3")
-    await daemon.cluster.commit(PatchTask(id=task.id, status=failed))
-    assert (await tables(page))["problems"][web]["text"] == "web.1 failed: exit 3"
+    assert found["services"][web]["missingMetric"] == "n1 does not answer"
+    assert found["problems"][web]["text"] == "web cannot scale down"
 
 
 @pytest.mark.parametrize("has_frames", [True, False])

@@ -139,11 +139,9 @@ def test_a_node_does_not_name_the_slots_of_other_stacks() -> None:
     tables = {name: {} for name in ("networks", "secrets", "configs", "tasks")} | {
         "nodes": {"n1": {"labels": own | {home_label("bank_db", 1): "yes"}}},
         "services": {"s": {"name": "shop_db", "stack": "shop"}, "b": {"stack": "bank"}},
-        "problems": {"n1": {}, "s": {}, "b": {}},
     }
     found = summary.limited(tables, ["shop"])
     assert found["nodes"]["n1"]["labels"] == own
-    assert set(found["problems"]) == {"n1", "s"}
 
 
 async def test_a_reader_does_not_see_what_a_refusal_quotes() -> None:

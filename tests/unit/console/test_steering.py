@@ -47,7 +47,9 @@ async def test_an_operator_of_the_stack_steers_a_canary_that_is_no_problem(
         action = await agreed(page, web, verb)
         assert daemon.cluster.view().index == index
         await page.ok("/api/actions/apply", action)
-    assert await shown(page, web) == (share, buttons, False)
+    *steering, has_problem = await shown(page, web)
+    assert steering == [share, buttons]
+    assert "abort" in verbs or not has_problem  # an aborted update is no longer a canary
     for verb in buttons:
         await agreed(page, web, verb)
 

@@ -1,0 +1,99 @@
+"""The console shows the leader's list of problems, and of it what the API would show to each user."""
+
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.console import feed
+from swarmd.console.client import Client
+from swarmd.defaults import AS_HEADER
+from swarmd.model.cluster import HOUR
+from swarmd.model.node import NodeState
+from swarmd.problems.problem import Problem, Topic
+from swarmd.store.entry import PutNode
+from tests.unit.api.fake_cluster import service, worker
+from tests.unit.console.parts import Daemon, Page, has_problems
+from tests.unit.console.test_access import PASSWORD, account, logged_in
+from tests.unit.console.test_feed import tables
+
+
+async def test_a_problem_keeps_its_objects_id_and_leads_to_its_page(
+    daemon: Daemon, page: Page
+) -> None:
+    spec, node = service(replicas=1), worker("n2")
+    spec["TaskTemplate"]["Resources"] = {"Reservations": {"MemoryBytes": 9 << 30}}
+    web = await daemon.api.create(spec)
+    await daemon.cluster.settle()
+    down = replace(node, status=replace(node.status, state=NodeState.DOWN))
+    await daemon.cluster.commit(PutNode(record=down))
+    found = (await tables(page))["problems"]
+    assert {key: (row["page"], row["text"]) for key, row in found.items()} == {
+        "n2": ("nodes", "host-n2 is down"),
+        web: ("services", "web has 0 of 1 replicas"),
+    }
+    assert found[web]["cause"].startswith("web.1 waits: ")
+    assert found[web]["command"] == "swarmd service explain web"
+
+
+async def test_a_problem_that_comes_with_time_needs_no_listing(
+    daemon: Daemon, page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(feed, "_PROBLEMS_S", 0.02)
+    hourly = service(Labels={"swarmd.schedule": "0 * * * *"}, Mode={"ReplicatedJob": {}})
+    job = await daemon.api.create(hourly)
+    await daemon.cluster.settle()
+    async with page.stream("/state") as stream:
+        assert (await stream.receive_json())["tables"]["problems"] == {}
+        daemon.cluster.now += 3 * HOUR
+        changes = (await stream.receive_json())["changes"]
+    assert changes["problems"][job]["text"] == "the job web missed a run"
+    assert [request.path for request in daemon.requests].count("/services") == 1
+
+
+@pytest.mark.parametrize(
+    ("role", "stacks"), [("administer", []), ("operate", []), ("read", []), ("deploy", ["shop"])]
+)
+async def test_a_user_sees_the_problems_that_the_api_would_show(
+    daemon: Daemon, shared: SimpleNamespace, role: str, stacks: list[str]
+) -> None:
+    first = Problem(key="first", topic=Topic.DISK, title="t", command="c", node_id="n1")
+    effects = (
+        replace(first, key=f"{topic}/{stack}", topic=topic, stack=stack, follows="first")
+        for topic in Topic
+        for stack in ("", "shop", "bank")
+    )
+    has_problems(daemon, first, *effects)
+    await daemon.api.ask("user_create", body=account(role) | {"Stacks": stacks})
+    await shared.page.log_in(name="bob", password=PASSWORD)
+    client = Client(daemon.host)
+    client.headers = {AS_HEADER: "bob"}
+    listed = await client.get("/swarmd/problems")
+    await client.aclose()
+    rows = (await tables(shared.page))["problems"].values()
+    assert listed
+    assert [(row["rank"], row["key"], row["follows"]) for row in rows] == [
+        (rank, one["Key"], one["Follows"]) for rank, one in enumerate(listed)
+    ]
+
+
+@pytest.mark.parametrize(("role", "cause"), [("read", ""), ("operate", "bind=/private")])
+async def test_why_a_deployment_failed_needs_the_role_operate(
+    daemon: Daemon, shared: SimpleNamespace, role: str, cause: str
+) -> None:
+    failed = Problem(key="k", topic=Topic.DEPLOYMENT, title="t", command="c", stack="shop")
+    has_problems(daemon, replace(failed, cause="bind=/private"))
+    (row,) = (await tables(await logged_in(daemon, shared, role)))["problems"].values()
+    assert (row["page"], row["target"], row["cause"]) == ("stacks", "shop", cause)
+
+
+async def test_an_older_leader_is_no_all_clear_even_to_a_limited_user(
+    daemon: Daemon, shared: SimpleNamespace
+) -> None:
+    daemon.unknown = {"problem_list"}
+    await daemon.api.ask("user_create", body=account() | {"Stacks": ["shop"]})
+    await shared.page.log_in(name="bob", password=PASSWORD)
+    found = await tables(shared.page)
+    (row,) = found["problems"].values()
+    assert (row["text"], "too old" in row["cause"]) == ("the problems cannot be listed", True)
+    assert list(found["nodes"]) == ["n1"]
