@@ -142,8 +142,8 @@ class Cluster(Protocol):
         """
         ...
 
-    async def search_logs(self, query: Query) -> Gathering:
-        """Prepare a search of the nodes' logs.  Raises InvalidArgumentError for a bad pattern."""
+    async def search_logs(self, query: Query, caller: str) -> Gathering:
+        """Prepare a search of the nodes' logs for the caller of this name.  See `Gatherer.begin`."""
         ...
 
 

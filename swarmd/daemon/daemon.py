@@ -362,9 +362,9 @@ class Daemon:
         finally:
             await reading.aclose()
 
-    async def search_logs(self, query: Query) -> Gathering:
+    async def search_logs(self, query: Query, caller: str) -> Gathering:
         """See `Cluster`."""
-        return await self._managing().log_search.begin(query)
+        return await self._managing().log_search.begin(query, caller)
 
     async def reach_ca(self, url: str, root: str) -> None:
         """See `Cluster`."""

@@ -2,14 +2,15 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable, Sequence
+import re
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 
-from swarmd.errors import ProgramError, SwarmError, WireError
+from swarmd.errors import PreconditionError, ProgramError, SwarmError, WireError
 from swarmd.kept_logs import lines
 from swarmd.kept_logs.keeper import Keeper
 from swarmd.kept_logs.merge import Source, rounds
 from swarmd.kept_logs.query import Batch, Origin, Query
-from swarmd.kept_logs.search import Searcher
+from swarmd.kept_logs.search import MOST_SEARCHES, Searcher
 from swarmd.model.features import KEPT_LOGS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
@@ -18,18 +19,28 @@ from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
+from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 
 #: The longest wait for a node's first answer, and for each later one.
 FIRST_S: Seconds = 5.0
 NEXT_S: Seconds = lines.ENGINE_S + 30.0
+#: The longest that all waits for one node take together.  Waits for the reader do not count.
+ALL_S: Seconds = 15 * 60.0
+#: A search whose reader takes nothing for so long is ended, and makes room for others.
+IDLE_S: Seconds = 10 * 60.0
+#: Searches at a time: of one caller, and of all callers together that are limited to stacks.
+MOST_OF_CALLER, MOST_LIMITED = 3, MOST_SEARCHES - 2
 _AT_ONCE = 64
 #: So many problems of one node are told, each with so many characters.
 _PROBLEMS, _PROBLEM_CHARS = 5, 500
+#: What is shown of an origin, all in one.
+_NAMES = re.compile(r"[\w.-]{1,400}", re.ASCII)
 
 #: A line, with the node and the task that it comes from.
 Found = tuple[NodeID, Origin, bytes]
 Ask = Callable[[Node, Query], AsyncGenerator[Batch, None]]
+Counted = Callable[[], contextlib.AbstractContextManager[None]]
 
 
 class Gatherer:
@@ -41,15 +52,36 @@ class Gatherer:
         self._files, self._identity, self._peers = ports.log_files, identity, peers
         #: searches this node
         self.own = Searcher(ports, keeper)
+        #: the caller of each search, and whether it is limited to stacks
+        self._running: list[tuple[str, bool]] = []
 
-    async def begin(self, query: Query) -> "Gathering":
-        """A search that has asked no node yet.  Raises InvalidArgumentError for a bad pattern."""
-        if query.pattern:
+    async def begin(self, query: Query, caller: str) -> "Gathering":
+        """A search that has asked no node yet.
+
+        Raises InvalidArgumentError for a bad pattern, and PreconditionError for too many searches.
+        """
+        # Counted here, and again while it runs: a search that is never read is never closed.
+        with self._counted(query, caller):
             try:
-                await self._files.matching(query.pattern, b"", ignores_case=query.ignores_case)
+                if query.pattern:
+                    await self._files.matching(query.pattern, b"", ignores_case=query.ignores_case)
             except OSError as error:
                 raise ProgramError(f"grep could not start: {error}") from error
-        return Gathering(query, self._ask)
+        return Gathering(query, self._ask, lambda: self._counted(query, caller))
+
+    @contextlib.contextmanager
+    def _counted(self, query: Query, caller: str) -> Iterator[None]:
+        if sum(name == caller for name, _ in self._running) >= MOST_OF_CALLER:
+            raise PreconditionError(
+                f"you run {MOST_OF_CALLER} searches already: end one first, also one in a pager"
+            )
+        if query.limit and sum(is_limited for _, is_limited in self._running) >= MOST_LIMITED:
+            raise PreconditionError("too many searches are running: try again later")
+        self._running.append(entry := (caller, query.limit is not None))
+        try:
+            yield
+        finally:
+            self._running.remove(entry)
 
     async def _ask(self, node: Node, query: Query) -> AsyncGenerator[Batch, None]:
         own = self._identity()
@@ -73,16 +105,43 @@ class Gathering:
         unreadable: the services whose log driver cannot be read.
     """
 
-    def __init__(self, query: Query, ask: Ask) -> None:
-        self._query, self._ask = query, ask
+    def __init__(self, query: Query, ask: Ask, counted: Counted) -> None:
+        self._query, self._ask, self._counted = query, ask, counted
         self.silent: dict[NodeID, str] = {}
         self.problems: list[str] = []
         self.unreadable: set[str] = set()
 
-    async def lines(self, nodes: Sequence[Node]) -> AsyncGenerator[list[Found], None]:
+    async def lines(self, view: View, nodes: Sequence[Node]) -> AsyncGenerator[list[Found], None]:
         """The lines of these nodes, in the order of time."""
+        loop, merged = asyncio.get_running_loop(), self._merged(view, nodes)
+        # This generator does not run while its reader is idle, so a task has to close the other.
+        closing: list[asyncio.Task[None]] = []
+
+        def give_up() -> None:
+            closing.append(loop.create_task(merged.aclose()))
+            self.problems.append(
+                f"the search was ended because nothing was read for {IDLE_S / 60:g} minutes: "
+                "search again, and write the lines into a file"
+            )
+
+        async with contextlib.aclosing(merged):
+            async for found in merged:
+                timer = loop.call_later(IDLE_S, give_up)
+                try:
+                    yield found
+                finally:
+                    timer.cancel()
+                    if closing:
+                        await closing[0]
+
+    async def _merged(self, view: View, nodes: Sequence[Node]) -> AsyncGenerator[list[Found], None]:
         lane = asyncio.Semaphore(_AT_ONCE)
         async with contextlib.AsyncExitStack() as stack:
+            try:
+                stack.enter_context(self._counted())
+            except PreconditionError as error:
+                self.problems.append(str(error))
+                return
             streams = [self._ask(node, self._query) for node in nodes]
             for stream in streams:
                 stack.push_async_callback(stream.aclose)
@@ -91,7 +150,7 @@ class Gathering:
                 for node, stream in asked:
                     group.create_task(self._open(node, stream, lane))
             sources = [
-                Source(self._of(n, stream)) for n, stream in asked if n.id not in self.silent
+                Source(self._of(view, n, stream)) for n, stream in asked if n.id not in self.silent
             ]
             merged = rounds(sources, _stamp)
             stack.push_async_callback(merged.aclose)
@@ -113,35 +172,57 @@ class Gathering:
         except TimeoutError:
             why = "did not answer"
         except SwarmError as error:
-            why = f"did not answer ({error})"
+            why = f"did not answer ({str(error)[:_PROBLEM_CHARS]})"
         self.silent[node.id] = f"node {node.hostname or node.id} {why}"
 
     async def _of(
-        self, node: Node, stream: AsyncGenerator[Batch, None]
+        self, view: View, node: Node, stream: AsyncGenerator[Batch, None]
     ) -> AsyncGenerator[list[Found], None]:
         problems: list[str] = []
+        unreadable: list[str] = []
+        now, left_s = asyncio.get_running_loop().time, ALL_S
         try:
             while True:
+                began = now()
                 async with asyncio.timeout(NEXT_S):
                     batch = await anext(stream, None)
                 if batch is None:
                     break
                 problems = [*problems, *batch.problems][:_PROBLEMS]
-                self.unreadable.update(batch.unreadable[:_PROBLEMS])
-                yield self._checked(node, batch)
+                unreadable = [*unreadable, *batch.unreadable][:_PROBLEMS]
+                left_s -= now() - began
+                yield self._checked(view, node, batch)
+                if left_s < 0:
+                    problems.append(
+                        f"it has not finished in {ALL_S / 60:g} minutes: search a shorter time"
+                    )
+                    break
         except TimeoutError:
             problems.append("it stopped answering")
         except SwarmError as error:
             problems.append(str(error))
         name = node.hostname or node.id
         self.problems += (f"node {name}: {one[:_PROBLEM_CHARS]}" for one in problems)
+        self.unreadable.update(one[:_PROBLEM_CHARS] for one in unreadable)
 
-    def _checked(self, node: Node, batch: Batch) -> list[Found]:
+    def _checked(self, view: View, node: Node, batch: Batch) -> list[Found]:
         """Raises WireError if the node sends what was not asked for."""
-        origins = {i: one for i, one in enumerate(batch.origins) if self._query.selects(one)}
+        origins = {
+            index: one
+            for index, one in enumerate(batch.origins)
+            if self._query.selects(one) and _may_be_of(view, node, one)
+        }
         if not all(index in origins and lines.is_line(line) for index, line in batch.lines):
             raise WireError("it sent lines that are damaged, or were not asked for")
         return [(node.id, origins[index], line) for index, line in batch.lines]
+
+
+def _may_be_of(view: View, node: Node, origin: Origin) -> bool:
+    """The swarm does not remember where a past task ran, so there the node is believed."""
+    if not _NAMES.fullmatch(origin.service + origin.service_id + origin.slot + origin.task_id):
+        return False
+    task = view.task(origin.task_id)
+    return task is None or task.node_id == node.id
 
 
 def _stamp(found: Found) -> bytes:

@@ -40,8 +40,8 @@ def time_of(line: bytes) -> Timestamp:
 
 
 def is_line(data: bytes) -> bool:
-    """Whether it has the head of a line."""
-    return _HEAD.match(data) is not None
+    """Whether it has the head of a line, and is only one."""
+    return _HEAD.match(data) is not None and b"\n" not in data
 
 
 def is_whole(line: bytes) -> bool:

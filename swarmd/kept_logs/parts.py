@@ -6,10 +6,8 @@ says all that a search must know of it, so there is no index:
     CLUSTER/STACK/SERVICE.ID/SLOT.TASK.NUMBER.FIRST-LAST.LINES.log.gz
 """
 
-import heapq
 import re
-from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Hashable, Iterable, Sequence
 
 import msgspec
 
@@ -105,28 +103,34 @@ def to_drop(
     """The parts that must go.
 
     First those that are too old.  Then the oldest, until the disk no longer lacks anything.  Then,
-    while the budget is exceeded, the oldest of the service that has the most.  Services count by
-    their names, so one that is created again gets no second share.
+    while the budget is exceeded, the oldest of the largest service in the largest stack.  A service
+    without a stack counts as a stack.  Both count by their names, so one that is created again gets
+    no second share.
     """
-    dropped, oldest = [], oldest_kept(config, now)
-    by_service: dict[str, deque[Part]] = {}
+    dropped, kept, oldest = [], [], oldest_kept(config, now)
     for part in sorted(parts, key=lambda part: (part.last, part.number)):
         if part.last < oldest or lacking > 0:
             dropped.append(part)
             lacking -= part.size_bytes
         else:
-            by_service.setdefault(part.origin.service, deque()).append(part)
-    shares = [
-        (-sum(part.cost_bytes for part in own), own[0].last, service)
-        for service, own in by_service.items()
-    ]
-    heapq.heapify(shares)
-    excess = -sum(share for share, _, _ in shares) - config.size_bytes
-    while excess > 0:
-        share, _, service = heapq.heappop(shares)
-        own = by_service[service]
-        dropped.append(part := own.popleft())
-        excess -= part.cost_bytes
-        if own:
-            heapq.heappush(shares, (share + part.cost_bytes, own[0].last, service))
+            kept.append(part)
+    excess = sum(part.cost_bytes for part in kept) - config.size_bytes
+    if excess > 0:
+        kept = _largest_first(kept, lambda of: (of.stack, of.service))
+        for part in _largest_first(kept, lambda of: of.stack or ("", of.service)):
+            dropped.append(part)
+            if (excess := excess - part.cost_bytes) <= 0:
+                break
     return dropped
+
+
+def _largest_first(parts: Sequence[Part], group_of: Callable[[Origin], Hashable]) -> list[Part]:
+    """Each next part is of the group that has the most left.  A group keeps its order."""
+    left: dict[Hashable, int] = {}
+    ranked = []
+    for part in reversed(parts):
+        group = group_of(part.origin)
+        left[group] = share = left.get(group, 0) + part.cost_bytes
+        ranked.append((share, part))
+    ranked.sort(key=lambda one: (-one[0], one[1].last))
+    return [part for _, part in ranked]

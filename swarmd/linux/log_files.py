@@ -82,18 +82,25 @@ class HostLogFiles:
         """See `LogFiles`."""
         found: list[int] = []
         limits = ["prlimit", f"--cpu={_CPU_S}", f"--as={_MEMORY_BYTES}", "--core=0", "nice"]
-        grep = [programs.find("grep"), "-aEni" if ignores_case else "-aEn", "-e", pattern]
+        grep = [programs.find("grep"), "-aEni" if ignores_case else "-aEn"]
         async with self._grepping:
-            with programs.in_memory(text) as file:
+            # Every user of the host can read a command line, and a pattern may be a password.
+            with (
+                programs.in_memory(text) as file,
+                programs.in_memory(f"{pattern}\n".encode()) as own,
+            ):
+                path = f"/proc/self/fd/{own.fileno()}"
                 ended = await programs.run(
-                    [*limits, *grep],
+                    [*limits, *grep, "-f", path],
                     environment={"LC_ALL": "C"},
                     stdin=file.fileno(),
                     stdout=lambda line: found.append(int(line[: line.index(b":")]) - 1),
+                    inherits=[own.fileno()],
                 )
         if ended.status in (0, _NO_MATCH):
             return found
         said = ended.errors[-1].rpartition("grep: ")[2] if ended.errors else ""
+        said = said.removeprefix(f"{path}:1: ")
         if ended.status < 0 or "exhausted" in said or "overflow" in said:
             raise BadRequestError(
                 "the pattern takes too much time or memory: "

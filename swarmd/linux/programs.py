@@ -61,7 +61,7 @@ def in_memory(data: bytes) -> Iterator[IO[bytes]]:
         yield file
 
 
-async def run(
+async def run(  # noqa: PLR0913 - options of a process
     argv: Sequence[str],
     *,
     environment: Mapping[str, str] | None = None,
@@ -69,10 +69,12 @@ async def run(
     stdin: int = subprocess.DEVNULL,
     stdout: int | Callable[[bytes], None] = subprocess.DEVNULL,
     errors: deque[str] | None = None,
+    inherits: Sequence[int] = (),
 ) -> Ended:
     """Run it to its end.  A function as `stdout` gets each line.  Raises ProgramError, OSError.
 
-    Its errors are also appended to `errors`, for a caller that stops waiting.
+    Its errors are also appended to `errors`, for a caller that stops waiting.  It `inherits` these
+    descriptors under the same numbers.
     """
     errors = error_lines() if errors is None else errors
 
@@ -89,6 +91,7 @@ async def run(
         stdin=stdin,
         stdout=subprocess.PIPE if callable(stdout) else stdout,
         stderr=subprocess.PIPE,
+        pass_fds=inherits,
         start_new_session=True,
     )
     try:

@@ -53,7 +53,7 @@ async def search_logs(call: Call) -> Response:
         pattern=_pattern(request.query.get("grep", "")),
         ignores_case=request.flag("ignorecase"),
     )
-    gathering = await call.cluster.search_logs(query)
+    gathering = await call.cluster.search_logs(query, request.caller.name if request.caller else "")
     return respond.stream(_pieces(call, asked, query, gathering), wire.MULTIPLEXED)
 
 
@@ -120,7 +120,7 @@ def _nodes(view: View, query: Query) -> Sequence[Node]:
 async def _pieces(
     call: Call, asked: Asked, query: Query, gathering: Gathering
 ) -> AsyncGenerator[bytes, None]:
-    async with contextlib.aclosing(gathering.lines(_nodes(call.view, query))) as rounds:
+    async with contextlib.aclosing(gathering.lines(call.view, _nodes(call.view, query))) as rounds:
         async for found in rounds:
             yield b"".join(_frames(found, asked, is_filtered=bool(query.pattern)))
     for service in sorted(gathering.unreadable):

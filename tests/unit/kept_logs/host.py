@@ -16,6 +16,7 @@ from swarmd.kept_logs.search import Searcher
 from swarmd.lib.golang import moment_ns
 from swarmd.linux.log_files import HostLogFiles
 from swarmd.model.mode import ServiceMode
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.spec import SECOND, ServiceSpec, TaskSpec
 from swarmd.model.task import Task
 from swarmd.ports import Container, DiskSpace, LogChunk
@@ -73,7 +74,8 @@ class Host:
     def ran(
         self, task_id: str, texts: dict[float, str], service: str = "web", status: str = "exited"
     ) -> None:
-        """A task that wrote each text so many seconds after an hour ago."""
+        """A task that wrote each text so many seconds after an hour ago.  `a_b` is in the stack `a`."""
+        labels = {NAMESPACE_LABEL: service.rpartition("_")[0]}
         chunks = [
             LogChunk(stream=1, at=NOW + int((at - 3600) * SECOND), data=f"{text}\n".encode())
             for at, text in texts.items()
@@ -84,7 +86,10 @@ class Host:
         self.tasks[task_id] = Local(
             task=task,
             spec=ServiceSpec(
-                name=service, labels={}, task_template=TaskSpec(force_update=0), mode=ServiceMode()
+                name=service,
+                labels=labels,
+                task_template=TaskSpec(force_update=0),
+                mode=ServiceMode(),
             ),
             memory=Memory(task_id=task_id, status=task.status, container_id=task_id),
             sighting=Sighting(container=container),

@@ -6,6 +6,7 @@ import gzip
 import random
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -13,6 +14,7 @@ from swarmd.errors import EngineError, InvalidArgumentError, UnavailableError
 from swarmd.kept_logs import keeper, lines, search
 from swarmd.kept_logs.parts import LEAST_BYTES
 from swarmd.kept_logs.query import Query
+from swarmd.linux import programs
 from swarmd.linux.disk import FileDisk
 from swarmd.model.spec import SECOND
 from swarmd.ports import LogChunk
@@ -106,6 +108,18 @@ async def test_a_pattern_that_is_malformed_or_takes_for_ever_is_stopped(host: Ho
     assert len(await host.texts(pattern="^(a+)+$")) == 1
 
 
+async def test_a_pattern_is_on_no_command_line(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    host.ran("t1", {0: "hunter2", 1: "other"})
+    run = programs.run
+
+    async def checked(argv: list[str], **options: Any) -> programs.Ended:
+        assert "hunter2" not in " ".join(argv)
+        return await run(argv, **options)
+
+    monkeypatch.setattr(programs, "run", checked)
+    assert await host.texts(pattern="hunter2") == ["hunter2"]
+
+
 async def test_a_terminals_endless_line_is_kept_in_pieces(host: Host) -> None:
     host.ran("t1", {0: "x" * 200_000})
     await host.remove("t1")
@@ -179,6 +193,23 @@ async def test_a_crash_loop_pushes_out_only_its_own_logs(host: Host) -> None:
         await host.remove(f"t{number}")
     assert await host.texts() == ["db 0", "db 1", "loop 17", "loop 18", "loop 19"]
     assert len(host.paths()) == 5
+
+
+async def test_many_services_give_a_stack_no_larger_share(host: Host) -> None:
+    host.start(size_bytes=6 * LEAST_BYTES)
+    services = [*["bank_db"] * 3, *(f"shop_{n}" for n in range(8)), *["shop_loop"] * 4]
+    for number, service in enumerate(services):
+        host.ran(f"t{number}", {number: service}, service)
+        await host.remove(f"t{number}")
+    assert await host.texts() == [*["bank_db"] * 3, "shop_6", "shop_7", "shop_loop"]
+
+
+async def test_a_log_that_the_engine_cannot_give_is_named_and_not_kept(host: Host) -> None:
+    host.ran("t1", {})
+    host.written["t1"] = [EngineError(500, "failed to initialize logging driver")]
+    assert (await host.batches())[-1].problems == ("failed to initialize logging driver",)
+    await host.remove("t1")
+    assert host.paths() == []
 
 
 async def test_a_filling_disk_drops_the_oldest_logs_and_a_full_one_keeps_none(host: Host) -> None:

@@ -265,18 +265,19 @@ class _Origins:
         self._names = names
         self._style = style
         self._width = width
-        self._known: dict[str, str] = {}
+        #: by node too, so that no node gets another's name by claiming its task
+        self._known: dict[tuple[str, str], str] = {}
 
     def of(self, details: Mapping[str, str]) -> str:
         """The like of "web.1.abcdefghijkl@node1", padded so that replicas line up."""
-        task_id = details[_IDS[2]]
-        if task_id not in self._known:
+        node_id, task_id = key = details[NODE_ID_LABEL], details[TASK_ID_LABEL]
+        if key not in self._known:
             name = one_line(self._slot_name(details))
             padding = " " * (self._width - len(name))
             if self._style.has_task_ids:
                 name += "." + (short_id(task_id) if self._style.is_truncating else task_id)
-            self._known[task_id] = f"{name}@{one_line(self._names.node(details[_IDS[0]]))}{padding}"
-        return self._known[task_id]
+            self._known[key] = f"{name}@{one_line(self._names.node(node_id))}{padding}"
+        return self._known[key]
 
     def _slot_name(self, details: Mapping[str, str]) -> str:
         service_id = details[SERVICE_ID_LABEL]
