@@ -84,7 +84,7 @@ class Seed(msgspec.Struct, frozen=True):
         return run_seed(self.seed, mix=self.mix).violation
 
     def others(self) -> Iterator["Seed"]:
-        return (Seed(seed, self.mix) for seed in range(100))
+        return (Seed(seed, self.mix) for seed in range(100) if seed != self.seed)
 
 
 class Bug(msgspec.Struct, frozen=True):

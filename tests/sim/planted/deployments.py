@@ -13,8 +13,8 @@ from tests.sim.planted import stories
 from tests.sim.planted.bug import Seed, breaks
 
 
-def under(fault: str, seed: int = 0) -> Seed:
-    return Seed(seed, Mix(application=True, managers=1, workers=2, faults=(fault,)))
+def under(fault: str) -> Seed:
+    return Seed(0, Mix(application=True, managers=1, workers=2, faults=(fault,)))
 
 
 @breaks(
@@ -43,7 +43,11 @@ def any_migration_counted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(readiness, "has_completed", has_completed)
 
 
-@breaks("a status from before a power cut meets no condition", under("blackout"), "the power cut")
+@breaks(
+    "a status from before a power cut meets no condition",
+    under("blackout"),
+    "the power cut",
+)
 def silent_nodes_trusted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Dispatcher, "is_silent", lambda *_: False)
 
@@ -73,12 +77,16 @@ def an_interruption_counted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(restart, "_is_attempt", lambda task: task.is_terminal)
 
 
-@breaks("work that ends may exit with 0", under("image-pushed", 3), "did its work, and failed")
+@breaks("work that ends may exit with 0", stories.a_new_migration, "did its work, and failed")
 def a_migration_judged_like_a_server(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(monitor, "is_exit_success", lambda *_: False)
     patch.setattr(monitor.Monitor, "_counts", lambda *_: True)
 
 
-@breaks("a job keeps to its time limit", under("image-pushed"), "outlasts its time limit")
+@breaks(
+    "a job keeps to its time limit",
+    stories.a_scheduled_job_that_does_not_end,
+    "outlasts its time limit",
+)
 def a_time_limit_ignored(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(jobs, "time_limit", lambda _labels: 0)

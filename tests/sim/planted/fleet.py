@@ -8,6 +8,7 @@ from swarmd.model.autoscale import Policy
 from swarmd.model.service import JobStatus
 from swarmd.sim.outcome import Mix
 from swarmd.volumes import phases
+from tests.sim.planted import stories
 from tests.sim.planted.bug import Seed, breaks
 
 SMALL = Mix(fleet=True, managers=1, workers=2, faults=("container-dies",))
@@ -43,12 +44,20 @@ def homes_not_read(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(filters, "homes", lambda _view, _task: [])
 
 
-@breaks("topology constraints hold", Seed(0, SMALL), "picky: task .* against")
+@breaks(
+    "topology constraints hold",
+    stories.a_service_that_wants_each_host_once,
+    "picky: task .* against",
+)
 def other_tasks_not_counted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(topology.Tally, "allows", lambda _tally, _node: True)
 
 
-@breaks("only a higher priority preempts", Seed(0, SMALL), "urgent was preempted")
+@breaks(
+    "only a higher priority preempts",
+    stories.an_urgent_service_in_a_full_swarm,
+    "urgent was preempted",
+)
 def priorities_reversed(patch: pytest.MonkeyPatch) -> None:
     priority_of = preempt.priority_of
     patch.setattr(preempt, "priority_of", lambda *given: 1000 - priority_of(*given))

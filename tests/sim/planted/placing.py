@@ -42,7 +42,7 @@ def its_own_silence_taken_for_that_of_nodes(patch: pytest.MonkeyPatch) -> None:
 
 @breaks(
     "a node that drains or is paused takes no task",
-    Seed(1, CALM),
+    stories.a_service_beside_a_drained_node,
     "was placed on h., (drain|pause), where",
 )
 def a_task_on_a_node_that_takes_none(patch: pytest.MonkeyPatch) -> None:

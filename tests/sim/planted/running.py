@@ -42,7 +42,7 @@ def a_part_of_the_assignments_taken_for_all(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(AssignmentFeed, "next", complete)
 
 
-@breaks("a job keeps to its concurrency limit", stories.a_job_of_many_completions, "of 2 at once")
+@breaks("a job keeps to its concurrency limit", stories.a_job_that_runs_twice, "of 2 at once")
 def a_busy_slot_left_out_of_the_count(patch: pytest.MonkeyPatch) -> None:
     class OneLess(frozenset[SlotKey]):
         def __len__(self) -> int:
@@ -52,7 +52,9 @@ def a_busy_slot_left_out_of_the_count(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(jobs, "_busy", lambda view, service: OneLess(busy(view, service)))
 
 
-@breaks("a job's run counts its own completions", Seed(2, CALM), "completions, and has")
+@breaks(
+    "a job's run counts its own completions", stories.a_job_that_runs_twice, "completions, and has"
+)
 def completions_of_an_earlier_run_counted(patch: pytest.MonkeyPatch) -> None:
     class Everything(Cleanliness):
         def is_clean(self, task: Task) -> bool:
@@ -67,7 +69,11 @@ def completions_forgotten(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(jobs, "_has_given_up", lambda *_: False)
 
 
-@breaks("a task gets the data that its spec names", Seed(1, CALM), "where its spec names")
+@breaks(
+    "a task gets the data that its spec names",
+    stories.a_secret_that_changes_while_its_tasks_start,
+    "where its spec names",
+)
 def newer_data_than_the_spec_names(patch: pytest.MonkeyPatch) -> None:
     def newest(view: View, _crypto: Crypto, _node: NodeID, request: PayloadRequest) -> PayloadData:
         payload = view.secret(request.id) or view.config(request.id)

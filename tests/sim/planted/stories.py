@@ -10,11 +10,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from swarmd.sim import jobs, releases, run, workload
+from swarmd.model.node import Availability
+from swarmd.sim import application, jobs, releases, run, task_probes, workload
 from swarmd.sim.application import MIGRATE, WEB
 from swarmd.sim.checkers import QUIET_S
-from swarmd.sim.engine_state import SICK
+from swarmd.sim.engine_state import SCRIPT, SICK
 from swarmd.sim.faults import STALLS_S
+from swarmd.sim.fleet import FILLER, PICKY, URGENT
 from swarmd.sim.outcome import Mix
 from swarmd.sim.wishes import JobWish, ServiceWish
 
@@ -22,6 +24,7 @@ Acts = Callable[[Any], Awaitable[None]]
 #: Virtual seconds for converging: a story has waited for what takes long.
 SETTLING_S = 20.0
 PAIR = Mix(managers=1, workers=1)
+FLEET = Mix(fleet=True, managers=1, workers=1)
 SHOP = Mix(application=True, managers=1, workers=1)
 
 
@@ -101,11 +104,13 @@ async def more_tasks_than_fit(one: run._Run) -> None:
 
 
 @story(PAIR)
-async def a_job_of_many_completions(one: run._Run) -> None:
-    name, wish = jobs.JOBS[0], JobWish(total=8, force=1)
-    await one._client.write("service_create", "POST", "", jobs._spec(name, wish))
-    one._wishes.jobs[name] = wish
-    await _wait(one, 40)
+async def a_job_that_runs_twice(one: run._Run) -> None:
+    name = jobs.JOBS[0]
+    first, second = (jobs._spec(name, JobWish(total=5, force=force)) for force in (1, 2))
+    await one._client.write("service_create", "POST", "", first)
+    await _wait(one, 20)
+    await _update(one, name, second)
+    await _wait(one, 20)
 
 
 @story(Mix(managers=1, workers=0))
@@ -159,3 +164,62 @@ async def an_atomic_deployment_whose_client_is_killed(one: run._Run) -> None:
     body = json.dumps(one._workload._spec(WEB)).encode()
     await _update(one, WEB, body, deployment="killed; atomic")
     await _wait(one, 70)
+
+
+@story(SHOP)
+async def a_new_migration(one: run._Run) -> None:
+    """As a service that runs once, and not as a job."""
+    await one._client.write("service_remove", "DELETE", MIGRATE)
+    one._workload._migrate_mode = application._ONE
+    for image in (f"{SCRIPT}:1", f"{SCRIPT}:2"):
+        await _release(one, MIGRATE, image, "pause")
+        await _wait(one, 15)
+
+
+@story(SHOP)
+async def a_scheduled_job_that_does_not_end(one: run._Run) -> None:
+    await _wait(one, 60 + application.DUMP_LIMIT_S)
+
+
+@story(PAIR)
+async def a_service_beside_a_drained_node(one: run._Run) -> None:
+    await _wait(one, 2)
+    node = one._operator._node(one._world.machines[1])
+    await one._operator._change(node, availability=Availability.DRAIN)
+    await _create(one, "alpha", replicas=2, mark=0)
+
+
+@story(PAIR)
+async def a_service_that_is_ready_late(one: run._Run) -> None:
+    one._workload._probes = task_probes.PROBED
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(task_probes._UNWELL, task_probes._READY_PORT, 1)
+        await _create(one, "alpha", replicas=2, mark=2)
+        await _wait(one, 5)
+
+
+@story(PAIR)
+async def a_secret_that_changes_while_its_tasks_start(one: run._Run) -> None:
+    payloads = one._workload._payloads
+    await payloads._write("secret_create", "pw", "")
+    await _create(one, "alpha", replicas=5, mark=0, files=("pw",))
+    for _ in range(3):
+        found = await one._client.read("secret_inspect", "pw")
+        version = str(found.version["Index"])
+        await payloads._write("secret_update", "pw", found.id, version=version)
+    await _wait(one, 10)
+
+
+@story(FLEET)
+async def an_urgent_service_in_a_full_swarm(one: run._Run) -> None:
+    for name in (URGENT, FILLER):
+        await one._workload._change(name)
+        await _wait(one, 5)
+
+
+@story(FLEET)
+async def a_service_that_wants_each_host_once(one: run._Run) -> None:
+    one._workload._constraints = ["node.hostname UNIQUE"]
+    spec = one._workload._spec(PICKY) | {"Mode": {"Replicated": {"Replicas": 3}}}
+    await one._client.write("service_create", "POST", "", json.dumps(spec).encode())
+    await _wait(one, 5)

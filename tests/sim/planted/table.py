@@ -19,7 +19,7 @@ from tests.sim.planted.bug import BUGS, found
 #: Modules that register bugs, in the order of the table.
 FAMILIES = (raft, disk, store, placing, running, released, traffic, fleet, deployments, quotas)
 #: Other seeds that are tried: the simulator's schedules change, and the known one may miss then.
-TRIES = 4
+TRIES = 10
 
 
 def table() -> str:

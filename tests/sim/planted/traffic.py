@@ -65,6 +65,10 @@ def names_told_to_everybody(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(server, "resolve", everywhere)
 
 
-@breaks("a task runs only once it is ready", Seed(3, CALM), "has never been ready")
+@breaks(
+    "a task runs only once it is ready",
+    stories.a_service_that_is_ready_late,
+    "has never been ready",
+)
 def readiness_not_awaited(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Local, "awaits_readiness", False)
