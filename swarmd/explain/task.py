@@ -17,7 +17,7 @@ from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import NodeState
 from swarmd.model.settings import LEAST_LOAD, PREFER, REBALANCE, STRATEGY
 from swarmd.model.spec import Placement
-from swarmd.model.task import Choice, Task, TaskState
+from swarmd.model.task import COUNTED_NODES, Choice, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
@@ -130,7 +130,8 @@ def _ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
         # The recorded runner-up may have been excluded by a task that was placed just before.
         yield f"It ranked best of the nodes{among} that these constraints allowed."
     elif task.choice.runner_up:
-        yield f"{task.choice.candidates} nodes{among} could run the task."
+        at_least = "At least " if task.choice.candidates >= COUNTED_NODES else ""
+        yield f"{at_least}{task.choice.candidates} nodes{among} could run the task."
         yield _comparison(task.choice, _hostname(view, task.choice.runner_up))
     else:
         yield f"No other node{among} could run the task."

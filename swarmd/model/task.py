@@ -126,6 +126,10 @@ class Attachment(Record, frozen=True, kw_only=True, gc=False):
     addresses: tuple[str, ...]
 
 
+#: In a larger swarm, the scheduler may stop looking for eligible nodes when it has this many to spare.
+COUNTED_NODES = 500
+
+
 class Choice(Record, frozen=True, kw_only=True, gc=False, array_like=True):
     """Why the scheduler chose a task's node.
 

@@ -43,11 +43,12 @@ from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import dependencies
 from swarmd.model.features import CHOICES_LEVEL, PLACEMENT_LEVEL
 from swarmd.model.ids import NodeID, TaskID, Version
+from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import LEAST_LOAD, PREFER, STRATEGY
 from swarmd.model.spec import SECOND, ServiceSpec
-from swarmd.model.task import Choice, Task, TaskState, TaskStatus
+from swarmd.model.task import COUNTED_NODES, Choice, Task, TaskState, TaskStatus
 from swarmd.model.usage import Usage
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutTask, level_of
@@ -186,10 +187,8 @@ class _Group:
     def placed(self, most: int) -> list[Change]:
         """Nodes for `most` tasks; for the others, if some found none, the reason."""
         count = min(most, len(self._tasks))
-        candidates = [
-            candidate(self._view, node, self._needs, own=self._own.get(node.id, 0))
-            for node in self._view.nodes().values()
-        ]
+        nodes = self._view.nodes().values()
+        candidates = self._shortlist(count + COUNTED_NODES) or list(map(self._candidate, nodes))
         # With topology constraints, only a sweep that places nothing counts all refusals.
         for _ in range(1 + _SWEPT_NODES // max(1, len(candidates))):
             placed = self._sweep(candidates, count - self._next)
@@ -199,6 +198,27 @@ class _Group:
                 left = self._tasks[self._next :]
                 return [*self._changes, *_unplaced(left, self._why(), self._now)]
         return self._changes  # these make the service dirty, so the next round continues
+
+    def _candidate(self, node: Node) -> Candidate:
+        return candidate(self._view, node, self._needs, own=self._own.get(node.id, 0))
+
+    def _shortlist(self, size: int) -> list[Candidate]:
+        """The best `size` nodes, if they can be found without examining all; else none.
+
+        Without preferences, these are the eligible nodes with the fewest tasks, among those where
+        the service neither runs nor keeps failing.  Each takes at most one task of a smaller group,
+        so the group goes where it would go among all nodes.
+        """
+        nodes, usage = self._view.nodes(), self._view.usage
+        is_plain = not (self._ranking or self._loads or self._listeners or spread_keys(self._spec))
+        if not is_plain or len(nodes) - len(self._own) <= size:
+            return []
+        behind = {*self._own, *(one for one, n in self._faults.items() if n >= FAULTS_MANY)}
+        by_tasks = sorted(nodes, key=lambda one: usage(one).active)
+        free = (nodes[one] for one in by_tasks if one not in behind)
+        fit = (one for one in map(self._candidate, free) if first_no(self._filters, one) is None)
+        best = list(itertools.islice(fit, size))
+        return best if len(best) == size else []
 
     def _sweep(self, candidates: Sequence[Candidate], count: int) -> int:
         """Place up to `count` tasks on the nodes that are eligible now; returns how many."""

@@ -21,6 +21,10 @@ class Ranking:
         except InvalidArgumentError:
             self._preferences = []  # written before the label had a meaning
 
+    def __bool__(self) -> bool:
+        """Whether it can score one node higher than another."""
+        return self._packs or bool(self._preferences)
+
     def weight(self, one: Candidate) -> int:
         """The sum of the weights of the preferences that the node meets."""
         if not self._preferences:
