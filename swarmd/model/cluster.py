@@ -235,7 +235,10 @@ class Incident(Record, frozen=True, kw_only=True):
     since: Timestamp
     #: see `problems.problem.Problem`
     occasion: int = 0
+    severity: Severity = Severity.WARNING
     stack: str = ""
+    service_id: str = ""
+    node_id: str = ""
 
 
 class Notice(Record, frozen=True, kw_only=True):

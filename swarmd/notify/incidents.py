@@ -14,6 +14,7 @@ from swarmd.notify.messages import alert, all_clear
 from swarmd.ports import Timestamp
 from swarmd.problems.find import Found
 from swarmd.problems.problem import MINUTE, Problem, Topic
+from swarmd.store.view import View
 
 #: An incident ends when its problem has been gone for this long.
 CALM = MINUTE
@@ -47,27 +48,50 @@ class Watch:
             if (grace := problems[0].grace) is not None and now - self._first[key] >= grace
         ]
 
-    def advanced(self, receiver: Receiver) -> Receiver:
+    def advanced(self, view: View, receiver: Receiver) -> Receiver:
         """The receiver with a notice for each incident that has begun or ended."""
-        if receiver.heartbeat or self._now < receiver.muted_until:
+        if receiver.heartbeat:
             return receiver
         incidents, outbox = dict(receiver.incidents), list[Notice](receiver.outbox)
-        for key in receiver.incidents:
+        for key, incident in receiver.incidents.items():
             is_over = key not in self._last and self._now - self._began >= CALM
             if is_over and len(outbox) < MOST_NOTICES:
-                outbox.append(all_clear(key, incidents.pop(key), self._now - CALM))
+                outbox.append(all_clear(key, incident, self._now - CALM, _fate(view, incident)))
+                del incidents[key]
+        ripe = () if self._now < receiver.muted_until else self._ripe
         counts = Counter(one.stack for one in incidents.values())
-        for problem, *effects in filter(None, (_told(receiver, one) for one in self._ripe)):
+        for problem, *effects in filter(None, (_told(receiver, one) for one in ripe)):
             known = incidents.get(problem.key)
-            is_new = known.occasion != problem.occasion if known else _fits(problem.stack, counts)
+            is_new = _is_news(problem, known) if known else _fits(problem.stack, counts)
             if is_new and len(outbox) < MOST_NOTICES:
                 since = problem.since or self._first[problem.follows or problem.key]
                 outbox.append(alert(problem, effects, since))
                 counts[problem.stack] += not known
                 incidents[problem.key] = Incident(
-                    title=problem.title, since=since, occasion=problem.occasion, stack=problem.stack
+                    title=problem.title,
+                    since=since,
+                    occasion=problem.occasion,
+                    severity=problem.severity,
+                    stack=problem.stack,
+                    service_id=problem.service_id,
+                    node_id=problem.node_id,
                 )
         return replace(receiver, incidents=incidents, outbox=tuple(outbox))
+
+
+def _is_news(problem: Problem, known: Incident) -> bool:
+    has_worsened = (known.severity, problem.severity) == (Severity.WARNING, Severity.CRITICAL)
+    return has_worsened or problem.occasion != known.occasion
+
+
+def _fate(view: View, incident: Incident) -> str:
+    """How an incident has ended, if not by a recovery."""
+    if incident.node_id:
+        node = view.node(incident.node_id)
+        return "" if node and not node.status.has_left else "node removed"
+    if service := view.service(incident.service_id):
+        return "scaled to 0" if view.scaled_spec(service).slots == 0 else ""
+    return "service removed" if incident.service_id else ""
 
 
 def _fits(stack: str, counts: Counter[str]) -> bool:

@@ -68,8 +68,9 @@ class Notifications:
                     began = clock()
                     watch.look(self._survey.found(), self._store.now())
                     took_s = clock() - began
-                    for one in list(self._store.glance().receivers().values()):
-                        await self._update(one.name, watch.advanced)
+                    view = self._store.view()
+                    for one in view.receivers().values():
+                        await self._update(one.name, partial(watch.advanced, view))
                 else:
                     watch = Watch(self._store.now())
                 receivers = self._store.view().receivers()

@@ -13,7 +13,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.cluster import Incident, Notice, Receiver, Severity
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
-from swarmd.ports.notifier import Message
+from swarmd.ports.notifier import Message, MessageKind
 from swarmd.problems.problem import Problem
 from swarmd.wire.times import rfc3339
 
@@ -25,6 +25,12 @@ _NOTICE_BYTES, _MESSAGE_BYTES = 2000, 3600
 #: Chats read these in plain text too: `@here`, `<@id>`, `<!channel>`, `<url|text>` and `[text](url)`.
 _MARKUP = re.compile(r"(?<![^\W_])@(?=\S)|@(?=everyone|here)|<(?=[!@#]|\w+:)|\](?=\()")
 _ZERO_WIDTH_SPACE = "\u200b"
+#: By a notice's severity, the worst first.
+_KINDS: Mapping[Severity | None, MessageKind] = {
+    Severity.CRITICAL: "failure",
+    Severity.WARNING: "warning",
+    None: "success",
+}
 
 
 def alert(problem: Problem, effects: Sequence[Problem], since: Timestamp) -> Notice:
@@ -42,11 +48,12 @@ def alert(problem: Problem, effects: Sequence[Problem], since: Timestamp) -> Not
     )
 
 
-def all_clear(key: str, incident: Incident, ended_at: Timestamp) -> Notice:
-    """The notice that an incident is over."""
+def all_clear(key: str, incident: Incident, ended_at: Timestamp, fate: str) -> Notice:
+    """The notice that an incident is over.  `fate` is empty if its service or node has recovered."""
     lasted = duration_text(max(1, (ended_at - incident.since) // SECOND) * SECOND)
     line = f"It ended at {_time(ended_at)}, after {lasted}"
-    return Notice(key=key, severity=None, title=f"resolved: {incident.title}", lines=(line,))
+    title = f"{fate or 'resolved'}: {incident.title}"
+    return Notice(key=key, severity=None, title=title, lines=(line,))
 
 
 def next_notices(outbox: Sequence[Notice]) -> Sequence[Notice]:
@@ -58,7 +65,7 @@ def message(
     receiver: Receiver, notices: Sequence[Notice], logs: Mapping[str, Sequence[str]]
 ) -> Message:
     """One message for all these notices.  `logs` has the last lines by task id."""
-    first, blocks = notices[0], []
+    blocks = []
     logged = sum(bool(logs.get(notice.task_id)) for notice in notices)
     room = (_MESSAGE_BYTES - sum(map(_size, notices))) // max(1, logged)
     for notice in notices:
@@ -68,13 +75,11 @@ def message(
             lines += ["Last log lines:", *last[-count:]]
         blocks.append("\n".join(lines))
     more = f" (and {len(notices) - 1} more)" if notices[1:] else ""
-    severities = {notice.severity for notice in notices}
+    worst = min(notices, key=lambda notice: list(_KINDS).index(notice.severity))
     return Message(
-        title=_plain(f"{receiver.prefix}: {first.title}{more}"),
+        title=_plain(f"{receiver.prefix}: {worst.title}{more}"),
         body="\n\n".join(blocks),
-        kind="failure"
-        if Severity.CRITICAL in severities
-        else ("warning" if Severity.WARNING in severities else "success"),
+        kind=_KINDS[worst.severity],
     )
 
 

@@ -4,14 +4,16 @@ from typing import Literal, Protocol
 
 import msgspec
 
+#: Apprise's words, by which receivers choose a colour or a sound.
+MessageKind = Literal["info", "success", "warning", "failure"]
+
 
 class Message(msgspec.Struct, frozen=True, kw_only=True):
     """Plain text."""
 
     title: str
     body: str
-    #: Apprise's word, by which receivers choose a colour or a sound
-    kind: Literal["info", "success", "warning", "failure"]
+    kind: MessageKind
 
 
 class Notifier(Protocol):

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from swarmd.dispatcher.nodes import ENGINE_AWAY
 from swarmd.lib.golang import size_text
 from swarmd.model.cluster import Severity
 from swarmd.model.node import Availability, Node, NodeState
@@ -44,13 +45,14 @@ def _outage(node: Node, facts: Facts) -> Iterator[Finding]:
     if not _is_away(node, facts):
         return
     name, is_down = _name(node), node.status.state is NodeState.DOWN
+    lacks_engine = is_down and node.status.message == ENGINE_AWAY
     problem = Problem(
         key=node_key(node.id),
         topic=Topic.NODE,
         severity=Severity.CRITICAL,
         title=f"{name} is down" if is_down else f"the manager {name} is unreachable",
         cause=node.status.message if is_down else "it has no connection to the leader",
-        command="swarmd doctor",
+        command=f"swarmd doctor    # on {name}" if lacks_engine else "swarmd doctor",
         since=node.status.since if is_down else 0,
         node_id=node.id,
     )
@@ -61,7 +63,7 @@ def _outage(node: Node, facts: Facts) -> Iterator[Finding]:
 
 def _managers(voters: list[Node], facts: Facts) -> Iterator[Finding]:
     """One manager is a choice.  With more, the swarm should survive the loss of another."""
-    away = [node for node in voters if _is_away(node, facts)]
+    away = [node for node in voters if node.id in facts.unreachable]  # one without an engine votes
     left = len(voters) - len(away)
     if len(voters) == 1 or 2 * (left - 1) > len(voters):
         return

@@ -11,7 +11,16 @@ from swarmd.model.schedule import schedule_of
 from swarmd.model.service import Service
 from swarmd.model.task import Task, TaskState, ending
 from swarmd.ports import Timestamp
-from swarmd.problems.problem import CERTAIN, MINUTE, Finding, Problem, Topic, Undecided, called
+from swarmd.problems.problem import (
+    CERTAIN,
+    MINUTE,
+    Finding,
+    Problem,
+    Topic,
+    Undecided,
+    called,
+    logs_command,
+)
 from swarmd.problems.services import Examiner, service_key
 from swarmd.store.view import View
 
@@ -37,7 +46,7 @@ def findings(view: View, service: Service, examiner: Examiner, now: Timestamp) -
             severity=Severity.CRITICAL,
             title=f"the job {service.name} failed",
             cause=f"{called(view, last)} {ending(last)}" + "; it is tried again" * is_retried,
-            command=f"swarmd service logs --tail 50 {service.name}" if has_log else base.command,
+            command=logs_command(last) if has_log else base.command,
             since=min(task.observed_at for task in failed),
             grace=2 * MINUTE if is_retried else CERTAIN,
             task_id=last.id,

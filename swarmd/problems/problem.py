@@ -93,6 +93,11 @@ def of_service(view: View, service: Service, problem: Problem) -> Problem:
     return msgspec.structs.replace(problem, service_id=service.id, stack=stack_of(view, service))
 
 
+def logs_command(task: Task) -> str:
+    """It works after the task is gone, too."""
+    return f"swarmd service logs --tail 50 {task.id[:12]}"
+
+
 def called(view: View, task: Task) -> str:
     """Such as "web.2 on node3"; "agent on node3" for a global task."""
     name, node = view.spec_of(task).name, view.node(task.node_id)

@@ -29,6 +29,7 @@ from swarmd.problems.problem import (
     Topic,
     Undecided,
     called,
+    logs_command,
 )
 from swarmd.problems.shortages import phrase
 from swarmd.stacks.progress import Judge
@@ -68,11 +69,11 @@ class Examiner:
             title=f"{service.name} has {len(ready)} of {wanted} replicas",
             command=f"swarmd service explain {service.name}",
         )
-        loops = (self._loop(service, base, one) for one in slots.values())
-        problem = next(filter(None, loops), None)
+        loops = list(filter(None, (self._loop(service, base, one) for one in slots.values())))
+        problem = next((one for one in loops if isinstance(one, Problem)), None)
         if problem is None and len(ready) < wanted:
             problem = self.waiting(service, base) or self._lack(service, base, lacking)
-        if problem or len(ready) < wanted:
+        if problem or loops or len(ready) < wanted:
             yield problem or Undecided(base.key)
         if service.scaling and service.scaling.problem:
             yield Problem(
@@ -84,14 +85,15 @@ class Examiner:
                 grace=SLOW,
             )
 
-    def _loop(self, service: Service, base: Problem, slot: Sequence[Task]) -> Problem | None:
+    def _loop(self, service: Service, base: Problem, slot: Sequence[Task]) -> Finding | None:
         """`slot` has the newest task first."""
         task, view = slot[0], self._view
-        if not (task.is_wanted and task.restarts) or _is_pause(task, slot):
+        is_resumed = len(slot) > 1 and _was_cut_short(slot[1])
+        if not (task.is_wanted and (task.restarts or is_resumed)) or _is_pause(task, slot):
             return None
         clean = Cleanliness(view, service)
         like = (one for one in slot[1:] if clean.is_clean(one) is clean.is_clean(task))
-        ended = list(itertools.takewhile(_is_crash, like))
+        ended = list(itertools.takewhile(_is_crash, itertools.filterfalse(_was_cut_short, like)))
         # With a short history of tasks, only the task itself knows of its predecessors.
         is_long = task.tried_since and task.created_at - task.tried_since >= BRIEF
         longest = max(
@@ -100,6 +102,8 @@ class Examiner:
         has_recovered = task.is_running and self._now - task.running_at >= max(MINUTE, 2 * longest)
         if has_recovered or not (len(ended) >= _LOOP or is_long):
             return None
+        if is_resumed:
+            return Undecided(base.key)
         has_started = not ended or ended[0].state is not TaskState.REJECTED
         return replace(
             base,
@@ -107,9 +111,7 @@ class Examiner:
             severity=Severity.CRITICAL,
             title=f"{service.name} {'crashes again and again' if has_started else 'cannot start'}",
             cause=f"{called(view, ended[0])} {ending(ended[0])}" if ended else "",
-            command=f"swarmd service logs --tail 50 {service.name}"
-            if has_started
-            else base.command,
+            command=logs_command(ended[0]) if ended and has_started else base.command,
             since=task.tried_since or ended[-1].observed_at,
             grace=CERTAIN,
             task_id=ended[0].id if ended else "",
@@ -177,6 +179,11 @@ def _has_ended_by_itself(task: Task) -> bool:
 
 def _is_crash(task: Task) -> bool:
     return _has_ended_by_itself(task) and task.ended_within(SLOW)
+
+
+def _was_cut_short(task: Task) -> bool:
+    """Its host or engine stopped before it could show whether it works."""
+    return task.status.is_interrupted and task.ended_within(SLOW)
 
 
 def _is_pause(task: Task, slot: Sequence[Task]) -> bool:

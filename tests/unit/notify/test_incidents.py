@@ -6,6 +6,7 @@ from swarmd.model.cluster import Receiver
 from swarmd.notify.incidents import Watch
 from swarmd.problems.find import Found
 from swarmd.problems.problem import Problem, Topic
+from swarmd.store.tables import Tables
 
 
 def told(receiver: Receiver, stacks: list[str]) -> Receiver:
@@ -16,7 +17,7 @@ def told(receiver: Receiver, stacks: list[str]) -> Receiver:
     }
     watch = Watch(0)
     watch.look(Found(problems, frozenset(problems)), 0)
-    while (receiver := watch.advanced(receiver)).outbox:
+    while (receiver := watch.advanced(Tables().view(), receiver)).outbox:
         receiver = replace(receiver, outbox=())
     return receiver
 

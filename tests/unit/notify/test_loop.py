@@ -43,9 +43,9 @@ def test_a_crash_loop_gives_one_message_and_one_all_clear_across_leaders(shop: S
     assert (message.title, message.kind) == ("swarmd: web crashes again and again", "failure")
     cause, command, _since = message.body.splitlines()
     assert cause.endswith("exited with 1")
-    assert command == "Next: swarmd service logs --tail 50 web"
     change_leader(shop)
     shop.wait(70)
+    assert shop.ok(command.removeprefix("Next: swarmd ")).endswith("it is broken\n")
     shop.ok("service update -d --no-resolve-image --image busybox web")
     change_leader(shop)
     assert len(got(shop)) == 1
@@ -73,6 +73,43 @@ def test_a_host_that_dies_with_thirty_tasks_is_one_message_soon_after_the_grace(
     shop.revive(third)
     shop.wait(90)
     assert titles(shop)[1:] == ["resolved: h3 is down"]
+
+
+def test_a_power_cut_does_not_end_a_slow_crash_loop(shop: Shop) -> None:
+    add(shop)
+    shop.ok(f"{CREATE} web --constraint node.hostname==h3 --restart-delay 1s busybox")
+    third = shop.swarm.third
+
+    def crash_after(seconds: float) -> None:
+        shop.wait(seconds)
+        (running,) = (one for one in third.engine.containers.values() if one.status == "running")
+        shop.swarm.loop.call_soon(third.engine.exited, running.id, 1)
+
+    for _ in range(3):
+        crash_after(45)
+    shop.wait(10)
+    shop.swarm.world.kill(third, power=True)
+    shop.revive(third)
+    crash_after(85)
+    crash_after(45)
+    shop.wait(10)
+    assert titles(shop) == ["web crashes again and again"]
+
+
+def test_a_warning_that_turns_critical_is_told_again_and_zero_replicas_are_no_recovery(
+    shop: Shop,
+) -> None:
+    add(shop)
+    shop.ok("node update --label-add web=yes h3")
+    where = "--constraint node.labels.web==yes --replicas-max-per-node 1"
+    shop.ok(f"{CREATE} web --replicas 2 {where} busybox")
+    shop.wait(70)
+    shop.ok("node update --label-rm web h3")
+    shop.wait(70)
+    shop.ok("service scale -d web=0")
+    shop.wait(70)
+    worst = "web has 0 of 2 replicas"
+    assert titles(shop) == ["web has 1 of 2 replicas", worst, f"scaled to 0: {worst}"]
 
 
 def test_planned_work_is_silent(shop: Shop) -> None:
@@ -164,7 +201,7 @@ def test_a_receiver_that_hangs_holds_up_no_other_and_gets_all_when_it_is_back(sh
     shop.wait(80)
     (message,) = got(shop, "mail")
     assert message.title == "swarmd: web crashes again and again (and 1 more)"
-    assert "\n\nresolved: web crashes again and again\nIt ended at " in message.body
+    assert "\n\nservice removed: web crashes again and again\nIt ended at " in message.body
     assert "Nothing is wrong" in shop.ok("status")
 
 
@@ -211,7 +248,7 @@ def test_a_receiver_with_a_new_address_is_told_nothing_twice_and_no_answer_has_o
     shop.ok("notify test ops")
     shop.ok("service rm web")
     shop.wait(70)
-    assert titles(shop, "new") == ["test", "resolved: web crashes again and again"]
+    assert titles(shop, "new") == ["test", "service removed: web crashes again and again"]
     chunks = shop.view.object_history.chunks()
     news = [event_text(one) for chunk in chunks for one in chunk.events()]
     assert "changed the receiver ops (JSON)" in news

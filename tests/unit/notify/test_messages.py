@@ -19,6 +19,12 @@ def test_a_cause_or_a_log_line_mentions_nobody_and_disguises_no_link(text: str) 
     assert text not in message(OPS, [notice(text)], {"t": [text]}).body
 
 
+def test_the_title_is_that_of_the_worst_notice() -> None:
+    over = Notice(key="o", severity=None, title="resolved: db", lines=())
+    sent = message(OPS, [over, notice("why")], {})
+    assert (sent.title, sent.kind) == ("swarmd: web (and 1 more)", "warning")
+
+
 def test_a_backlog_with_long_logs_fits_a_push_service_and_keeps_the_last_lines() -> None:
     notices = next_notices([notice("ü" * 250)] * 50)
     sent = message(OPS, notices, {"t": [f"{number} {'ß' * 100}" for number in range(50)]})

@@ -62,6 +62,13 @@ def test_a_dead_host_is_one_incident_with_all_that_waits_for_it(shop: Shop) -> N
     assert "because of it: shop_db has 0 of 1 replicas\n          next: swarmd doctor\n" in ran.out
 
 
+def test_a_manager_without_its_engine_still_votes_and_is_examined_there(shop: Shop) -> None:
+    shop.swarm.loop.call_soon(lambda: shop.swarm.third.engine.stop(containers_die=True))
+    shop.wait(45)
+    problem = only(shop)
+    assert (problem["Title"], problem["Command"]) == ("h3 is down", "swarmd doctor    # on h3")
+
+
 def test_a_service_without_room_says_what_it_lacks(shop: Shop) -> None:
     shop.ok(f"{CREATE} big --replicas 2 --reserve-memory 900G busybox")
     shop.wait(3)
@@ -148,7 +155,7 @@ def test_a_failed_run_is_a_problem_until_a_run_completes_whatever_is_deployed(sh
     shop.ok("service update -d --no-resolve-image --image script dump")
     shop.wait(5)
     assert listed(shop) == ["critical: the job dump failed"]
-    assert only(shop)["Command"] == "swarmd service logs --tail 50 dump"
+    assert only(shop)["Command"] == f"swarmd service logs --tail 50 {only(shop)['TaskID'][:12]}"
     shop.ok("service run -d dump")
     assert found(shop).unresolved >= {f"service/{shop.view.service_named('dump').id}"}
     shop.wait(10)
