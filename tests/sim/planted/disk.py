@@ -11,6 +11,7 @@ from swarmd.raft.journalfile import JournalFile
 from swarmd.raft.records import Batch, Log
 from swarmd.raft.storage import Storage
 from swarmd.sim.disk import SimDisk, SimFile
+from tests.sim.planted import stories
 from tests.sim.planted.bug import Seed, breaks
 from tests.sim.planted.store import managers
 
@@ -44,7 +45,7 @@ def a_journal_read_but_for_its_end(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(JournalFile, "open", shorter)
 
 
-@breaks("a wiped disk gets a new Raft id (D13)", Seed(0))
+@breaks("a wiped disk gets a new Raft id (D13)", stories.a_disk_lost_with_the_leader)
 def an_emptied_disk_under_its_old_id(patch: pytest.MonkeyPatch) -> None:
     new_id = identity.new_id
     ids: dict[int, RaftID] = {}

@@ -3,6 +3,7 @@
 A story takes the place of a run's random requests and faults.  The checks are the run's own.
 """
 
+import asyncio
 import json
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
@@ -18,6 +19,7 @@ from swarmd.sim.engine_state import SCRIPT, SICK
 from swarmd.sim.faults import STALLS_S
 from swarmd.sim.fleet import FILLER, PICKY, URGENT
 from swarmd.sim.outcome import Mix
+from swarmd.sim.sitting import Sitting
 from swarmd.sim.wishes import JobWish, ServiceWish
 
 Acts = Callable[[Any], Awaitable[None]]
@@ -29,7 +31,7 @@ SHOP = Mix(application=True, managers=1, workers=1)
 
 
 class Story(msgspec.Struct, frozen=True):
-    """A run of a whole swarm that follows a script."""
+    """A run of whole managers or of a whole swarm that follows a script."""
 
     acts: Acts
     mix: Mix
@@ -41,7 +43,7 @@ class Story(msgspec.Struct, frozen=True):
 
     def find(self) -> str:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(run._Run, "_break", self.acts)
+            patch.setattr(Sitting if self.mix.only_managers else run._Run, "_break", self.acts)
             patch.setattr(run, "LIVENESS_S", SETTLING_S)
             return run.run(self.seed, mix=self.mix).violation
 
@@ -223,3 +225,16 @@ async def a_service_that_wants_each_host_once(one: run._Run) -> None:
     spec = one._workload._spec(PICKY) | {"Mode": {"Replicated": {"Replicas": 3}}}
     await one._client.write("service_create", "POST", "", json.dumps(spec).encode())
     await _wait(one, 5)
+
+
+@story(Mix(only_managers=True))
+async def a_disk_lost_with_the_leader(one: Sitting) -> None:
+    """The third manager has missed the last writes, and must not be elected."""
+    council, leader = one._council, one._members.leader()
+    first, second, third = sorted(council.machines, key=lambda m: m is not leader._machine)
+    council.kill(third)
+    await one._writers.run(council.loop.now + 2)
+    council.kill(first)
+    one._members._replace(second)
+    council.revive(third)
+    await asyncio.sleep(10)
