@@ -45,7 +45,7 @@ def any_migration_counted(patch: pytest.MonkeyPatch) -> None:
 
 @breaks(
     "a status from before a power cut meets no condition",
-    under("blackout"),
+    stories.a_power_cut_after_which_the_database_is_late,
     "the power cut",
 )
 def silent_nodes_trusted(patch: pytest.MonkeyPatch) -> None:

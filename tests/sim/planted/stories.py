@@ -238,3 +238,23 @@ async def a_disk_lost_with_the_leader(one: Sitting) -> None:
     one._members._replace(second)
     council.revive(third)
     await asyncio.sleep(10)
+
+
+@story(Mix(application=True, managers=3, workers=0))
+async def a_power_cut_after_which_the_database_is_late(one: run._Run) -> None:
+    """Three managers, so that the others elect a leader without the host of the database."""
+    world, shop = one._world, one._workload
+    shop._replicas, shop._most_per_node = 3, 0
+    await shop._deploy("")
+    await _wait(one, 10)
+    last = next(
+        machine
+        for machine in world.machines
+        if any(c.name.startswith(application.DB) for c in machine.engine.containers.values())
+    )
+    for machine in world.machines:
+        world.kill(machine, power=True)
+    for machine in world.machines:
+        if machine is not last:
+            world.revive(machine)
+    await _wait(one, 10)
