@@ -21,7 +21,7 @@ from swarmd.model.task import TaskState, TaskStatus
 from swarmd.model.usage import POINTS
 from swarmd.ports import Volume
 from swarmd.problems.problem import Problem, Topic
-from swarmd.store.entry import PatchTask, PutNode
+from swarmd.store.entry import PatchTask, PutNode, PutTask
 from swarmd.volumes.phases import advance
 from swarmd.wire.swarm import Standing
 from tests.browser import SET_HIDDEN, checked_page, chromium, confirm, console, follow, press, sees
@@ -124,6 +124,7 @@ def test_effects_stand_below_their_cause_and_on_their_own_page(
     follow(page, "down")
     expect(page.get_by_role("heading", level=1)).to_have_text("host-n1")
     expect(incidents).to_have_count(2)
+    expect(incidents.get_by_role("link")).to_have_text(["short"])
 
     swarm.unknown = {"problem_list"}
     swarm.create("cache", 0)
@@ -137,6 +138,10 @@ def test_a_node_shows_what_runs_what_fits_and_its_events(swarm: Simulated, page:
     follow(page, "host-n1")
     expect(row(page, "web.1").first).to_contain_text("running")
     expect(row(page, "more task")).to_have_text(re.compile(r"web\s*3 more tasks"))
+    (task,) = swarm.cluster.view().tasks()
+    waits = replace(task.status, state=TaskState.READY)
+    swarm.run(swarm.cluster.commit(PutTask(record=replace(task, status=waits))))
+    expect(row(page, "web.1").locator(".badge.warn")).to_have_text("ready")
     press(page, "Drain")
     confirm(page, "web.1 stops on host-n1", "Drain")
     sees(page, "a node that is drained gets no new tasks")
@@ -302,6 +307,12 @@ def test_a_canary_waits_beside_the_old_tasks_and_is_steered(swarm: Simulated, pa
         confirm(page, planned, verb)
         sees(page, message)
         expect(page.get_by_role("button", name=verb)).to_have_count(0)
+    swarm.run(swarm.cluster.settle())
+    press(page, "Update")
+    page.get_by_label("New image").fill("busybox:3")
+    press(page, "Show plan")
+    expect(page.get_by_role("dialog")).to_contain_text("Old tasks run until you promote it.")
+    expect(page.get_by_role("dialog")).not_to_contain_text("the update stops")
 
 
 def test_logs_are_followed_with_a_colour_for_each_replica(swarm: Simulated, page: Page) -> None:

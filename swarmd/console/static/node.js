@@ -3,7 +3,7 @@ import { useLoaded } from "./api.js";
 import { History } from "./history.js";
 import { Action } from "./plan.js";
 import { Problems } from "./problems.js";
-import { Alert, Badge, bytes, count, Heading, html, Missing, ServiceLink, Table } from "./ui.js";
+import { Alert, Badge, bytes, count, Heading, html, Missing, ServiceLink, Table, TaskState } from "./ui.js";
 
 export function nodeState(node) {
   if (node.state !== "ready") return node.state;
@@ -47,7 +47,9 @@ export const Meters = ({ node, usage }) => html`<div class="meters">
   <${Meter} name="Disk" used=${usage?.DiskBytes} total=${usage?.DiskTotalBytes} format=${bytes} />
 </div>`;
 
-export const MeterKey = () => html`<p class="key muted"><span><i class="used" />used</span><span><i class="reserved" />reserved</span></p>`;
+export const MeterKey = () => html`<p class="key muted">
+  <span><i class="used" />used</span><span><i class="full" />above 90%</span><span><i class="reserved" />reserved</span>
+</p>`;
 
 function Room({ node, services }) {
   const cpus = Math.max(0, node.cpus - node.reservedCpus);
@@ -84,7 +86,7 @@ export function Node({ swarm, may, id }) {
     <div class="halves">
       <section><h2>Tasks</h2><${Table} rows=${node.tasks} empty="No task ${swarm.isWhole ? "" : "of yours "}runs here." columns=${{
         Task: (task) => html`<${ServiceLink} service=${task.service} text=${task.name} />`,
-        State: (task) => html`<${Badge} text=${task.state} />`,
+        State: (task) => html`<${TaskState} state=${task.state} />`,
       }} /></section>
       ${swarm.isWhole && html`<section><h2>What fits</h2><${Room} node=${node} services=${swarm.services} /></section>`}
     </div>

@@ -24,7 +24,7 @@ function Difference({ one }) {
   const [tasks, more] = useFirst(one.Tasks, 8);
   const warnings = [
     one.Waiting && `${count(one.Waiting, "task")} would find no node: ${one.Reason}`,
-    one.Outdated && `${count(one.Outdated, "task")} would stay as before, because the update stops.`,
+    one.Outdated && one.CanaryShare == null && `${count(one.Outdated, "task")} would stay as before, because the update stops.`,
     one.HasGap && "For a moment, none of its tasks would run.",
     one.LeftVolumes.length && `These volumes stay on the old node: ${one.LeftVolumes.join(", ")}\n${one.IsSticky ? COPY : STAY}`,
   ];
@@ -34,7 +34,7 @@ function Difference({ one }) {
       ${one.Kind} ${one.Name}
     </h3>
     <${Fields} fields=${one.Fields} />
-    ${one.CanaryShare != null && html`<p>The new version runs as a canary, with ${one.CanaryShare}% of the traffic.</p>`}
+    ${one.CanaryShare != null && html`<p>The new version runs as a canary, with ${one.CanaryShare}% of the traffic. Old tasks run until you promote it.</p>`}
     <ul>${tasks.map((task) => html`<li>${move(task)}</li>`)}</ul>${more}
     ${warnings.filter(Boolean).map((text) => html`<p class="alert warn">${text}</p>`)}
     ${one.Remedy && html`<pre>${one.Remedy}</pre>`}

@@ -1,8 +1,10 @@
 // The leader's list of problems: each incident with its cause, its effects and the next command.
 import { href, html, time, useFirst } from "./ui.js";
 
-const Title = ({ problem: { page, target, text } }) =>
-  page ? html`<a href=${target ? href(page, target) : href(page)}>${text}</a>` : text;
+function Title({ problem: { page, target, text } }) {
+  const link = target ? href(page, target) : href(page);
+  return page && location.hash !== link ? html`<a href=${link}>${text}</a>` : text;
+}
 
 const Next = ({ problem }) => html`<p class="next"><span class="muted">Next:</span> <code>${problem.command}</code></p>`;
 

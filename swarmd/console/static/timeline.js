@@ -1,6 +1,6 @@
 // The tasks of each slot along one time axis, and the progress of an update.
 import { useLoaded, useVisibleEffect } from "./api.js";
-import { Badge, Dialog, Empty, html, Loading, NodeLink, Table, time, useFirst, useState, useTaskFilter } from "./ui.js";
+import { Badge, Dialog, Empty, html, Loading, NodeLink, Table, TaskState, time, useFirst, useState, useTaskFilter } from "./ui.js";
 
 const MAX_SLOTS = 50;
 const PERIOD_MINUTES = { "All tasks": Infinity, "Last day": 1440, "Last hour": 60, "Last 5 minutes": 5 };
@@ -54,7 +54,7 @@ function Slot({ tasks, percent, onChoose }) {
   return html`<div class="slot">
     <b>${last.name} ${last.isCanary && html`<${Badge} text="canary" tone="plain" />`}</b>
     <span><${NodeLink} node=${last.node} /></span>
-    <span><${Badge} text=${stateOf(last)} tone=${last.state === "ready" ? "warn" : null} /></span>
+    <span><${TaskState} state=${stateOf(last)} /></span>
     <div class="track">${tasks.map((task) => {
       const [left, right] = [Math.max(0, percent(task.created)), task.ended ? percent(task.since) : 100];
       if (right < 0) return null;

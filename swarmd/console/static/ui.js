@@ -52,6 +52,9 @@ export function Badge({ text, tone }) {
   return html`<span class="badge ${tone}">${text}</span>`;
 }
 
+/** A node that is ready is well, but such a task has not started yet. */
+export const TaskState = ({ state }) => html`<${Badge} text=${state} tone=${state === "ready" ? "warn" : null} />`;
+
 export const Alert = ({ text }) => (text ? html`<p class="alert" role="alert">${text}</p>` : null);
 export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 export const Loading = ({ error }) =>
