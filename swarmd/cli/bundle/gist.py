@@ -36,7 +36,7 @@ _PHRASES = """
     unreachable, drained, managers are left, two managers, disk, waits, no node has,
     no node meets, of memory, crashes again and again, cannot start, cannot scale down, job, missed a run,
     deployment, stuck, is taken back, could not be taken back, login, not renewed, receiver,
-    gets no messages
+    misses messages
 """
 _KNOWN = {
     *(phrase.strip() for phrase in _PHRASES.split(",")),

@@ -170,7 +170,7 @@ def test_a_mark_in_every_place_for_secrets_is_nowhere_in_the_report(
     problems = {one["Kind"]: one for one in json.loads(files["problems.json"])}
     assert problems["replicas"]["Title"] == "db has 0 of 1 replicas"
     assert problems["replicas"]["Cause"].endswith(gist)
-    assert problems["receiver"]["Title"] == "… receiver … gets no messages"
+    assert problems["receiver"]["Title"] == "… receiver … misses messages"
     assert "ERROR a task failed task=t1 " in log
     assert ", in marked_log\n    ValueError: …" in log
     assert "The clock is not synchronized" in files["doctor.json"]
