@@ -143,8 +143,6 @@ OLD_NAMES = {
     "cli.whatif": "cli.commands.whatif",
     "console.sessions:Attempts": "lib.attempts:Attempts",
     "console.sessions:client_of": "lib.clients:network_of",
-    "console.shortages": "problems.shortages",
-    "console.shortages:Shortages": "problems.services:Examiner",
     "daemon.addresses": "peers.addresses",
     "daemon.anew": "manager.recovery",
     "daemon.anew:Summoned": "manager.recovery:AnnouncementReply",

@@ -78,6 +78,10 @@ class Trial(Record, frozen=True, kw_only=True):
     text: str = ""
 
 
+#: Of an update that had no fault of its own.
+ABORTED = Failure(cause="a user aborted the update")
+
+
 class UpdateStatus(Record, frozen=True, kw_only=True):
     """How far an update is."""
 

@@ -6,6 +6,7 @@ times are in memory: a new leader lets each grace time begin anew.
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
 
 from msgspec.structs import replace
 
@@ -31,6 +32,8 @@ class Watch:
         self._began = self._now = now
         self._first: dict[str, Timestamp] = {}
         self._last: dict[str, Timestamp] = {}
+        #: keys that each look has found unresolved since their problem; None before the first look
+        self._open: AbstractSet[str] | None = None
         #: the problems that have outlasted their grace time, each before its effects
         self._ripe: list[Sequence[Problem]] = []
 
@@ -41,7 +44,10 @@ class Watch:
             incidents[one.follows or one.key].append(one)
         self._now, self._first = now, {key: self._first.get(key, now) for key in incidents}
         self._last = {key: at for key, at in self._last.items() if now - at < CALM}
-        self._last.update(dict.fromkeys(found.unresolved, now))
+        # After a good run, the next one is no reason to hold back the all-clear.
+        before = found.unresolved if self._open is None else self._open
+        self._open = found.problems.keys() | (found.unresolved & before)
+        self._last.update(dict.fromkeys(self._open, now))
         self._ripe = [
             problems
             for key, problems in incidents.items()

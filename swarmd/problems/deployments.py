@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Iterator
 
 from swarmd.model.cluster import Severity
-from swarmd.model.service import Service
+from swarmd.model.service import ABORTED, Service
 from swarmd.model.stack import AtomicState
 from swarmd.ports import Timestamp
 from swarmd.problems.problem import CERTAIN, DAY, Finding, Problem, Topic, Undecided
@@ -32,7 +32,9 @@ def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
     if status is None:
         return
     is_paused = status.state.is_paused
-    if is_paused or (service.was_rolled_back and judge.now - status.started_at < DAY):
+    is_aborted = status.failure == ABORTED
+    has_failed = service.was_rolled_back and not is_aborted
+    if is_paused or (has_failed and judge.now - status.started_at < DAY):
         failure, who = status.failure, "its rollback is" if status.state.is_rollback else "is"
         how = f"{who} paused" if is_paused else "is rolled back"
         yield Problem(
@@ -47,7 +49,9 @@ def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
             occasion=service.seen_version,
             task_id=(failure and failure.task_id) or "",
         )
-    elif status.state.is_under_way and (progress := judge.of(service)).has_failed:
+    elif (
+        status.state.is_under_way and not is_aborted and (progress := judge.of(service)).has_failed
+    ):
         yield Problem(
             key=key,
             topic=Topic.DEPLOYMENT,

@@ -11,7 +11,7 @@ from swarmd.dispatcher.control.versions import canary_share, way_back
 from swarmd.errors import PreconditionError
 from swarmd.model.features import CANARY_LEVEL
 from swarmd.model.sameness import is_equivalent
-from swarmd.model.service import Awaited, Failure, Service, UpdateState, UpdateStatus
+from swarmd.model.service import ABORTED, Awaited, Service, UpdateState, UpdateStatus
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.find import find_service
@@ -93,7 +93,7 @@ def aborted(
     # As after a failure: a deployment that waits for this update fails with it.
     back = rolled_back(view, service, to, now, message=message, is_manual=False)
     assert back.update_status is not None, "only a job has none"
-    failure = (status and status.failure) or Failure(cause="a user aborted the update")
+    failure = (status and status.failure) or ABORTED
     trial = status.trial if status else None
     return [with_status(back, replace(back.update_status, failure=failure, trial=trial))]
 

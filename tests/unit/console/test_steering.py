@@ -47,9 +47,7 @@ async def test_an_operator_of_the_stack_steers_a_canary_that_is_no_problem(
         action = await agreed(page, web, verb)
         assert daemon.cluster.view().index == index
         await page.ok("/api/actions/apply", action)
-    *steering, has_problem = await shown(page, web)
-    assert steering == [share, buttons]
-    assert "abort" in verbs or not has_problem  # an aborted update is no longer a canary
+    assert await shown(page, web) == (share, buttons, False)
     for verb in buttons:
         await agreed(page, web, verb)
 

@@ -150,7 +150,9 @@ def test_a_job_that_fails_run_after_run_is_one_incident_until_a_run_completes(sh
     shop.wait(75)
     assert titles(shop) == ["the job dump failed"]
     shop.ok("service update -d --no-resolve-image --image script dump")
-    shop.wait(80)
+    for _ in range(4):  # as if by a schedule
+        shop.wait(20)
+        shop.ok("service run -d dump")
     assert titles(shop)[1:] == ["resolved: the job dump failed"]
 
 
