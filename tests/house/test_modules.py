@@ -7,6 +7,8 @@ from tests.house.tree import PRODUCT, ROOT, files, imports, name_of, parsed
 
 #: Entry points: started by a person, a script or a lazy table of commands.
 ENTRIES = {"swarmd", "swarmd.__main__", "swarmd.sim.__main__"}
+#: Kept for programs that import it from the released version.
+ENTRIES |= {"swarmd.console.shortages"}
 
 
 def test_every_module_has_an_essay() -> None:
