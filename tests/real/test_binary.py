@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import contextlib
+import json
 import re
 import shutil
 import subprocess
@@ -15,6 +16,7 @@ import pytest
 from tests.browser import console
 from tests.real.alone import Alone
 from tests.real.packages import newest
+from tests.real.receivers import mail_server, webhook
 from tests.unit.console.parts import Daemon, Page
 from tools.lab.lab import Lab
 
@@ -94,6 +96,14 @@ def test_its_restic_is_new_enough_and_restores_what_it_saved(folder: Path, tmp_p
 def test_it_has_the_licence_of_restic(folder: Path) -> None:
     text = (folder.parents[1] / "share/doc/swarmd/copyright").read_text()
     assert "License: BSD-2-clause" in text.partition("\n== restic\n")[2]
+
+
+def test_it_sends_mail_and_calls_webhooks(folder: Path) -> None:
+    with mail_server() as mail, webhook() as hook:
+        for address in (mail.address, hook.address, hook.address.replace("http", "json")):
+            order = json.dumps([address, {"title": "wéb", "body": "is down", "kind": "failure"}])
+            subprocess.run([folder / "swarmd", "sender"], input=order.encode(), check=True)
+    assert mail.titles() + hook.titles() == ["wéb"] * 3
 
 
 def test_another_text_of_pysyncobj_is_refused(folder: Path, tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 The tests are the steps of one story, in this order.
 """
 
+import contextlib
 import re
 import signal
 from collections.abc import Iterator
@@ -11,7 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from swarmd.agent.task import REBOOTED, STOPPED, VACATED
+from tests.real.receivers import Inbox, mail_server, webhook
 from tests.real.shop import Shop, opened
+from tests.real.shop_load import outside
 from tests.real.swarm import RealSwarm
 
 pytestmark = pytest.mark.real
@@ -248,3 +251,100 @@ def test_the_list_of_volumes_has_the_databases(shop: Shop) -> None:
     listed = shop.swarmd("volume", "ls", "--format", "{{.Node}} {{.Size}} {{.State}} {{.UsedBy}}")
     host = shop.swarm.host(database.place)
     assert re.search(rf"^{host} [\d.]+MiB in use shop_db\.1$", listed.stdout, re.MULTILINE)
+
+
+@pytest.fixture(scope="module")
+def inboxes(shop: Shop) -> Iterator[tuple[Inbox, Inbox]]:
+    """A webhook with log lines and a mail server, on the host outside."""
+    swarm = shop.swarm
+    status = shop.swarmd("status").stdout
+    assert "Nothing is wrong" in status, status
+    with contextlib.ExitStack() as stack, outside(swarm) as thread:
+        servers = (one(swarm.ip(swarm.numbers[-1] + 1)) for one in (webhook, mail_server))
+        hook, mail = thread.map(stack.enter_context, servers)
+        for argv in (("--log-lines=40", "hook", hook.address), ("mail", mail.address)):
+            added = shop.swarmd("notify", "add", *argv)
+            assert added.returncode == 0, added.stdout
+        yield hook, mail
+        shop.swarmd("notify", "rm", "hook", "mail")
+
+
+def told(shop: Shop, inboxes: tuple[Inbox, Inbox], *titles: str) -> None:
+    shop.swarm.eventually(
+        f"{titles} are told", lambda: all(len(one.letters) >= len(titles) for one in inboxes), 90
+    )
+    assert [one.titles() for one in inboxes] == [list(titles)] * 2
+
+    def is_stored() -> bool:
+        """Until then, a new leader would send it again."""
+        return not any(one["Waiting"] for one in shop.swarm.get(1, "/swarmd/receivers"))
+
+    shop.swarm.eventually("the leader knows that it has arrived", is_stored)
+
+
+def spare_host(shop: Shop) -> int:
+    """It has neither the database nor the test's commands."""
+    (database,) = shop.swarm.running("shop_db")
+    return max({2, 3} - {database.place})
+
+
+def kill_the_leader(shop: Shop) -> None:
+    leader = shop.swarm.leader(1)
+    shop.swarm.daemons[leader].end(signal.SIGKILL)
+    shop.swarm.start(leader)
+    shop.swarm.eventually("a manager leads", lambda: bool(shop.swarm.leader(1)))
+
+
+def test_four_incidents_give_one_message_each_across_leaders(
+    shop: Shop, inboxes: tuple[Inbox, Inbox]
+) -> None:
+    swarm, (hook, mail) = shop.swarm, inboxes
+    place = spare_host(shop)
+    titles = [
+        "the update of shop_web failed, and is rolled back",
+        "the job shop_dump failed",
+        "next crashes again and again",
+        f"{swarm.host(place)} is down",
+    ]
+    shop.push("3", "crash")
+    assert shop.deploy("3").returncode == 1
+    told(shop, inboxes, *titles[:1])
+    assert "KeyError: 'DATABASE_URL'" in hook.letters[0].body
+    assert "KeyError" not in mail.letters[0].body
+    shop.swarmd("service", "update", "-d", "--env-add=PGPASSWORD=wrong", "shop_dump")
+    shop.swarmd("service", "run", "-d", "shop_dump")
+    told(shop, inboxes, *titles[:2])
+    assert "password authentication failed" in hook.letters[1].body
+    kill_the_leader(shop)
+    flags = ("-d", "--name=next", "--restart-delay=1s", "--with-registry-auth")
+    assert shop.swarmd("service", "create", *flags, f"{shop.registry}/shop:3").returncode == 0
+    told(shop, inboxes, *titles[:3])
+    swarm.lab.poweroff(swarm.host(place))
+    told(shop, inboxes, *titles)
+    assert all("\nNext: swarmd " in f"\n{one.body}" for one in mail.letters)
+
+
+def test_each_incident_gives_one_all_clear_from_another_leader(
+    shop: Shop, inboxes: tuple[Inbox, Inbox]
+) -> None:
+    swarm, (hook, mail), place = shop.swarm, inboxes, spare_host(shop)
+    titles = hook.titles()
+    swarm.lab.poweron(swarm.host(place))
+    swarm.start(place)
+    kill_the_leader(shop)
+    assert shop.swarmd("service", "rm", "next").returncode == 0
+    assert shop.deploy("2").returncode == 0
+    shop.swarmd("service", "run", "-d", "shop_dump")
+
+    def rest(inbox: Inbox) -> list[str]:
+        """A message with several notices has their titles in its text."""
+        return sorted(
+            title
+            for one, subject in list(zip(inbox.letters, inbox.titles(), strict=False))[4:]
+            for title in re.findall(r"(?m)^(.+?)\r?\n(?:It ended|.*\nNext:)", one.body) or [subject]
+        )
+
+    swarm.eventually("all is clear", lambda: all(len(rest(one)) >= 4 for one in inboxes), 150)
+    ends = ("resolved", "resolved", "service removed", "resolved")
+    assert rest(hook) == rest(mail) == sorted(map("{}: {}".format, ends, titles))
+    assert shop.lost() == []
