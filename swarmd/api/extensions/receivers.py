@@ -93,10 +93,10 @@ class Receivers:
         def decide(view: View, _now: Timestamp) -> Sequence[Change]:
             _check_room(view, body.name)
             old, new = _named(view, body.name), receiver
-            if old and not new.heartbeat and _may_know(new, old):
-                new = replace(
-                    new, incidents=old.incidents, outbox=old.outbox, muted_until=old.muted_until
-                )
+            if old and not new.heartbeat:
+                new = replace(new, muted_until=old.muted_until)
+                if _may_know(new, old):
+                    new = replace(new, incidents=old.incidents, outbox=old.outbox)
             done = f"{'changed' if old else 'added'} the receiver {body.name} ({service})"
             gone = [Delete(kind=Kind.RECEIVER, id=old.id)] if old else []
             return [*gone, PutReceiver(record=new, reason=Reason(Cause.RECEIVER, done))]

@@ -35,6 +35,12 @@ def test_the_reason_is_that_of_the_moment_of_the_choice():
     assert explained(cluster).placement[0] == "2 nodes could run the task."
 
 
+def test_in_a_large_swarm_the_number_of_eligible_nodes_is_a_lower_bound():
+    cluster = Cluster(nodes=800, ingress=False)
+    cluster.deploy(spec(1))
+    assert explained(cluster).placement[0] == "At least 501 nodes could run the task."
+
+
 def test_a_node_on_which_the_service_keeps_failing_is_named():
     cluster = Cluster(nodes=2)
     cluster.deploy(spec(1, restart_policy=no_delay()))

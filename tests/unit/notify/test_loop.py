@@ -3,6 +3,7 @@
 import json
 
 from swarmd.explain.event_text import event_text
+from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.stacks.simulated import Shop
 
 CREATE = "service create -d --no-resolve-image --name"
@@ -229,6 +230,33 @@ def test_after_a_mute_only_what_is_still_wrong_is_told_and_heartbeats_went_on(sh
     shop.wait(10)
     assert titles(shop) == ["lasting crashes again and again"]
     assert "whose silence is an alarm" in shop("notify mute pulse").err
+
+
+def test_a_mute_outlasts_a_new_filter(shop: Shop) -> None:
+    add(shop)
+    shop.ok("notify mute --for 1h")
+    add(shop, flags="--stack shop")
+    assert json.loads(shop.ok("notify ls --json"))[0]["MutedUntil"]
+
+
+def test_a_restored_swarm_tells_its_receivers_only_what_is_new(shop: Shop) -> None:
+    add(shop)
+    shop.ok(f"{CREATE} web {LOOP}")
+    shop.wait(20)
+    swarm = shop.swarm
+
+    async def rebuild() -> None:
+        state = await taken(swarm.first)
+        swarm.world.kill(swarm.first)
+        swarm.world.kill(swarm.third)
+        await empty(swarm, swarm.second)
+        await bring_back(swarm.second, state)
+
+    swarm.loop.run_until_complete(rebuild())
+    shop.wait(90)
+    first, *later = got(shop)
+    assert "is down" in later[0].title
+    assert ["web crashes" in one.title + one.body for one in (first, *later)].count(True) == 1
 
 
 def test_heartbeats_stop_without_a_majority(shop: Shop) -> None:
