@@ -18,7 +18,7 @@ V = TypeVar("V")
 
 #: Up to this size, copying a dict costs less than reading through a layer.
 PLAIN_SIZE = 2048
-#: Beyond this many changes, a copy merges them into a new base.
+#: Up to this many changes, a copy never merges them into a new base.
 LAYER_SIZE = 256
 #: Up to this size, `edited` makes a plain copy, which `changed_keys` reads whole.
 COMPARED_SIZE = 32
@@ -94,6 +94,8 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
         #: keys of the base; one that is set again stays here, because it moves to the end
         self._deleted: dict[K, None] = {}
         self._changed: dict[K, V] = {}
+        #: changes that were copied since the last merge, here and in the tables that this is from
+        self._copied = 0
 
     @property
     def layers(self) -> tuple[Mapping[K, object], ...]:
@@ -101,11 +103,13 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
         return self._base, self._changed, self._deleted
 
     def copy(self) -> MutableMapping[K, V]:
-        """An independent copy."""
-        if len(self._changed) + len(self._deleted) > LAYER_SIZE:
+        """An independent copy.  It merges once copying the changes has cost as much as that does."""
+        changes = len(self._changed) + len(self._deleted)
+        self._copied += changes
+        if changes > LAYER_SIZE and self._copied > len(self._base):
             return fork(self.merged())
         other = Layered(self._base)
-        other._size = self._size
+        other._size, other._copied = self._size, self._copied
         other._deleted, other._changed = self._deleted.copy(), self._changed.copy()
         return other
 
@@ -116,7 +120,7 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
             for key in self._deleted:
                 del base[key]
             base.update(self._changed)
-            self._base, self._deleted, self._changed = base, {}, {}
+            self._base, self._deleted, self._changed, self._copied = base, {}, {}, 0
         return self._base
 
     def get(self, key: K, default: Any = None) -> Any:

@@ -11,6 +11,7 @@ from swarmd.model.node import Node
 from swarmd.model.settings import home_service
 from swarmd.ports import Timestamp
 from swarmd.store.entry import level_of
+from swarmd.store.marks import REMEMBERING
 from swarmd.store.view import View
 
 
@@ -39,7 +40,7 @@ def whereabouts(view: View, label: str) -> Whereabouts:
     """Where the data of the slot with this `home_label` is."""
     homes, outdated, since = [], [], 0
     rivals: list[tuple[Timestamp, Node]] = []
-    for node in view.nodes().values():
+    for node in view.nodes_marked(label):
         news = _news(node, label)
         if label in node.spec.labels:
             homes.append(node)
@@ -68,16 +69,20 @@ def overruled(view: View, now: Timestamp) -> Iterator[Node]:
 
     Otherwise such a claim would count again when that home is gone.
     """
-    claiming = [(node, found) for node in view.nodes().values() if (found := claims(node))]
-    since: dict[str, Timestamp] = {}
-    for node in view.nodes().values() if claiming else ():
-        for label in node.spec.labels:
-            since[label] = max(since.get(label, 0), _recorded(node, label).at)
     lost = HomeChange(is_home=False, at=now)
-    for node, found in claiming:
-        if made := {label: lost for label, at in found.items() if at < since.get(label, 0)}:
+    for node in view.nodes_marked(REMEMBERING):
+        if made := {label: lost for label, at in claims(node).items() if at < _since(view, label)}:
             changes = merged(NO_CHANGES, {**node.home_changes, **made})
             yield msgspec.structs.replace(node, home_changes=changes)
+
+
+def homes_of(view: View, label: str) -> list[Node]:
+    """The nodes that have this `home_label`; several only if the operator added one."""
+    return [node for node in view.nodes_marked(label) if label in node.spec.labels]
+
+
+def _since(view: View, label: str) -> Timestamp:
+    return max((_recorded(node, label).at for node in homes_of(view, label)), default=0)
 
 
 def _recorded(node: Node, label: str) -> HomeChange:

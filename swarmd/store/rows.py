@@ -5,6 +5,7 @@ read this table.  A new kind is a row here and a table in `view`.
 """
 
 from collections.abc import Callable, Iterable
+from operator import attrgetter
 from typing import Any, Generic, TypeVar
 
 import msgspec
@@ -47,10 +48,6 @@ from swarmd.store.view import View
 R = TypeVar("R", bound=msgspec.Struct)
 
 
-def _id(record: Any) -> str:
-    return str(record.id)
-
-
 class Row(msgspec.Struct, Generic[R], frozen=True, kw_only=True):
     """How to find, list, write and delete one kind of object."""
 
@@ -62,7 +59,7 @@ class Row(msgspec.Struct, Generic[R], frozen=True, kw_only=True):
     write: Callable[[Tables, R], None]
     #: None for what is never deleted
     delete: Callable[[Tables, str], None] | None
-    id_of: Callable[[R], str] = _id
+    id_of: Callable[[R], str] = attrgetter("id")
     #: returns the part that users set, whose change is a new spec version; None: it has no `meta`
     spec_of: Callable[[R], object] | None = None
 

@@ -30,13 +30,15 @@ from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision, stack_in
 from swarmd.model.standalone import StandaloneContainer
 from swarmd.model.task import Task
+from swarmd.store.marks import marks_of
 from swarmd.store.stacks import with_content
-from swarmd.store.usage import UNUSED, reservations
+from swarmd.store.usage import UNUSED, NodeUsage, reservations
 from swarmd.store.view import NO_TASKS, PortKey, View, name_of
 
 K = TypeVar("K")
 V = TypeVar("V")
 B = TypeVar("B")
+_Key = TypeVar("_Key", bound=str | PortKey)
 _V = TypeVar("_V", bound=View)
 
 #: Answered requests that are remembered: a retry within so many writes gets the first answer.
@@ -88,7 +90,7 @@ class Tables(View):
         """The inner mapping of `key`, changeable."""
         mark = (id(table), key)
         if mark not in self._own:
-            table[key] = dict(table.get(key, {}))
+            table[key] = table.get(key, {}).copy()
             self._own.add(mark)
         return table[key]
 
@@ -96,11 +98,13 @@ class Tables(View):
 
     def put_node(self, node: Node) -> None:
         """Add or replace."""
-        self.delete_node(node.id, is_replaced=True)
+        old = self._nodes.get(node.id)
+        self._index_node(node.id, old, node)
         self._take("_nodes")
         self._nodes[node.id] = node
-        for held in node.addresses:
-            self._hold(held.network_id, (held.address,), node.id)
+        if old is None:
+            self._take("_usage")
+            self._usage[node.id] = self._usage.pop(node.id, UNUSED)
 
     def put_service(self, service: Service) -> None:
         """Add or replace a service; its spec must already be stored."""
@@ -162,10 +166,11 @@ class Tables(View):
         """Add or replace."""
         self._derived.pop(task.service_id, None)
         old = self._tasks.get(task.service_id, NO_TASKS).get(task.id)
-        self._take("_tasks", "_service_of", "_by_node")
+        self._take("_tasks", "_by_node")
         self._inner(self._tasks, task.service_id)[task.id] = task
         if old is None:
-            self._inner(self._service_of, task.id[:2])[task.id] = task.service_id
+            self._take("_service_of")
+            self._service_of[task.id] = task.service_id
         else:
             self._count(old, -1)
             self._free_task(old)
@@ -176,14 +181,11 @@ class Tables(View):
             self._inner(self._by_node, task.node_id)[task.id] = task
             self._count(task, 1)
 
-    def delete_node(self, node_id: NodeID, *, is_replaced: bool = False) -> None:
-        """Delete a node but not its tasks.  If it `is_replaced`, it keeps its place in the order."""
-        node = self._nodes.get(node_id)
-        for held in node.addresses if node else ():
-            self._free(held.network_id, (held.address,), node_id)
-        if not is_replaced:
-            self._take("_nodes")
-            self._nodes.pop(node_id, None)
+    def delete_node(self, node_id: NodeID) -> None:
+        """Delete a node but not its tasks."""
+        self._take("_nodes")
+        self._index_node(node_id, self._nodes.pop(node_id, None), None)
+        self._set_usage(node_id, self.usage(node_id))
 
     def delete_service(self, service_id: ServiceID) -> None:
         """Delete a service but not its specs and tasks."""
@@ -243,7 +245,7 @@ class Tables(View):
         self._free_task(task)
         self._take("_tasks", "_service_of", "_by_node")
         self._remove(self._tasks, task.service_id, task_id)
-        self._remove(self._service_of, task_id[:2], task_id)
+        del self._service_of[task_id]
         if task.node_id:
             self._count(task, -1)
             self._remove(self._by_node, task.node_id, task_id)
@@ -394,11 +396,33 @@ class Tables(View):
         self._ports_of[service_id] = ports
         if not ports:
             del self._ports_of[service_id]
-        for port in sorted(ports ^ old):
-            if port in ports:
-                self._inner(self._publishers, port)[service_id] = None
+        self._refile(self._publishers, service_id, old, ports)
+
+    def _index_node(self, node_id: NodeID, old: Node | None, new: Node | None) -> None:
+        """Update the indexes of marks and addresses; most writes of a node change neither."""
+        had, has = (marks_of(one) if one else set() for one in (old, new))
+        if had != has:
+            self._take("_marked")
+            self._refile(self._marked, node_id, had, has)
+        held, holds = (one.addresses if one else () for one in (old, new))
+        if held != holds:
+            for one in held:
+                self._free(one.network_id, (one.address,), node_id)
+            for one in holds:
+                self._hold(one.network_id, (one.address,), node_id)
+            self._take("_attached")
+            before, after = ({one.network_id for one in side} for side in (held, holds))
+            self._refile(self._attached, node_id, before, after)
+
+    def _refile(
+        self, index: MutableMapping[_Key, dict[B, None]], item: B, old: set[_Key], new: set[_Key]
+    ) -> None:
+        """Move an item from the `old` keys of an index to the `new` ones."""
+        for key in sorted(old ^ new):
+            if key in new:
+                self._inner(index, key)[item] = None
             else:
-                self._remove(self._publishers, port, service_id)
+                self._remove(index, key, item)
 
     def _set_stack(self, service_id: ServiceID, stack: str) -> None:
         """Update the index of stacks."""
@@ -415,8 +439,10 @@ class Tables(View):
         if task.node_id:
             stored = self.stored_spec(task.service_id, task.spec_version)
             reserved = reservations(stored.spec if stored else None)
-            self._take("_usage")
-            usage = self._usage.get(task.node_id, UNUSED).plus(task, reserved, sign)
-            self._usage[task.node_id] = usage
-            if usage == UNUSED:
-                del self._usage[task.node_id]
+            self._set_usage(task.node_id, self.usage(task.node_id).plus(task, reserved, sign))
+
+    def _set_usage(self, node_id: NodeID, usage: NodeUsage) -> None:
+        self._take("_usage")
+        self._usage[node_id] = usage
+        if usage == UNUSED and node_id not in self._nodes:
+            del self._usage[node_id]

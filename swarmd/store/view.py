@@ -7,6 +7,8 @@ Large outer mappings are not copied whole (`lib/layered.py`).
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping
+from itertools import compress, filterfalse, islice
+from operator import attrgetter
 from typing import NamedTuple, TypeVar, cast
 
 from swarmd.model.autoscale import scaled
@@ -98,9 +100,13 @@ class View:
         self._tasks: MutableMapping[ServiceID, dict[TaskID, Task]] = {}
         #: node → id → task: its index by node, of tasks that have one
         self._by_node: MutableMapping[NodeID, dict[TaskID, Task]] = {}
-        #: first characters of the id → id → service
-        self._service_of: MutableMapping[str, dict[TaskID, ServiceID]] = {}
+        self._service_of: MutableMapping[TaskID, ServiceID] = {}
+        #: of every node, in their order, and of removed nodes that still have tasks
         self._usage: dict[NodeID, NodeUsage] = {}
+        #: mark → nodes that have it (`store.marks`)
+        self._marked: MutableMapping[str, dict[NodeID, None]] = {}
+        #: network, even a removed one → nodes that have an address in it
+        self._attached: MutableMapping[NetworkID, dict[NodeID, None]] = {}
         #: network → address → id of the task, service, node or standalone container that holds it
         self._holders: MutableMapping[NetworkID, dict[str, str]] = {}
         #: (kind, lower-cased name) → id
@@ -125,6 +131,35 @@ class View:
     def nodes(self) -> Mapping[NodeID, Node]:
         """All nodes, in the order in which they came."""
         return self._nodes
+
+    def nodes_marked(self, mark: str) -> Iterator[Node]:
+        """The nodes with one of `store.marks`, in order."""
+        return self._in_order(self._marked.get(mark, {}))
+
+    def nodes_outside(self, network_id: NetworkID) -> Iterator[Node]:
+        """The nodes that have no address in a network, in order."""
+        inside = self._attached.get(network_id, {})
+        outside = filterfalse(inside.__contains__, self._nodes)
+        return map(self._nodes.__getitem__, islice(outside, len(self._nodes) - len(inside)))
+
+    def nodes_in_removed_networks(self) -> Iterator[Node]:
+        """The nodes that have an address in a removed network; once for each such network."""
+        for network_id in sorted(filterfalse(self._networks.__contains__, self._attached)):
+            yield from self._in_order(self._attached[network_id])
+
+    def nodes_by_tasks(self) -> Iterator[Node]:
+        """All nodes, those with the fewest active tasks first, else in order.
+
+        They are not sorted: the first few cost only a scan of the counts.
+        """
+        counts = list(map(attrgetter("active"), self._usage.values()))
+        for count in sorted(set(counts)):
+            ids = compress(self._usage, map(count.__eq__, counts))
+            yield from map(self._nodes.__getitem__, filter(self._nodes.__contains__, ids))
+
+    def _in_order(self, ids: Mapping[NodeID, None]) -> Iterator[Node]:
+        found = filter(ids.__contains__, self._nodes if len(ids) > 1 else ids)
+        return map(self._nodes.__getitem__, islice(found, len(ids)))
 
     def service(self, service_id: str) -> Service | None:
         """The service with this id, or None."""
@@ -270,7 +305,7 @@ class View:
 
     def task(self, task_id: str) -> Task | None:
         """The task with this id, or None."""
-        service_id = self._service_of.get(task_id[:2], {}).get(TaskID(task_id))
+        service_id = self._service_of.get(TaskID(task_id))
         return None if service_id is None else self._tasks[service_id].get(TaskID(task_id))
 
     def tasks_of(self, service_id: str) -> Mapping[TaskID, Task]:
@@ -301,10 +336,7 @@ class View:
 
     def task_ids(self, prefix: str) -> list[TaskID]:
         """Ids that begin with `prefix`."""
-        shards = (
-            [self._service_of.get(prefix[:2], {})] if len(prefix) > 1 else self._service_of.values()
-        )
-        return [task_id for shard in shards for task_id in shard if task_id.startswith(prefix)]
+        return [task_id for task_id in self._service_of if task_id.startswith(prefix)]
 
     def usage(self, node_id: NodeID) -> NodeUsage:
         """The number of active tasks on a node, and the resources reserved there."""

@@ -6,6 +6,7 @@ reported in the task's `err` and retried when its service is next processed.
 Source: swarmkit manager/allocator; there failures are only logged and tasks stay NEW without a word.
 """
 
+import itertools
 from collections.abc import Collection, Iterator, Sequence
 
 import msgspec
@@ -287,11 +288,18 @@ def _taken_ports(view: View, service: Service) -> dict[str, set[int]]:
 
 
 def allocate_nodes(view: View) -> list[Change]:
-    """Give every node an ingress address, and drop its addresses in removed networks."""
+    """Give nodes their ingress addresses, and drop their addresses in removed networks.
+
+    A round takes a portion of the nodes; its changes make the next round due.
+    """
     addresses = _Addresses(view)
     ingress = [network.id for network in view.networks().values() if network.is_ingress]
     changes: list[Change] = []
-    for node in view.nodes().values():
+    portions = (
+        itertools.islice(nodes, CHANGE_TASKS)
+        for nodes in (*map(view.nodes_outside, ingress), view.nodes_in_removed_networks())
+    )
+    for node in {node.id: node for node in itertools.chain(*portions)}.values():
         changes.extend(_node(view, node, ingress, addresses))
     return [*changes, *addresses.marks()]
 

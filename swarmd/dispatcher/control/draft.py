@@ -64,9 +64,11 @@ class Draft:
             case _:
                 row = ROW_OF_PUT[type(change)]
                 identity = row.id_of(change.record)
-                if isinstance(change, PutTask) and self.after.task(identity) is None:
-                    self._created.add(TaskID(identity))
-                self._written[row.kind][identity] = None
+                written = self._written[row.kind]
+                if identity not in written:
+                    written[identity] = None
+                    if isinstance(change, PutTask) and self.after.task(identity) is None:
+                        self._created.add(TaskID(identity))
                 self._note_reason(row.kind, identity, change)
 
     def _note_reason(self, kind: Kind, identity: str, change: Change) -> None:

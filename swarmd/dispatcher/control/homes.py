@@ -21,7 +21,7 @@ from swarmd.model.task import Task, TaskState
 from swarmd.model.volumes import old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
-from swarmd.store.homes import overruled, relabelled, whereabouts
+from swarmd.store.homes import homes_of, overruled, relabelled, whereabouts
 from swarmd.store.view import View
 
 #: The shortest lease, in heartbeat periods: it must outlast an election.
@@ -39,11 +39,9 @@ def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]
     if not is_sticky(view.spec(service).labels):
         return
     yield from _follow_data(view, service, now)
-    bound = {label for node in view.nodes().values() for label in node.spec.labels}
     for task in sorted(view.tasks_of(service.id).values(), key=lambda t: (t.created_at, t.id)):
         label = label_of(view, service, task.slot)
-        if label not in bound and may_run(view, task):
-            bound.add(label)
+        if not homes_of(view, label) and may_run(view, task):
             node = _labelled(view, view.nodes()[task.node_id], now, add=label)
             yield PutNode(record=node, reason=Reason(Cause.HOME_BOUND, service.name))
 

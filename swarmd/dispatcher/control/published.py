@@ -12,6 +12,7 @@ from swarmd.model.service import Service
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.net.addresses import split_address
 from swarmd.ports import Address
+from swarmd.store.marks import MANAGING
 from swarmd.store.view import PortKey, View
 
 _TRAEFIK = re.compile(r"(^|/)traefik([:@][^/]*)?$")
@@ -93,7 +94,7 @@ def own_ports(view: View) -> Collection[tuple[str, int]]:
 
     ("tcp", 2377) is among them unless a manager was given another port.
     """
-    members = [node.member for node in view.nodes().values() if node.member is not None]
+    members = [node.member for node in view.nodes_marked(MANAGING) if node.member is not None]
     found = {("tcp", split_address(Address(member.address))[1]) for member in members}
     # Where they differ, a published port is left to swarmd on one node, and the others answer.
     common = found if len(found) == 1 else set()

@@ -344,13 +344,8 @@ def _blockers(
     if not waiting:
         return {}
     tasks = view.tasks_of(service_id)
-    up = {n.id for n in view.nodes().values() if n.status.state is not NodeState.DOWN}
     olds = [tasks.get(task.replaces) for task in waiting if task.replaces]
-    return {
-        old.id: old
-        for old in olds
-        if old is not None and old.status.state in PLACED and old.node_id in up
-    }
+    return {old.id: old for old in olds if old is not None and may_run(view, old)}
 
 
 def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:

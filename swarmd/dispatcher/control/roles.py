@@ -18,6 +18,7 @@ import msgspec
 
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, Role
+from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 
 
@@ -72,11 +73,11 @@ def roles(
     view: View, voters: Collection[str], learners: Collection[str], own: str
 ) -> RoleChange | None:
     """The next change; `voters` and `learners` are raft ids as Raft has them, `own` the leader's."""
-    members = {n.member.raft_id: n for n in view.nodes().values() if n.member is not None}
+    members = {n.member.raft_id: n for n in view.nodes_marked(MANAGING) if n.member is not None}
     for raft_id in sorted((*voters, *learners)):
         if raft_id not in members and raft_id != own:
             return Remove(raft_id)
-    for node in view.nodes().values():
+    for node in view.nodes_marked(MANAGING):
         change = _of_node(node, voters, learners, own)
         if change is not None:
             return change
@@ -85,7 +86,7 @@ def roles(
 
 def raise_level(view: View) -> RaiseLevel | None:
     """The step to the highest feature level that all managers support; None if already there."""
-    levels = [n.member.feature_level for n in view.nodes().values() if n.member is not None]
+    levels = [n.member.feature_level for n in view.nodes_marked(MANAGING) if n.member is not None]
     if view.cluster is None or not levels or min(levels) <= view.cluster.feature_level:
         return None
     return RaiseLevel(min(levels))

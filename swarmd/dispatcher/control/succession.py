@@ -15,6 +15,7 @@ from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.settings import STANDBY, manager_grace, wanted_managers
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode, level_of
+from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 
 #: Nodes with the same value of this label may be lost together.
@@ -34,7 +35,7 @@ def succession(view: View, heard: Collection[str], now: Timestamp) -> Succeed | 
     wanted = wanted_managers(labels)
     if not wanted:
         return None
-    managers = [node for node in view.nodes().values() if node.spec.role is Role.MANAGER]
+    managers = [node for node in view.nodes_marked(MANAGING) if node.spec.role is Role.MANAGER]
     since = now - manager_grace(labels)
     lost = [node.id for node in managers if _is_lost(node, heard, since)]
     living = [node for node in managers if node.id not in lost]
@@ -65,7 +66,7 @@ def standbys(view: View) -> Sequence[Node]:
 def shortage(view: View) -> str:
     """What an operator has to do so that there are enough managers; empty: nothing."""
     wanted = wanted_managers(view.cluster.spec.labels) if view.cluster is not None else 0
-    managers = [node for node in view.nodes().values() if node.spec.role is Role.MANAGER]
+    managers = [node for node in view.nodes_marked(MANAGING) if node.spec.role is Role.MANAGER]
     present = sum(node.status.state is not NodeState.DOWN for node in managers)
     if present >= wanted or standbys(view):
         return ""

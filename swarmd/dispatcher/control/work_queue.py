@@ -23,6 +23,8 @@ from swarmd.store.view import View
 
 #: Tasks examined in one round, so that it does not block the event loop for long.
 LOOK_TASKS = 400
+#: Its services times the swarm's nodes, because placing one task may take a look at every node.
+LOOK_NODES = 50_000
 
 #: Observed states between which no pass tells a difference: reports of them make nothing dirty.
 _UNREAD = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
@@ -137,10 +139,10 @@ class WorkQueue:
         self._wake(now)
         has_nodes, self._is_due = self._is_due, False
         taken: list[ServiceID] = []
-        size = 0
+        size, most = 0, LOOK_NODES // max(1, len(view.nodes()))
         for service_id in self._dirty:
             size += _size(view, service_id)
-            if taken and size > LOOK_TASKS:
+            if taken and (size > LOOK_TASKS or len(taken) >= most):
                 break
             taken.append(service_id)
         for service_id in taken:

@@ -187,8 +187,10 @@ class _Group:
     def placed(self, most: int) -> list[Change]:
         """Nodes for `most` tasks; for the others, if some found none, the reason."""
         count = min(most, len(self._tasks))
-        nodes = self._view.nodes().values()
-        candidates = self._shortlist(count + COUNTED_NODES) or list(map(self._candidate, nodes))
+        if shortlist := self._shortlist(count + COUNTED_NODES):
+            self._fill_eligible(shortlist, count)
+            return self._changes
+        candidates = list(map(self._candidate, self._view.nodes().values()))
         # With topology constraints, only a sweep that places nothing counts all refusals.
         for _ in range(1 + _SWEPT_NODES // max(1, len(candidates))):
             placed = self._sweep(candidates, count - self._next)
@@ -209,13 +211,11 @@ class _Group:
         the service neither runs nor keeps failing.  Each takes at most one task of a smaller group,
         so the group goes where it would go among all nodes.
         """
-        nodes, usage = self._view.nodes(), self._view.usage
         is_plain = not (self._ranking or self._loads or self._listeners or spread_keys(self._spec))
-        if not is_plain or len(nodes) - len(self._own) <= size:
+        if not is_plain or len(self._view.nodes()) - len(self._own) <= size:
             return []
         behind = {*self._own, *(one for one, n in self._faults.items() if n >= FAULTS_MANY)}
-        by_tasks = sorted(nodes, key=lambda one: usage(one).active)
-        free = (nodes[one] for one in by_tasks if one not in behind)
+        free = (node for node in self._view.nodes_by_tasks() if node.id not in behind)
         fit = (one for one in map(self._candidate, free) if first_no(self._filters, one) is None)
         best = list(itertools.islice(fit, size))
         return best if len(best) == size else []
@@ -241,9 +241,12 @@ class _Group:
         return count - left
 
     def _fill(self, candidates: Sequence[Candidate], count: int) -> int:
+        eligible = [one for one in candidates if first_no(self._filters, one) is None]
+        return self._fill_eligible(eligible, count)
+
+    def _fill_eligible(self, candidates: Sequence[Candidate], count: int) -> int:
         """Best node first, one task at a time; a node that became unfit drops out."""
         heap = [(self._rank(c), position, c) for position, c in enumerate(candidates)]
-        heap = [row for row in heap if first_no(self._filters, row[2]) is None]
         heapq.heapify(heap)
         done = 0
         while heap and done < count:

@@ -17,7 +17,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_ordered, is_sticky
 from swarmd.model.task import Task
 from swarmd.model.volumes import SHARED_HOME, home_slot
-from swarmd.store.homes import whereabouts
+from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.view import View
 
 _IN_USE = "waiting for the slot's previous task to stop"
@@ -34,8 +34,7 @@ def homes(view: View, task: Task) -> list[Node]:
     service = view.service(task.service_id)
     if service is None or not is_sticky(view.spec(service).labels):
         return []
-    label = label_of(view, service, task.slot)
-    return [node for node in view.nodes().values() if label in node.spec.labels]
+    return homes_of(view, label_of(view, service, task.slot))
 
 
 def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[TaskID, str]:

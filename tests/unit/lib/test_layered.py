@@ -61,3 +61,12 @@ def test_edited_tables_and_sets_differ_as_plain_ones_do(seed, monkeypatch):
     assert any(isinstance(table, Layered) for table, _, _ in versions)
     for table, members, expected in versions:
         assert (dict(table), set(members)) == (expected, set(expected))
+
+
+def test_a_large_table_that_is_written_in_batches_is_seldom_copied_whole():
+    table, merges = fork(dict.fromkeys(range(50_000))), 0
+    for batch in range(60):
+        base, table = table.layers[0], fork(table)
+        merges += table.layers[0] is not base
+        table.update(dict.fromkeys(range(300 * batch, 300 * batch + 300), batch))
+    assert 1 <= merges <= 4

@@ -145,7 +145,11 @@ def check(view: View, model: Model) -> None:
         on = _where(tasks, "node_id", node_id)
         assert dict(view.tasks_on(node_id)) == on
         assert view.usage(NodeID(node_id)) == _usage(on, model)
+    nodes = list(view.nodes().values())
+    assert list(view.nodes_by_tasks()) == sorted(nodes, key=lambda n: view.usage(n.id).active)
     for net in model.of(Kind.NETWORK):
+        outside = [one for one in nodes if one.address_in(network(net).id) is None]
+        assert list(view.nodes_outside(network(net).id)) == outside
         expected = {
             address: record.id
             for record in model.records.values()

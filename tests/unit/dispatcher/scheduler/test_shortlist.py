@@ -7,6 +7,7 @@ import pytest
 from swarmd.dispatcher.scheduler import place
 from swarmd.model.spec import Placement
 from swarmd.model.task import TaskState
+from swarmd.store.entry import Delete, Kind
 from tests.unit.dispatcher.cluster import Cluster, no_delay, spec
 
 
@@ -25,6 +26,9 @@ def choices(seed: int) -> list[tuple[str, str, str]]:
         if placed := [task for task in cluster.tasks(name) if task.is_active and task.node_id]:
             cluster.set_status(chance.choice(placed), TaskState.FAILED)
         cluster.down(f"n{chance.randrange(40)}")
+        again = f"n{chance.randrange(40)}"
+        cluster.commit(Delete(kind=Kind.NODE, id=again))
+        cluster.add_node(again, rack="a")
         cluster.think()
     tasks = cluster.tables.tasks()
     return [(task.id, task.node_id, task.choice and task.choice.runner_up) for task in tasks]

@@ -1,0 +1,21 @@
+"""The marks by which nodes are indexed, so that finding a few nodes costs no look at all."""
+
+from swarmd.model.homes import NO_CHANGES
+from swarmd.model.node import Node, Role
+from swarmd.model.settings import home_service
+
+#: A node that is a manager, is to become one, or has not quite ceased to be one.
+MANAGING = "managing"
+#: A node that remembers getting or losing a home label which it does not have.
+REMEMBERING = "remembering"
+
+
+def marks_of(node: Node) -> set[str]:
+    """The marks above that apply, and each home label that the node has or remembers."""
+    remembered = node.description.homes if node.description else NO_CHANGES
+    marks = set(filter(home_service, (*node.spec.labels, *remembered)))
+    if Role.MANAGER in (node.spec.role, node.role) or node.member is not None:
+        marks.add(MANAGING)
+    if any(label not in node.spec.labels for label in remembered):
+        marks.add(REMEMBERING)
+    return marks
