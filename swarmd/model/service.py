@@ -173,7 +173,7 @@ class VirtualIP(Record, frozen=True, kw_only=True):
     address: str
 
 
-class Service(Record, frozen=True, kw_only=True):
+class Service(Record, frozen=True, kw_only=True, weakref=True):
     """One service.  Its specs are stored beside it, by version."""
 
     id: ServiceID

@@ -165,7 +165,9 @@ class _UpdateStatus(msgspec.Struct, frozen=True, omit_defaults=True, rename="pas
     trial: str = ""
 
 
-class _Service(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
+class ShownService(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
+    """A service as clients inspect it.  The JSON of its specs is shared, not copied."""
+
     id: str = msgspec.field(name="ID")
     version: _Version
     created_at: str
@@ -178,29 +180,32 @@ class _Service(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal")
     job_status: _JobStatus | None = None
 
 
-def encode(
+def shown(
     service: Service,
     spec: ServiceSpec,
     previous: ServiceSpec | None,
     networks: Mapping[NetworkID, Network],
-    counts: ServiceCounts | None = None,
-) -> bytes:
-    """Encode a service for `inspect`; `networks` supplies the prefix lengths of its VIPs."""
+) -> ShownService:
+    """A service without its counts; `networks` supplies the prefix lengths of its VIPs."""
     meta = service.meta
-    return msgspec.json.encode(
-        _Service(
-            id=service.id,
-            version=_Version(meta.version),
-            created_at=rfc3339(meta.created_at),
-            updated_at=rfc3339(meta.updated_at),
-            spec=_spec(spec),
-            previous_spec=None if previous is None else _spec(previous),
-            endpoint=_endpoint(service, spec, networks),
-            update_status=_update(service.update_status),
-            service_status=counts,
-            job_status=_job(service.job),
-        )
+    return ShownService(
+        id=service.id,
+        version=_Version(meta.version),
+        created_at=rfc3339(meta.created_at),
+        updated_at=rfc3339(meta.updated_at),
+        spec=_spec(spec),
+        previous_spec=None if previous is None else _spec(previous),
+        endpoint=_endpoint(service, spec, networks),
+        update_status=_update(service.update_status),
+        job_status=_job(service.job),
     )
+
+
+def encode(service: ShownService, counts: ServiceCounts | None = None) -> bytes:
+    """Encode a service for `inspect`, or for a list."""
+    if counts is not None:
+        service = msgspec.structs.replace(service, service_status=counts)
+    return msgspec.json.encode(service)
 
 
 def _endpoint(

@@ -20,6 +20,7 @@ from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.control.versions import canary_share, last_good, previous
 from swarmd.errors import InvalidArgumentError, NotPermittedError, UnclassifiedError
+from swarmd.lib.memo import Memo
 from swarmd.model.autoscale import policy_of
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.node import NodeState
@@ -39,7 +40,24 @@ from swarmd.volumes.repository import NO_REPOSITORY, location_of
 from swarmd.wire.codec import parse, unknown_keys
 from swarmd.wire.container import check_templates
 from swarmd.wire.filters import SERVICE_KEYS, service_matches
-from swarmd.wire.service import ServiceCounts, decode_spec, encode, with_defaults
+from swarmd.wire.service import (
+    ServiceCounts,
+    ShownService,
+    decode_spec,
+    encode,
+    shown,
+    with_defaults,
+)
+
+
+class _Listed(msgspec.Struct):
+    """What a list showed of a service, and the other records that went into it."""
+
+    shown: ShownService | None = None
+    sources: list[object] = []
+
+
+_last_listed: Memo[Service, _Listed] = Memo(lambda _: _Listed())
 
 
 async def create(call: Call) -> Response:
@@ -116,9 +134,10 @@ def _wait(request: Request) -> str:
 
 async def inspect(call: Call) -> Response:
     """One service, by id, name or prefix of an id."""
-    service = find_service(call.view, call.request.params["id"])
+    view = call.view
+    service = find_service(view, call.request.params["id"])
     fill = call.request.flag("insertDefaults")
-    return respond.encoded(_encode(call.view, service, fill_defaults=fill))
+    return respond.encoded(encode(_shown(view, service, fill_defaults=fill)))
 
 
 async def list_(call: Call) -> Response:
@@ -130,13 +149,28 @@ async def list_(call: Call) -> Response:
 
 def _matching(call: Call, filters: Filters, *, with_status: bool) -> Iterator[bytes | None]:
     view, rights = call.view, call.rights
-    for service in view.services().values():
+
+    def is_wanted(service: Service) -> bool:
         spec = view.spec(service)
-        if sees(rights, "service", spec) and service_matches(service, spec, filters):
-            counts = counted(view, service) if with_status else None
-            yield _encode(view, service, counts=counts)
+        return sees(rights, "service", spec) and service_matches(service, spec, filters)
+
+    wants_all = not (filters or rights.stacks)
+    for service in view.services().values():
+        if wants_all or is_wanted(service):
+            yield encode(_listed(view, service), counted(view, service) if with_status else None)
         else:
             yield None
+
+
+def _listed(view: View, service: Service) -> ShownService:
+    """As in the last list, if the service, its specs and its networks are still the same."""
+    sources: list[object] = [*view.specs_of(service.id).values()]
+    if service.virtual_ips:
+        sources += [view.networks().get(vip.network_id) for vip in service.virtual_ips]
+    last = _last_listed(service)
+    if last.shown is None or last.sources != sources:
+        last.sources, last.shown = sources, _shown(view, service)
+    return last.shown
 
 
 async def update(call: Call) -> Response:
@@ -293,21 +327,14 @@ def _registry_auth(request: Request) -> str:
     return request.header("X-Registry-Auth")
 
 
-def _encode(
-    view: View,
-    service: Service,
-    *,
-    fill_defaults: bool = False,
-    counts: ServiceCounts | None = None,
-) -> bytes:
+def _shown(view: View, service: Service, *, fill_defaults: bool = False) -> ShownService:
     spec = view.scaled_spec(service)
     before = previous(view, service)
-    return encode(
+    return shown(
         service,
         with_defaults(spec) if fill_defaults else spec,
         None if before is None else before.spec,
         view.networks(),
-        counts,
     )
 
 
