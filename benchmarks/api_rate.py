@@ -1,13 +1,15 @@
 """Reads and writes per second: swarmd on one and three managers, and the engine's own swarm mode.
 
-    python -m benchmarks.api_rate [--seconds 2] [--rounds 5] [--sync 0]
+    python -m benchmarks.api_rate [--seconds 1] [--rounds 5] [--sync 0]
 
 Each client is a process with one connection; clients are dealt out over the managers, of which two
 of three pass writes on to the leader.  `inspect` reads one service, `list` reads 20, `update` is
 what `docker service update` does: read the service, write it back under the version that was read,
 with another label.  The services have no replicas: nothing but the API, the log and the disks works.
 Clients, managers and engines share this machine's cores.
-Both swarms run throughout and take turns, because the machine's speed drifts; figures are medians.
+Both swarms run throughout and take turns at going first, because the machine's speed drifts.  Figures
+are medians of the rounds, and so is the ratio.  `CPU µs` is the time of all managers for one call.
+A single client asks the leader.  swarmd's has a majority confirm each read; the engine's does not.
 `--sync` adds so many milliseconds to each sync of either daemon, as a slow disk does.
 """
 
@@ -21,6 +23,7 @@ from collections.abc import Callable
 from multiprocessing.synchronize import Barrier
 from pathlib import Path
 from statistics import median
+from typing import NamedTuple
 
 import msgspec
 
@@ -32,6 +35,8 @@ from benchmarks.peers import (
     engine_on,
     form,
     hosts,
+    leader_of,
+    processor_s,
     sleeper,
     swarmd_on,
 )
@@ -40,6 +45,17 @@ from benchmarks.slow_disk import with_slow_syncs
 SERVICES = 20
 CLIENTS = (1, 16)
 CALLS = ("inspect", "list", "update")
+
+
+class Round(NamedTuple):
+    """What clients got done in one round."""
+
+    #: successes per second
+    rate: float
+    done: int
+    refused: int
+    #: of all managers together, for each success
+    cpu_us: float = 0.0
 
 
 class Connection:
@@ -98,23 +114,23 @@ DO: dict[str, Callable[[Connection, str, int], None]] = {
 }
 
 
-def client(path: Path, name: str, call: str, seconds: float, together: Barrier) -> tuple[int, int]:
-    """Successes and refusals of one client, in its own process, in so many seconds."""
+def client(path: Path, name: str, call: str, seconds: float, together: Barrier) -> Round:
+    """What one client, in its own process, gets done in so many seconds and its last call."""
     api, do = Connection(path), DO[call]
     do(api, name, -1)
     done = refused = 0
     together.wait()
-    end = time.perf_counter() + seconds
-    while time.perf_counter() < end:
+    began = time.perf_counter()
+    while (taken := time.perf_counter() - began) < seconds:
         try:
-            do(api, name, done)
+            do(api, name, done + refused)
             done += 1
         except RefusedError:
             refused += 1
-    return done, refused
+    return Round(done / taken, done, refused)
 
 
-def _client(number: int, path: Path, call: str, seconds: float) -> tuple[int, int]:
+def _client(number: int, path: Path, call: str, seconds: float) -> Round:
     return client(path, f"s{number}", call, seconds, _BARRIERS[0])
 
 
@@ -122,8 +138,10 @@ def _client(number: int, path: Path, call: str, seconds: float) -> tuple[int, in
 _BARRIERS: list[Barrier] = []
 
 
-def rate(members: list[Member], call: str, clients: int, seconds: float) -> tuple[float, int]:
-    """Successes per second of all clients together, and refusals."""
+def measure(members: list[Member], call: str, clients: int, seconds: float) -> Round:
+    """One round of all clients together.  The first of them asks the leader."""
+    leader = leader_of(members, members[0].api())
+    members = sorted(members, key=lambda member: member is not leader)
     context = multiprocessing.get_context("fork")
     _BARRIERS[:] = [context.Barrier(clients)]
     work = [
@@ -131,9 +149,11 @@ def rate(members: list[Member], call: str, clients: int, seconds: float) -> tupl
         for number in range(clients)
     ]
     with context.Pool(clients) as pool:
+        before = sum(map(processor_s, members))
         # One piece each: a client waits for the others before it begins.
-        counts = pool.starmap(_client, work, chunksize=1)
-    return sum(done for done, _ in counts) / seconds, sum(refused for _, refused in counts)
+        rates, done, refused, _ = zip(*pool.starmap(_client, work, chunksize=1), strict=True)
+        cpu_s = sum(map(processor_s, members)) - before
+    return Round(sum(rates), sum(done), sum(refused), cpu_s / (sum(done) + clients) * 1e6)
 
 
 def prepared(members: list[Member]) -> list[Member]:
@@ -148,20 +168,31 @@ def prepared(members: list[Member]) -> list[Member]:
 def compare(ours: list[Member], theirs: list[Member], seconds: float, rounds: int) -> None:
     """Print a row for each call and number of clients."""
     for call, clients in itertools.product(CALLS, CLIENTS):
-        runs = [rate(swarm, call, clients, seconds) for swarm in [ours, theirs] * rounds]
-        rates, refused = zip(*runs, strict=True)
-        ratios = [our / their for our, their in zip(rates[::2], rates[1::2], strict=True)]
+        our: list[Round] = []
+        their: list[Round] = []
+        turns = [(ours, our), (theirs, their)]
+        for _ in range(rounds):
+            for swarm, results in turns:
+                results.append(measure(swarm, call, clients, seconds))
+            turns.reverse()
+        ratios = [one.rate / other.rate for one, other in zip(our, their, strict=True)]
         print(
-            f"{len(ours):8} {call:8}{clients:7}{median(rates[::2]):9.0f}{median(rates[1::2]):13.0f}"
-            f"{sum(refused):8} {median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})",
+            f"{len(ours):8} {call:8}{clients:7}{_medians(our, 9)}{_medians(their, 13)}"
+            f"{sum(one.refused for one in our + their):8}"
+            f" {median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})",
             flush=True,
         )
 
 
+def _medians(rounds: list[Round], width: int) -> str:
+    rate, cpu_us = median(one.rate for one in rounds), median(one.cpu_us for one in rounds)
+    return f"{rate:{width}.0f}{cpu_us:7.0f}"
+
+
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, seconds=2, rounds=5, sync=0)
-    print("managers call    clients swarmd/s swarm mode/s refused ratio")
+    options = arguments(__doc__, seconds=1, rounds=5, sync=0)
+    print("managers call    clients swarmd/s CPU µs swarm mode/s CPU µs refused ratio")
     with tempfile.TemporaryDirectory() as folder:
         ours = engine = None
         if ms := options.sync:
