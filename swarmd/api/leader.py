@@ -207,8 +207,8 @@ class Forwarder:
 
     async def _by_leader(self, name: str, request: Request) -> Response:
         self._cluster.require_manager()
-        request_id = self._request_id(name, request)
         is_write = _is_write(name, request)
+        request_id = self._request_id(name, request) if is_write else RequestID("")
         try:
             async with asyncio.timeout(REQUEST_S):
                 answered = await self._until_answered(

@@ -281,7 +281,9 @@ for _route in ROUTES:
 def find(method: str, path: str) -> Match:
     """Look up the route for a request.  `path` is percent-encoded, without version and query."""
     # The engine reads `/%73warm` as `/swarm`, too.
-    segments = [unquote(segment) for segment in path.split("/")[1:]]
+    segments = path.split("/")[1:]
+    if "%" in path:
+        segments = [unquote(segment) for segment in segments]
     route = _TREE.find(method, segments)
     if route is None:
         # An encoded slash is part of a name where a route fits.  The engine reads it as a slash.

@@ -161,10 +161,11 @@ class RaftDriver:
         return core
 
     async def _turns(self, core: Core) -> None:
+        told = self._told(core)
         while True:
-            before = self._told(core)
             await self._turn(core)
-            if self._told(core) != before:
+            before, told = told, self._told(core)
+            if told != before:
                 self._tell()
             if core.syncobj.is_behind:
                 await asyncio.sleep(_BREATH_S)
@@ -220,8 +221,7 @@ class RaftDriver:
         self._proposals.hand_over(core)
         core.tick(now)
         self._hand_over(core, now)
-        self._barriers.turn(core)
-        self._links.send(core.take_early())
+        self._serve_reads(core)
         await self._save(core, now)
         self._links.send(core.take_late())
         self._serve_reads(core)
@@ -363,6 +363,8 @@ class RaftDriver:
     async def barrier(self) -> int:
         """See `interface.Raft`."""
         core = self._leading()
+        if core.is_confirmed_by((self._me, core.syncobj.term)):  # the only voter
+            return core.syncobj.applied
         future = self._barriers.add()
         self._serve_reads(core)
         try:

@@ -64,7 +64,7 @@ class Configuration(msgspec.Struct, frozen=True):
 
     def is_majority(self, members: Collection[RaftID]) -> bool:
         """Are more than half of the voters among `members`?"""
-        return 2 * sum(voter in members for voter in self.voters) > len(self.voters)
+        return 2 * sum(map(members.__contains__, self.voters)) > len(self.voters)
 
 
 class Tracker:

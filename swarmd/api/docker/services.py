@@ -261,7 +261,7 @@ def _version(stored: StoredSpec) -> Mapping[str, object]:
 
 def _no_run(call: Call, before: Service | None) -> list[str]:
     """What the client of a job without a schedule and without a run should know."""
-    service = call.view.service(before.id) if before else None
+    service = call.view.service(before.id) if before and before.job else None
     if not (service and service.job and service.job.awaits_run):
         return []
     run = f"`swarmd service run {service.name}`"

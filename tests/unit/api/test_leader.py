@@ -46,6 +46,12 @@ async def test_a_read_is_the_leader_s_and_waits_for_nothing(api: Api, follower: 
     assert follower.cluster.waited == []
 
 
+async def test_a_read_draws_no_request_id(api: Api) -> None:
+    before = api.cluster.token(1)[0]
+    await api.get("service_list")
+    assert api.cluster.token(1)[0] == before + 1
+
+
 async def test_a_plan_is_the_leader_s_and_is_no_write(api: Api, follower: Api) -> None:
     create = {"Method": "POST", "Path": "/services/create", "Body": service()}
     asked = {"Requests": [create]}

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from swarmd.raft import messages as m
+from swarmd.raft.core import Core
 from swarmd.raft.interface import RaftConfig
 from tests.unit.raft.cluster import Cluster
 from tests.virtual import in_virtual_time
@@ -51,3 +52,11 @@ async def test_a_read_survives_the_loss_of_the_quickest_voter(lost):
     await followers[lost].stop()
     async with asyncio.timeout(2 * RaftConfig().heartbeat_s):
         assert await leader.barrier() > 0
+
+
+@in_virtual_time
+async def test_the_only_voter_opens_no_question_for_a_read(monkeypatch):
+    leader, _ = await grown(1)
+    await leader.propose(b"written")
+    monkeypatch.delattr(Core, "start_read")
+    assert await leader.barrier() == leader.status().applied
