@@ -43,7 +43,7 @@ def _labels(spec: ServiceSpec) -> Iterator[str]:
     container = spec.task_template.container_spec
     # People put them under `labels` in a Compose file.
     misplaced = set(container.labels if container else ()).difference(spec.labels)
-    if names := ", ".join(label for label in settings.SETTINGS if label in misplaced):
+    if names := misplaced and ", ".join(one for one in settings.SETTINGS if one in misplaced):
         yield f"these labels have no effect on a container: {names}. Use --label or deploy.labels"
     if settings.rebalance_moves(spec.labels) and not spec.mode.replicated:
         yield f"label {settings.REBALANCE} affects only replicated services: remove it"

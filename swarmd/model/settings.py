@@ -367,7 +367,7 @@ def turned_on(labels: Mapping[str, str]) -> Iterator[Setting]:
 
 
 def _given(labels: Mapping[str, str], of: str) -> Iterator[Setting]:
-    return (one for one in SETTINGS.values() if one.of == of and labels.get(one.label))
+    return (SETTINGS[label] for label in filter(labels.get, SETTINGS) if SETTINGS[label].of == of)
 
 
 def is_sticky(labels: Mapping[str, str]) -> bool:

@@ -68,7 +68,7 @@ def _entries(value: object) -> int:
     if isinstance(value, EndpointSpec):
         return 0
     if isinstance(value, msgspec.Struct):
-        return sum(_entries(part) for part in msgspec.structs.astuple(value) if part)
+        return sum(map(_entries, filter(None, msgspec.structs.astuple(value))))
     if isinstance(value, tuple):
         is_flat = not value or isinstance(value[0], str) or len(value) > MAX_ENTRIES
         return len(value) + (0 if is_flat else sum(map(_entries, value)))

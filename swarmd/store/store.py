@@ -23,7 +23,7 @@ from swarmd.errors import (
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import Version
 from swarmd.ports import Clock, Seconds, Timestamp
-from swarmd.store.apply import Touched, apply, restore, snapshot, touches
+from swarmd.store.apply import Touched, apply, restore, snapshot
 from swarmd.store.batching import Batching
 from swarmd.store.clock import FAR_OFF_NS, ClusterTime
 from swarmd.store.entry import (
@@ -96,6 +96,7 @@ class Store:
         #: the entries that were applied last, for watchers
         self.last_batch: Sequence[Entry] = ()
         self._watchers: list[Watcher] = []
+        self._bells: list[tuple[Kind, Callable[[], None]]] = []
         #: those who wait for an entry, and its index
         self._waiting: dict[asyncio.Future[None], Version] = {}
         self._queue: asyncio.Queue[tuple[Write, asyncio.Future[Version]]] = asyncio.Queue(
@@ -139,16 +140,11 @@ class Store:
     @contextlib.contextmanager
     def ringing(self, kind: Kind, ring: Callable[[], None]) -> Iterator[None]:
         """Within the context, call `ring` after each batch that touched an object of this kind."""
-
-        def heard(touched: Sequence[Touched] | None) -> None:
-            if touches(touched, kind):
-                ring()
-
-        end = self.watch(heard)
+        self._bells.append((kind, ring))
         try:
             yield
         finally:
-            end()
+            self._bells.remove((kind, ring))
 
     async def wait_for(self, index: Version) -> None:
         """Returns when the entry at `index` is applied here."""
@@ -194,6 +190,10 @@ class Store:
     def _notify(self, touched: Sequence[Touched] | None) -> None:
         for watcher in self._watchers:
             watcher(touched)
+        kinds = set(Kind) if touched is None else {one.kind for one in touched}
+        for kind, ring in self._bells:
+            if kind in kinds:
+                ring()
         for waiter, index in self._waiting.items():
             if index <= self._tables.index and not waiter.done():
                 waiter.set_result(None)

@@ -368,6 +368,8 @@ class View:
 
     def shown_to(self, other: _V) -> _V:
         """Share all tables with `other`, without copying, and return it."""
-        apart = ("_own", "_shared", "_derived")
-        vars(other).update((k, value) for k, value in vars(self).items() if k not in apart)
+        tables = vars(self).copy()
+        for apart in ("_own", "_shared", "_derived"):
+            tables.pop(apart, None)
+        vars(other).update(tables)
         return other

@@ -5,7 +5,7 @@ are ignored.  Invalid values, such as an unknown role, get Docker's error messag
 in the defaults that Docker shows and records omit.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from functools import lru_cache
 from typing import Any, NamedTuple, TypeVar
@@ -83,7 +83,7 @@ def parse(body: bytes) -> Any:
     """
     try:
         value = msgspec.json.decode(body)
-        _check_numbers(value)
+        _check_numbers((value,))
     except RecursionError:
         raise msgspec.DecodeError("JSON is nested too deeply") from None
     except UnicodeError as error:
@@ -91,16 +91,14 @@ def parse(body: bytes) -> Any:
     return value
 
 
-def _check_numbers(value: Any) -> None:
-    if isinstance(value, int):
-        if not _NUMBERS[0] <= value <= _NUMBERS[1]:
+def _check_numbers(values: Iterable[Any]) -> None:
+    for part in values:
+        if (kind := type(part)) is dict:
+            _check_numbers(part.values())
+        elif kind is list:
+            _check_numbers(part)
+        elif kind is int and not _NUMBERS[0] <= part <= _NUMBERS[1]:
             raise msgspec.DecodeError("a number does not fit into 64 bits")
-    elif isinstance(value, dict):
-        for part in value.values():
-            _check_numbers(part)
-    elif isinstance(value, list):
-        for part in value:
-            _check_numbers(part)
 
 
 def decode(body: bytes, kind: type[R]) -> R:
@@ -180,10 +178,11 @@ def at_path(value: Any, path: str) -> list[tuple[dict[str, Any], str]]:
         return []
     if not rest:
         return [(value, key)]
-    below = value[key] if step.endswith("[]") else [value[key]]
-    if not isinstance(below, list):
+    if key == step:
+        return at_path(value[key], rest)
+    if not isinstance(value[key], list):
         return []  # no such JSON, as the record's decoder will say
-    return [found for part in below for found in at_path(part, rest)]
+    return [found for part in value[key] for found in at_path(part, rest)]
 
 
 # ---- reading
