@@ -11,6 +11,7 @@ import http.client
 import json
 import math
 import os
+import re
 import shutil
 import signal
 import socket
@@ -163,6 +164,21 @@ def form(members: list[Member], *, managers: int) -> None:
 def ready(api: Api) -> int:
     """Nodes that are up."""
     return sum(_inner(node, "Status", "State") == "ready" for node in api.rows("/nodes"))
+
+
+def marked_down(lab: Lab) -> list[str]:
+    """The id of a node for each time that a leader marked it down, oldest first, by swarmd's logs."""
+    logs = (HostSwarmd(lab, host).log_path for host in lab.with_engines())
+    lines = (line for log in logs for line in log.read_text(errors="replace").splitlines())
+    found = (re.search(r"marked a node down node=(\w+)", line) for line in sorted(lines))
+    return [match[1] for match in found if match]
+
+
+def cut_power(lab: Lab, *victims: str) -> None:
+    """Their cables go first: the kernel would close their connections, which no power cut does."""
+    for host in victims:
+        lab.cut(host)
+    lab.poweroff(*victims)
 
 
 def hosts_of_nodes(api: Api) -> dict[str, str]:
