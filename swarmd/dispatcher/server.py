@@ -14,7 +14,7 @@ import msgspec
 
 from swarmd.dispatcher.assignments import AssignmentFeed
 from swarmd.dispatcher.clones import Clones
-from swarmd.dispatcher.down_checks import Answer, Witness
+from swarmd.dispatcher.down_checks import DownChecks, Report, Witness
 from swarmd.dispatcher.feed.digest_loop import DigestLoop
 from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
 from swarmd.dispatcher.logs import LogBroker, SubscriptionFeed
@@ -35,7 +35,7 @@ from swarmd.dispatcher.session_facts import (
     session_message,
     told_of,
 )
-from swarmd.dispatcher.sessions import CONFIRM_S, TICK_S, Sessions
+from swarmd.dispatcher.sessions import TICK_S, Sessions
 from swarmd.dispatcher.standalone import (
     attached,
     check_attachable,
@@ -62,7 +62,7 @@ from swarmd.model.assignment import (
     StatusReport,
 )
 from swarmd.model.ids import NodeID, RequestID, id_of
-from swarmd.model.node import Node, NodeDescription, NodeState
+from swarmd.model.node import NodeDescription, NodeState
 from swarmd.model.standalone import Attached, AttachRequest, StandaloneContainers
 from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
@@ -118,7 +118,7 @@ class Dispatcher:
         #: nodes that are to be told something, news or not, so that they answer with a beat
         self._probed: set[NodeID] = set()
         self._is_over = False
-        self._suspected: asyncio.Queue[tuple[NodeID, bool]] = asyncio.Queue()
+        self._checks = DownChecks(self._sessions, witness, ports.clock, self._ask_for_beat)
 
     # ---- the loop
 
@@ -128,7 +128,9 @@ class Dispatcher:
         alive = [n.id for n in view.nodes().values() if n.status.state is not NodeState.DOWN]
         self._sessions.takeover(alive, self._clock.monotonic())
         self._sessions.expected = held_lost(view.cluster, self._store.now())
-        # The former leader died before this term began, so of its death there will be no news.
+        # The former leader failed before this term began, so gossip's news of that may have passed.
+        for manager in managers_of(view):
+            self.forewarn(manager.node_id)
         for node_id in self._witness.dead():
             self.suspect(node_id)
         unwatch = self._store.watch(self._on_change)
@@ -137,8 +139,7 @@ class Dispatcher:
                 group.create_task(self._expire())
                 group.create_task(self._learn())
                 group.create_task(self._digests.run(self._has_learned, self._wake_planes))
-                while True:
-                    group.create_task(self._confirm(*await self._suspected.get()))
+                group.create_task(self._checks.run())
         finally:
             unwatch()
 
@@ -150,49 +151,21 @@ class Dispatcher:
 
     def suspect(self, node_id: NodeID, *, has_left: bool = False) -> None:
         """Queue a check of a node that gossip reports dead, or whose daemon announced its stop."""
-        self._suspected.put_nowait((node_id, has_left))
+        report = Report.LEFT if has_left else Report.DEAD
+        self._checks.hear(self._store.view().node(node_id), report)
 
-    async def _confirm(self, node_id: NodeID, has_left: bool) -> None:
-        node = self._store.view().node(node_id)
-        if node is None or node.status.state is NodeState.DOWN:
-            return
-        if has_left or await self._probe(node) is Answer.REFUSED:
-            await self._watch_host(node)
+    def forewarn(self, node_id: NodeID) -> None:
+        """Begin the check of a node that gossip suspects, and may soon report dead."""
+        self._checks.hear(self._store.view().node(node_id), Report.SUSPECTED)
 
-    async def _watch_host(self, node: Node) -> None:
-        """While a daemon has time to return, notice if its host goes too, as in a reboot.
-
-        A host that has never answered may be behind a firewall.  One lost packet proves nothing,
-        and a firewall that rejects answers only once a second.
-        """
-        since, answers = self._clock.monotonic(), []
-        while self._sessions.is_awaited(node.id, since):
-            asked_at = self._clock.monotonic()
-            answers.append(await self._witness.is_host_up(node))
-            if any(answers) and not any(answers[-2:]):
-                self._sessions.confirmed_dead(node.id, since, self._clock.monotonic())
-                return
-            await asyncio.sleep(max(0.0, asked_at + CONFIRM_S - self._clock.monotonic()))
-
-    async def _probe(self, node: Node) -> Answer:
-        node_id, asked_at = node.id, self._clock.monotonic()
+    def _ask_for_beat(self, node_id: NodeID) -> None:
         self._probed.add(node_id)
         self._wake(node_id)
-        answer = await self._witness.ask(node)
-        remaining = asked_at + CONFIRM_S - self._clock.monotonic()
-        await asyncio.sleep(max(0.0, remaining))
-        log.info(
-            "gossip reports a node dead: probed it directly",
-            extra={"node": node_id, "answer": answer.value},
-        )
-        if answer is Answer.SILENT:
-            self._sessions.confirmed_dead(node_id, asked_at, self._clock.monotonic())
-        return answer
 
     async def _expire(self) -> None:
         was_in_doubt = False
         while True:
-            await asyncio.sleep(TICK_S)
+            await self._checks.found.wait(TICK_S)
             # Beats that lie in the sockets are handled before anybody is judged by their absence.
             await asyncio.sleep(0)
             await asyncio.sleep(0)
@@ -298,6 +271,7 @@ class Dispatcher:
                 event.set()
         await self._write(lambda view, now: registered(view, node_id, request, peer.host, now))
         self._sessions.recorded(node_id, session_id)
+        self._checks.hear(self._store.view().node(node_id), Report.CAME)
         self.on_heard()
         log.info("a node opened a session", extra={"node": node_id, "session": session_id})
         if twin := self._clones.came(node_id, peer.host, self._clock.monotonic()):

@@ -1,9 +1,7 @@
 """Sessions: which nodes are alive, as far as the leader can tell.
 
 A node that sends no heartbeat for three periods is DOWN.  Gossip speeds this up: a node that it
-reports dead is probed at once, over its session and at its port.  If neither answers within
-`CONFIRM_S`, it is DOWN.  If its host refuses the connection, only the daemon is gone: that counts
-as a restart, and the node keeps its deadline as long as its host answers.
+reports dead is DOWN if neither its session nor its host answers for `CONFIRM_S` (see `down_checks`).
 
 What must not look like a death:
 - a leader that stalled: `expire` runs after pending input was read, and a call that comes late
@@ -24,7 +22,7 @@ from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
 
 GRACE_PERIODS = 3
-#: After gossip called a node dead: how long its session and its port have to answer.
+#: How long the session and the host of a node that gossip reports have to answer.
 CONFIRM_S: Seconds = 1.0
 #: Grace period of a node that announced its stop.
 DISCONNECTED_S: Seconds = 30.0

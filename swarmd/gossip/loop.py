@@ -14,7 +14,7 @@ import msgspec
 from swarmd.errors import WireError
 from swarmd.gossip import wire
 from swarmd.gossip.keyring import Keyring
-from swarmd.gossip.members import Changed, GossipCore, Output
+from swarmd.gossip.members import Changed, GossipCore, Output, Suspected
 from swarmd.gossip.messages import GossipMember
 from swarmd.gossip.outbox import Send
 from swarmd.gossip.settings import DEFAULTS, GossipSettings
@@ -55,6 +55,8 @@ class Gossip:
         self._listen = listen
         self._keyring = keyring
         self._changed = changed
+        #: called with the id of a member that has become suspect
+        self.on_suspicion: Callable[[str], None] = lambda _: None
         self._settings = settings
         self._core = GossipCore(me, ports.random, ports.clock.monotonic(), settings)
         #: where to ask who is there
@@ -141,6 +143,8 @@ class Gossip:
                     self._send(output)
                 case Changed(member=member):
                     self._tell(member)
+                case Suspected(node_id=node_id):
+                    self.on_suspicion(node_id)
         if self._core.next_timer() < self._sleeps_until:
             self._wake.set()
 

@@ -55,7 +55,13 @@ class Changed(msgspec.Struct, frozen=True):
     member: GossipMember
 
 
-Output = Send | Changed
+class Suspected(msgspec.Struct, frozen=True):
+    """A member has become suspect: it is dead unless it refutes that in time."""
+
+    node_id: str
+
+
+Output = Send | Changed | Suspected
 
 
 class GossipCore:
@@ -93,7 +99,7 @@ class GossipCore:
         self._reconnect_at = now + self._settings.reconnect_interval_s
         #: whom to compare with next; None = anybody
         self._sync_with: str | None = None
-        self._changes: list[GossipMember] = []
+        self._changes: list[Changed | Suspected] = []
         #: packets that nobody could read
         self.dropped_count = 0
 
@@ -262,6 +268,7 @@ class GossipCore:
         self._table.put(member)
         if member.status is Status.SUSPECT:
             self._suspects.suspect(member.node_id, by, self._table.live_count, own)
+            self._changes.append(Suspected(member.node_id))
         else:
             self._suspects.clear(member.node_id)
         self._spread(member, by, own)
@@ -270,7 +277,7 @@ class GossipCore:
         elif not member.is_live:
             self._gone_at.setdefault(member.node_id, own)
         if known is None or _shown(known) != _shown(member):
-            self._changes.append(member)
+            self._changes.append(Changed(member))
 
     def _welcome(self, member: GossipMember, own: Seconds, *, is_back: bool) -> None:
         self._gone_at.pop(member.node_id, None)
@@ -390,7 +397,7 @@ class GossipCore:
 
     def _finish(self) -> list[Output]:
         changes, self._changes = self._changes, []
-        return [*map(Changed, changes), *self._outbox.drain()]
+        return [*changes, *self._outbox.drain()]
 
     @property
     def _has_left(self) -> bool:

@@ -57,6 +57,7 @@ class TLSProtocol(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         #: why the application's connection is lost, if not by its own wish
         self._reason: ConnectionError | None = None
+        self._has_received = False
         self._is_reading = True
         #: inside the read loop, where OpenSSL must not be asked to shut down
         self._is_pumping = False
@@ -82,6 +83,7 @@ class TLSProtocol(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Process encrypted bytes from the peer."""
+        self._has_received = True
         view = memoryview(data)
         for at in range(0, len(view), SLICE_BYTES):
             self._incoming.write(view[at : at + SLICE_BYTES])
@@ -280,7 +282,7 @@ class TLSProtocol(asyncio.Protocol):
             reason = ConnectionAbortedError(str(reason))
         if self._failed is not None:
             self._failed(reason)
-        else:
+        elif self._has_received:  # otherwise somebody only checked that the port is open
             peer = self.raw.get_extra_info("peername")
             log.info("TLS handshake failed", extra={"peer": peer, "reason": str(reason)})
 

@@ -40,8 +40,7 @@ class LivenessProbe:
         except (TimeoutError, ConnectionError):
             return Answer.SILENT
         connection.close()
-        # Another node may have its address by now.
-        return Answer.ALIVE if connection.peer.node_id == node.id else Answer.SILENT
+        return Answer.ALIVE if connection.peer.node_id == node.id else Answer.ANOTHER
 
     async def is_host_up(self, node: Node) -> bool:
         """See `Witness`."""

@@ -96,6 +96,7 @@ class Node:
             own, self.keep, ports, self.links, self._leader, self._manager
         )
         self.gossip = new_gossip(self.identity, ports, self._gossip_changed, settings)
+        self.gossip.on_suspicion = self._on_suspicion
         self._liveness = Liveness(self._on_liveness, self._answers)
         self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
         self.planes = self._new_planes()
@@ -478,6 +479,10 @@ class Node:
         manager = self.manager
         if not member.is_live and manager is not None and manager.leading is not None:
             manager.leading.dispatcher.suspect(node_id, has_left=has_left)
+
+    def _on_suspicion(self, node_id: str) -> None:
+        if self.manager is not None and self.manager.leading is not None:
+            self.manager.leading.dispatcher.forewarn(NodeID(node_id))
 
     def _on_liveness(self, node_id: NodeID, is_alive: bool) -> None:
         self.planes.on_liveness(node_id, is_alive=is_alive)

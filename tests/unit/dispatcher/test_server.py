@@ -60,12 +60,12 @@ class Gossip:
     def dead(self) -> Iterable[NodeID]:
         return self._dead
 
-    async def ask(self, node: Node) -> Answer:
-        self.asked.put_nowait(node.id)
+    async def ask(self, _node: Node) -> Answer:
         return Answer.SILENT
 
-    async def is_host_up(self, _node: Node) -> bool:
-        return next(self.hosts)
+    async def is_host_up(self, node: Node) -> bool:
+        self.asked.put_nowait(node.id)
+        return next(self.hosts, False)
 
 
 class Scene:
@@ -270,5 +270,5 @@ async def test_a_node_that_said_goodbye_is_down_as_soon_as_its_host_stops_answer
     async with leading(gossip, LoopClock(0)) as scene:
         await asyncio.sleep(1)
         scene.dispatcher.suspect(node_id, has_left=True)
-        await asyncio.sleep(4)
+        await asyncio.sleep(5)
         assert scene.store.view().node(node_id).status.state is state

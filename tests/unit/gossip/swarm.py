@@ -162,7 +162,7 @@ class Swarm:
         for output in outputs:
             if isinstance(output, Changed):
                 self.changes.append((self.now, node_id, output.member))
-            else:
+            elif isinstance(output, Send):
                 self._send(node_id, output)
         timer = node.core.next_timer()
         if timer != node.timer:

@@ -95,6 +95,19 @@ async def test_nodes_find_each_other_and_notice_a_death() -> None:
 
 
 @in_virtual_time
+async def test_a_suspicion_is_told_before_the_death() -> None:
+    async with asyncio.TaskGroup() as group:
+        hosts, tasks = await started(Air(), group, "a", "b", "c")
+        gossip, told = hosts[0].gossip, []
+        gossip.on_suspicion = lambda node_id: told.append((node_id, node_id in gossip.alive()))
+        tasks[2].cancel()
+        await asyncio.sleep(2.0)
+        assert told == [("c", True)]
+        for task in tasks:
+            task.cancel()
+
+
+@in_virtual_time
 async def test_a_goodbye_takes_a_moment_and_no_detection() -> None:
     async with asyncio.TaskGroup() as group:
         hosts, tasks = await started(Air(), group, "a", "b", "c")

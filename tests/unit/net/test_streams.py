@@ -1,6 +1,7 @@
 """Real sockets on loopback: who gets in, who is told what, and what a connection carries."""
 
 import asyncio
+import logging
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
@@ -410,6 +411,22 @@ async def test_datagrams_go_both_ways_and_bad_addresses_are_skipped() -> None:
     left.close()
     right.close()
     left.send(b"late", origin)
+
+
+async def test_a_knock_is_not_logged_as_a_failed_handshake(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    caplog.set_level(logging.INFO, tls.log.name)
+    async with serving(introduce) as address:
+        assert await TLSNetwork().knock(address)
+        reader, writer = await asyncio.open_connection(*address.split(":"))
+        writer.write(b"GET / HTTP/1.0\r\n\r\n")
+        await reader.read()
+        writer.close()
+        connection = await TLSNetwork().connect(address, WORKER)
+        await connection.receive()
+        connection.close()
+    assert caplog.messages == ["TLS handshake failed"]
 
 
 async def test_a_port_in_use_is_an_oserror() -> None:
