@@ -203,7 +203,7 @@ class LinuxKernel:
 
     async def sysctl(self, name: str, value: str) -> None:
         """Write a setting such as `net/ipv4/conf/swb4096/rp_filter`, if this kernel has it."""
-        _write_setting(Path("/proc/sys", name), value)
+        await self._by_rtnetlink(partial(_write_setting, Path("/proc/sys", name), value))
 
     def hold_port(self, protocol: str, port: int, address: str) -> socket.socket:
         """Reserve a port by binding it.  A TCP socket does not listen, so connections are refused."""
@@ -384,6 +384,6 @@ def _counters(sockets: NftSockets, table: str, pids: Collection[int]) -> dict[in
 
 
 def _write_setting(path: Path, value: str) -> None:
-    """A file of /proc: no disk is waited for."""
+    """Some settings, such as forwarding, wait for the same lock as rtnetlink."""
     with contextlib.suppress(FileNotFoundError):
         path.write_text(value)

@@ -8,6 +8,7 @@ additions also matter: a new rule may precede one of ours.
 import asyncio
 import ctypes
 import errno
+import functools
 import ipaddress
 import os
 import socket
@@ -34,6 +35,8 @@ _REQUEST, _REQUEST_ALL = 0x1, 0x301
 #: The flag of a listing that changed while it was read, and how often one is read.
 _INTERRUPTED, _READINGS = 0x10, 5
 _IFADDR_BYTES = 8
+#: The multicast groups of IPv4 and IPv6 addresses, and the message of a new one.
+_ADDRESS_GROUPS, _NEWADDR = 0x10 | 0x100, 20
 _ADDRESS, _LOCAL = 1, 2
 #: linux/netfilter/nfnetlink.h: the group of nftables, and its subsystem in a message's type.
 _NETFILTER = 12
@@ -68,16 +71,73 @@ _BUFFER_BYTES = 65536
 ChainName = tuple[str, str]
 
 
-def own_addresses() -> frozenset[ipaddress.IPv4Address | ipaddress.IPv6Address]:
+_IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
+
+
+class AddressWatch:
+    """The addresses in one network namespace: listed once, then kept right by the kernel's news.
+
+    A listing waits for the lock of the kernel's networking.  While many containers start or stop, that
+    takes seconds, in which the event loop would stand still.  The news is read without that lock.
+    """
+
+    def __init__(self) -> None:
+        self._news = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
+        self._news.bind((0, _ADDRESS_GROUPS))
+        #: by what tells two entries apart; several links may have the same address
+        self._known: dict[bytes, _IPAddress] = {}
+        self._is_whole = False
+
+    def current(self) -> frozenset[_IPAddress]:
+        """With every change that the kernel has made by now.  Raises OSError."""
+        self._read_news()
+        if not self._is_whole:
+            bodies = route_dump(_GETADDR, bytes(_IFADDR_BYTES), "the host's addresses")
+            self._known, self._is_whole = dict(map(_address_entry, bodies)), True
+        return frozenset(self._known.values())
+
+    def close(self) -> None:
+        """Release its socket."""
+        self._news.close()
+
+    def _read_news(self) -> None:
+        while True:
+            try:
+                data = self._news.recv(_BUFFER_BYTES, socket.MSG_DONTWAIT)
+            except BlockingIOError:
+                return
+            except OSError as error:
+                if error.errno != errno.ENOBUFS:
+                    raise
+                self._is_whole = False  # the kernel dropped some
+                continue
+            for kind, body in _messages(data):
+                key, address = _address_entry(body)
+                if kind == _NEWADDR:
+                    self._known[key] = address
+                else:
+                    self._known.pop(key, None)
+
+
+def _address_entry(body: bytes) -> tuple[bytes, _IPAddress]:
+    """A key for the link and the address on it, and the address."""
+    attributes = body[_IFADDR_BYTES:]
+    # At both ends of a link the address is the other's, if this side's is told as well.
+    other = attribute(attributes, _ADDRESS)
+    own = attribute(attributes, _LOCAL) or other
+    # Only IPv4 allows one address twice on a link, with another prefix length or another peer.
+    rest = body[1:2] + other if body[0] == socket.AF_INET else b""
+    return body[4:_IFADDR_BYTES] + own + rest, ipaddress.ip_address(own)
+
+
+@functools.cache
+def _own_watch() -> AddressWatch:
+    return AddressWatch()
+
+
+def own_addresses() -> frozenset[_IPAddress]:
     """The current addresses of this machine's interfaces.  Raises OSError."""
-    found: set[ipaddress.IPv4Address | ipaddress.IPv6Address] = set()
-    query = bytes(_IFADDR_BYTES)
-    for body in route_dump(_GETADDR, query, "the host's addresses"):
-        attributes = body[_IFADDR_BYTES:]
-        # At both ends of a link the address is the other's, if this side's is told as well.
-        raw = attribute(attributes, _LOCAL) or attribute(attributes, _ADDRESS)
-        found.add(ipaddress.ip_address(raw))
-    return frozenset(found)
+    return _own_watch().current()
 
 
 def nft_socket() -> socket.socket:
