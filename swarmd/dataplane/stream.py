@@ -1,5 +1,6 @@
 """Receives this node's data plane from the leader, one session's stream at a time.
 
+The node keeps its plane when a stream ends, and the next stream brings only what it lacks.
 Every few seconds the leader sends the expected digest.  If the local digest differs, a change was
 missed, and the node requests the whole plane again.
 """
@@ -7,16 +8,17 @@ missed, and the node requests the whole plane again.
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import Protocol
 
 from swarmd.errors import SwarmError
 from swarmd.lib.backoff import Backoff
 from swarmd.lib.repairs import Repairs
 from swarmd.model.dataplane import DataPlane
-from swarmd.model.dataplane_delta import PlaneChange, PlaneMirror
+from swarmd.model.dataplane_delta import Part, PlaneChange, PlaneMirror, digest_of, place_of
 from swarmd.peers import methods
-from swarmd.wire.packed import unpack
+from swarmd.wire.packed import pack, unpack
+from swarmd.wire.plane_shards import MOST_SHARDS, PlaneRequest, Shards, with_removals
 
 log = logging.getLogger(__name__)
 
@@ -24,6 +26,8 @@ log = logging.getLogger(__name__)
 AGAIN_S = 0.3
 #: A wrong plane is requested again at once; if that does not help, with back-off in this range.
 ANEW_S, ANEW_MOST_S = 5.0, 300.0
+#: Parts that are hashed in one turn of the loop.
+_PORTION_PARTS = 1000
 
 
 class Streams(Protocol):
@@ -48,20 +52,26 @@ class PlaneStream:
         #: (leader's address, session id)
         self._session: tuple[str, str] | None = None
         self._new_session = asyncio.Event()
+        #: whether its leader takes a `PlaneRequest`
+        self._resumes = False
+        self._mirror = PlaneMirror()
+        #: the mirror's shards; None = not made since it changed
+        self._shards: Mapping[int, Sequence[Part]] | None = None
         #: on the loop's clock: before that nothing is asked for anew again
         self._anew_at = 0.0
         self._anew = Backoff(uniform, first_s=ANEW_S, most_s=ANEW_MOST_S)
 
-    def on_session(self, session: tuple[str, str]) -> bool:
+    def on_session(self, session: tuple[str, str], *, resumes: bool = False) -> bool:
         """Switch to the agent's current session, and return whether it is a new one."""
         if session == self._session:
             return False
-        self._session = session
+        self._session, self._resumes = session, resumes
         self._new_session.set()
         return True
 
     async def run(self) -> None:
         """Receive until cancelled.  A new session cancels the old stream, which may hang."""
+        self._mirror, self._shards = PlaneMirror(), None  # a run that failed may have damaged it
         while True:
             self._new_session.clear()
             async with asyncio.TaskGroup() as group:
@@ -73,12 +83,11 @@ class PlaneStream:
         while session is not None:
             leader, session_id = session
             try:
-                items = self._links.stream(leader, methods.DATA_PLANE, session_id.encode())
-                mirror = PlaneMirror()
+                items = self._links.stream(leader, *await self._request(session_id))
                 async with contextlib.aclosing(items):
                     async for item in items:
-                        plane = mirror.take(unpack(item, PlaneChange))
-                        if self._is_to_begin_anew(mirror):
+                        plane = self._take(unpack(item, PlaneChange))
+                        if self._is_to_begin_anew(self._mirror):
                             break
                         if plane is not None:
                             self._on_plane(plane)
@@ -88,6 +97,24 @@ class PlaneStream:
                     extra={"reason": str(error)},
                 )
             await asyncio.sleep(AGAIN_S)
+
+    async def _request(self, session_id: str) -> tuple[str, bytes]:
+        """The method and payload that subscribe.  A mirror that is not resumed is replaced."""
+        if self._resumes and self._mirror.is_right is not False:
+            if self._shards is None:
+                self._shards = await _shards_of(self._mirror)
+            if 0 < len(self._shards) <= MOST_SHARDS:
+                networks, shards = self._mirror.network_ids, tuple(self._shards)
+                request = PlaneRequest(session_id=session_id, networks=networks, shards=shards)
+                return methods.RESUME_PLANE, pack(request)
+        self._mirror, self._shards = PlaneMirror(), None
+        return methods.DATA_PLANE, session_id.encode()
+
+    def _take(self, change: PlaneChange) -> DataPlane | None:
+        if change.node_id:  # the first that changes the mirror
+            shards, self._shards = self._shards or {}, None
+            change = with_removals(change, shards)
+        return self._mirror.take(change)
 
     def _is_to_begin_anew(self, mirror: PlaneMirror) -> bool:
         """The plane is not the one that the managers have."""
@@ -99,3 +126,12 @@ class PlaneStream:
         self._anew_at = now + self._anew.next_s()
         self._repairs.repaired(["this node's view of the swarm's networks"], now)
         return True
+
+
+async def _shards_of(mirror: PlaneMirror) -> Mapping[int, Sequence[Part]]:
+    shards: Shards[Part] = Shards()
+    for number, part in enumerate(mirror.parts(), 1):
+        shards.add(place_of(part), digest_of(part), part)
+        if number % _PORTION_PARTS == 0:
+            await asyncio.sleep(0)
+    return dict(shards)

@@ -47,6 +47,7 @@ from swarmd.dispatcher.standalone import (
 )
 from swarmd.dispatcher.statuses import accepted, first_images
 from swarmd.dispatcher.swarm_logins import header
+from swarmd.dispatcher.wakeups import Wakeups
 from swarmd.errors import NoLeaderError, NotPermittedError, SwarmError, UnavailableError
 from swarmd.lib.bell import Bell
 from swarmd.lib.memo import Memo
@@ -72,14 +73,11 @@ from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
+from swarmd.wire.plane_shards import PlaneRequest
 
 log = logging.getLogger(__name__)
 
 PRINCIPAL = "dispatcher"
-
-
-#: Node → events, in the order in which they came: a set of them would be woken in any order.
-_Events = dict[NodeID, dict[asyncio.Event, None]]
 
 
 class DispatcherPorts(msgspec.Struct, frozen=True, kw_only=True):
@@ -102,10 +100,8 @@ class Dispatcher:
         #: called when a node is no longer silent
         self.on_heard: Callable[[], None] = lambda: None
         self.logs = LogBroker(self._wake_everybody)
-        #: node → set when something changed that its streams may have to tell
-        self._events: _Events = {}
-        #: the same for the data plane, which tasks anywhere may change
-        self._plane_events: _Events = {}
+        #: the streams of the data plane, which tasks anywhere may change, and all others
+        self._plane_streams, self._streams = Wakeups(), Wakeups()
         self._planes = PlaneLog()
         #: as last announced to all sessions
         self._managers: tuple[ManagerAddress, ...] = ()
@@ -138,7 +134,11 @@ class Dispatcher:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._expire())
                 group.create_task(self._learn())
-                group.create_task(self._digests.run(self._has_learned, self._wake_planes))
+                group.create_task(
+                    self._digests.run(self._has_learned, self._plane_streams.wake_all)
+                )
+                group.create_task(self._streams.run())
+                group.create_task(self._plane_streams.run())
                 group.create_task(self._checks.run())
         finally:
             unwatch()
@@ -147,7 +147,8 @@ class Dispatcher:
         """The term is over: every stream ends with NoLeaderError."""
         self._is_over = True
         self._has_learned.set()
-        self._wake_everybody()
+        self._streams.wake_all_at_once()
+        self._plane_streams.wake_all_at_once()
 
     def suspect(self, node_id: NodeID, *, has_left: bool = False) -> None:
         """Queue a check of a node that gossip reports dead, or whose daemon announced its stop."""
@@ -160,7 +161,7 @@ class Dispatcher:
 
     def _ask_for_beat(self, node_id: NodeID) -> None:
         self._probed.add(node_id)
-        self._wake(node_id)
+        self._streams.wake(node_id)
 
     async def _expire(self) -> None:
         was_in_doubt = False
@@ -220,7 +221,7 @@ class Dispatcher:
             self._wake_everybody()
             return
         if self._planes.changed(self._store.glance(), touched):
-            self._wake_planes()
+            self._plane_streams.wake_all()
         kinds = {one.kind for one in touched}
         managers = managers_of(self._store.glance()) if Kind.NODE in kinds else self._managers
         if kinds & {Kind.CLUSTER, Kind.LOGIN} or managers != self._managers:
@@ -229,21 +230,11 @@ class Dispatcher:
             return
         for one in touched:
             for node_id in () if one.is_status else told_of(self._store.glance(), one):
-                self._wake(node_id)
+                self._streams.wake(node_id)
 
     def _wake_everybody(self) -> None:
-        for node_id in self._events:
-            self._wake(node_id)
-        self._wake_planes()
-
-    def _wake(self, node_id: NodeID) -> None:
-        for event in self._events.get(node_id, ()):
-            event.set()
-
-    def _wake_planes(self) -> None:
-        for events in self._plane_events.values():
-            for event in events:
-                event.set()
+        self._streams.wake_all()
+        self._plane_streams.wake_all()
 
     async def _learn(self) -> None:
         """Follow the data plane from what is there now; others have their turn meanwhile."""
@@ -253,7 +244,7 @@ class Dispatcher:
             for _ in self._planes.learn(self._store.view()):
                 await asyncio.sleep(0)
             self._has_learned.set()
-            self._wake_planes()
+            self._plane_streams.wake_all()
 
     # ---- what agents call
 
@@ -266,9 +257,8 @@ class Dispatcher:
         old = self._sessions.register(node_id, session_id, self._clock.monotonic())
         if old:
             # Its streams find that they are not current any more, and end.
-            self._wake(node_id)
-            for event in self._plane_events.get(node_id, ()):
-                event.set()
+            self._streams.wake(node_id)
+            self._plane_streams.wake(node_id)
         await self._write(lambda view, now: registered(view, node_id, request, peer.host, now))
         self._sessions.recorded(node_id, session_id)
         self._checks.hear(self._store.view().node(node_id), Report.CAME)
@@ -378,13 +368,23 @@ class Dispatcher:
         self._check(node_id, request.session_id)
         return pack(payload_for(self._store.view(), self._crypto, node_id, request))
 
-    async def data_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def data_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Stream a node's data plane: session id → PlaneChanges."""
-        node_id, session_id = NodeID(peer.node_id), _session_id(payload)
+        node_id = NodeID(peer.node_id)
+        return self._plane(node_id, _session_id(payload), PlaneFeed(node_id, self._planes))
+
+    def resume_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+        """The same without what the node has already: PlaneRequest → PlaneChanges."""
+        node_id, request = NodeID(peer.node_id), unpack(payload, PlaneRequest)
+        return self._plane(node_id, request.session_id, PlaneFeed(node_id, self._planes, request))
+
+    async def _plane(
+        self, node_id: NodeID, session_id: str, feed: PlaneFeed
+    ) -> AsyncGenerator[bytes, None]:
         self._check(node_id, session_id)
         await self._has_learned.wait()
-        with self._digests.core.told_to(PlaneFeed(node_id, self._planes)) as feed:
-            async for _ in self._changes(node_id, session_id, self._plane_events):
+        with self._digests.core.told_to(feed):
+            async for _ in self._changes(node_id, session_id, self._plane_streams):
                 for message in feed.next(self._store.view()):
                     yield message
                     await asyncio.sleep(0)  # a whole plane may be large
@@ -411,23 +411,16 @@ class Dispatcher:
             raise NotPermittedError("session invalid")
 
     async def _changes(
-        self, node_id: NodeID, session_id: str, events: _Events | None = None
+        self, node_id: NodeID, session_id: str, streams: Wakeups | None = None
     ) -> AsyncGenerator[None, None]:
         """Now, and whenever something may have changed for the node, while the session is current."""
-        event = asyncio.Event()
-        events = self._events if events is None else events
-        events.setdefault(node_id, {})[event] = None
-        try:
+        with (streams or self._streams).event(node_id) as event:
             while self._sessions.is_current(node_id, session_id):
                 if self._is_over:
                     raise NoLeaderError
                 yield
                 await event.wait()
                 event.clear()
-        finally:
-            del events[node_id][event]
-            if not events[node_id]:
-                del events[node_id]
 
 
 def _down(node_id: NodeID, message: str, view: View, now: Timestamp) -> Sequence[Change]:

@@ -39,6 +39,7 @@ def session_message(
         demoted=cluster.demoted,
         begun_at=cluster.begun_at,
         rotates_logs=cluster.rotates_logs,
+        resumes_planes=True,
         homes=recorded_changes(view, node),
         leases=leases_on(view, node),
         operations=tuple(

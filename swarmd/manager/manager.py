@@ -306,6 +306,7 @@ class Manager:
             methods.SESSION: self._stream(self._session),
             methods.ASSIGNMENTS: self._stream(Dispatcher.assignments),
             methods.DATA_PLANE: self._stream(Dispatcher.data_plane),
+            methods.RESUME_PLANE: self._stream(Dispatcher.resume_plane),
             methods.LOG_SUBSCRIPTIONS: self._stream(Dispatcher.log_subscriptions),
         }
 

@@ -74,6 +74,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     operations: tuple[Operation, ...] = ()
     #: `Cluster.rotates_logs`
     rotates_logs: bool = False
+    #: the leader takes a `PlaneRequest`; an older one does not
+    resumes_planes: bool = False
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")

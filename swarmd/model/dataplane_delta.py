@@ -10,6 +10,7 @@ differs, it has missed a change and requests all parts again.
 
 import re
 from bisect import bisect_left
+from collections.abc import Iterator
 from functools import cache
 from hashlib import blake2b
 from typing import Generic, TypeAlias, TypeVar, assert_never
@@ -98,7 +99,7 @@ class PlaneChange(Record, frozen=True, kw_only=True):
     is_complete: bool = False
     #: more parts follow before the plane is consistent
     has_more: bool = False
-    #: of the first message of a complete plane
+    #: of the first message of a complete plane, or of the answer to a `PlaneRequest`
     node_id: NodeID = NodeID("")
     vxlan_port: int = VXLAN_PORT
     #: the next digest is of the plane as it was before this message
@@ -107,6 +108,38 @@ class PlaneChange(Record, frozen=True, kw_only=True):
     digest: int = 0
     #: format of the parts in the digest; a node with another format cannot compare
     form: int = 0
+    #: of the first answer to a `PlaneRequest`: the shards that the node is to remove first
+    stale: tuple[int, ...] = ()
+
+
+def place_of(part: Part) -> str:
+    """The id of the part's network; empty for a node."""
+    match part:
+        case NodePart():
+            return ""
+        case NetworkPart():
+            return part.id
+        case EndpointPart() | ServicePart() | BackendPart():
+            return part.network_id
+        case _:
+            assert_never(part)
+
+
+def gone(part: Part) -> Part:
+    """The part that announces the removal of `part`."""
+    match part:
+        case NodePart():
+            return NodePart(id=part.id)
+        case NetworkPart():
+            return NetworkPart(id=part.id)
+        case EndpointPart():
+            return msgspec.structs.replace(part, endpoint=None)
+        case ServicePart():
+            return ServicePart(id=part.id, network_id=part.network_id)
+        case BackendPart():
+            return msgspec.structs.replace(part, backend=None)
+        case _:
+            assert_never(part)
 
 
 #: Digests are numbers of 64 bits.  Those of parts are added up, so their order does not matter.
@@ -114,8 +147,8 @@ _DIGEST_BYTES = 8
 DIGESTS = 1 << 8 * _DIGEST_BYTES
 
 
-def digest_of(part: Part) -> int:
-    """The hash of one part."""
+def digest_of(part: Part | msgspec.Raw) -> int:
+    """The hash of one part, which may be encoded already."""
     data = msgspec.msgpack.encode(part)
     return int.from_bytes(blake2b(data, digest_size=_DIGEST_BYTES).digest(), "big")
 
@@ -168,6 +201,11 @@ class _Sorted(Generic[K, V]):
     def __len__(self) -> int:
         return len(self._keys) + len(self._new)
 
+    def __iter__(self) -> Iterator[V]:
+        """All values, in any order."""
+        yield from self._values
+        yield from self._new.values()
+
     def set(self, key: K, value: V | None) -> V | None:
         """Replace; None removes.  Returns what was there."""
         before = self._new.pop(key, None)
@@ -188,8 +226,8 @@ class _Sorted(Generic[K, V]):
             place = bisect_left(self._keys, key)
             self._keys.insert(place, key)
             self._values.insert(place, self._new[key])
-        gone, come = (tuple(one[key] for key in sorted(one)) for one in (self._gone, self._new))
-        self._whole, self._gone, self._new = self._whole.then(self._values, (gone, come)), {}, {}
+        left, come = (tuple(one[key] for key in sorted(one)) for one in (self._gone, self._new))
+        self._whole, self._gone, self._new = self._whole.then(self._values, (left, come)), {}, {}
         return self._whole
 
 
@@ -266,7 +304,7 @@ class _Service:
 
 
 class PlaneMirror:
-    """Assembles a node's data plane from the messages of one stream."""
+    """Assembles a node's data plane from the leader's messages."""
 
     def __init__(self) -> None:
         #: as of the last mark
@@ -293,9 +331,35 @@ class PlaneMirror:
             self.is_right = change.form != form() or change.digest == self._marked
         if change.is_complete:
             self._begin(change)
+        elif change.node_id:
+            self._node_id, self._vxlan_port = change.node_id, change.vxlan_port
         for part in change.parts:
             self._set(part)
         return None if change.has_more else self._whole()
+
+    @property
+    def network_ids(self) -> tuple[NetworkID, ...]:
+        """The networks whose headers it has."""
+        return tuple(self._networks)
+
+    def parts(self) -> Iterator[Part]:
+        """All that it has but these headers, as the leader sent them."""
+        for node in self._nodes:
+            yield NodePart(id=node.id, node=node)
+        for i, network in self._networks.items():
+            for one in network.endpoints:
+                node_id = NodeID("") if one.task_id else one.node_id
+                yield EndpointPart(network_id=i, node_id=node_id, task_id=one.task_id, endpoint=one)
+        for service_id, service in self._services.items():
+            yield from service.headers.values()
+            for i, backends in service.backends.items():
+                for backend in backends:
+                    yield BackendPart(
+                        service_id=service_id,
+                        network_id=i,
+                        task_id=backend.task_id,
+                        backend=backend,
+                    )
 
     def _set(self, part: Part) -> None:
         replace = self._digest.replace

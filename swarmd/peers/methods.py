@@ -24,6 +24,7 @@ CONTAINERS = "dispatcher.containers"
 LOG_SUBSCRIPTIONS = "dispatcher.log_subscriptions"
 PUBLISH_LOGS = "dispatcher.publish_logs"
 DATA_PLANE = "dispatcher.data_plane"
+RESUME_PLANE = "dispatcher.resume_plane"
 POST_MAILBOX = "mailbox.post"
 POLL_MAILBOX = "mailbox.poll"
 WAKE = "autoscaler.wake"
@@ -81,6 +82,7 @@ RULES: Mapping[str, Access] = {
     LOG_SUBSCRIPTIONS: Access.NODES,
     PUBLISH_LOGS: Access.NODES,
     DATA_PLANE: Access.NODES,
+    RESUME_PLANE: Access.NODES,
     POST_MAILBOX: Access.NODES,
     POLL_MAILBOX: Access.NODES,
     WAKE: Access.NODES,

@@ -5,7 +5,6 @@ container, so forwarding works before a task's name resolves and after it stops 
 """
 
 from collections.abc import Iterator
-from typing import assert_never
 
 import msgspec
 
@@ -48,6 +47,13 @@ _SHORT_ID = 12
 _MTU_DIGITS = 5
 
 
+def node_parts(view: View) -> Iterator[NodePart]:
+    """The nodes whose address is known."""
+    for node in view.nodes().values():
+        if shown := plane_node(node):
+            yield NodePart(id=node.id, node=shown)
+
+
 def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
     """All parts of a network but its header."""
     for node in view.nodes().values():
@@ -70,11 +76,9 @@ def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
 
 
 def all_parts(view: View) -> Iterator[Part]:
-    """The parts of all networks, their headers and the nodes, each once and in one walk."""
+    """The parts of all networks, their headers and the nodes, each once."""
+    yield from node_parts(view)
     for node in view.nodes().values():
-        shown = plane_node(node)
-        if shown is not None:
-            yield NodePart(id=node.id, node=shown)
         for address in node.addresses:
             yield node_part(view, node.id, address.network_id, address.address)
     for network in view.networks().values():
@@ -177,19 +181,6 @@ def _named(
             is_plain=True,
         ),
     )
-
-
-def gone(part: StandalonePart) -> StandalonePart:
-    """The part that announces the removal of `part`."""
-    match part:
-        case EndpointPart():
-            return EndpointPart(network_id=part.network_id, task_id=part.task_id)
-        case ServicePart():
-            return ServicePart(id=part.id, network_id=part.network_id)
-        case BackendPart():
-            return msgspec.structs.replace(part, backend=None)
-        case _:
-            assert_never(part)
 
 
 def has_endpoint(task: Task) -> bool:

@@ -10,19 +10,13 @@ node with a change still pending is checked the next time.
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import assert_never
 
 from swarmd.dispatcher.feed.build import all_parts
 from swarmd.dispatcher.feed.planes import PORTION_PARTS, PlaneFeed, PlaneLog
 from swarmd.model.dataplane_delta import (
     DIGESTS,
-    BackendPart,
-    EndpointPart,
-    NetworkPart,
-    NodePart,
-    Part,
-    ServicePart,
     digest_of,
+    place_of,
 )
 from swarmd.model.ids import Version
 from swarmd.store.view import View
@@ -64,7 +58,7 @@ class PlaneDigests:
             self._index = None
             self._sums = {}
             for number, part in enumerate(all_parts(view)):
-                place = _place(part)
+                place = place_of(part)
                 self._sums[place] = self._sums.get(place, 0) + digest_of(part)
                 if number % PORTION_PARTS == PORTION_PARTS - 1:
                     yield
@@ -73,15 +67,3 @@ class PlaneDigests:
             if held is not None and feed in self._feeds:
                 self._feeds[feed] = True
                 feed.confirm(sum(self._sums.get(place, 0) for place in ("", *held)) % DIGESTS)
-
-
-def _place(part: Part) -> str:
-    match part:
-        case NodePart():
-            return ""
-        case NetworkPart():
-            return part.id
-        case EndpointPart() | ServicePart() | BackendPart():
-            return part.network_id
-        case _:
-            assert_never(part)

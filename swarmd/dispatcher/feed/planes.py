@@ -3,12 +3,14 @@
 `PlaneLog` records the changes to the plane of *all* nodes.  Each session's `PlaneFeed` reads on
 from its position and takes what concerns its node's networks.  So a change is processed once for
 the log and once per session, whatever the cluster's size, and an unrelated write wakes no session.
-A new session is sent everything, in chunks shared by sessions that start together.
+A new session is sent the shards that its node lacks (`wire.plane_shards`).  Sessions that start
+together share the work of making them.
 """
 
 import itertools
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import cast
 
 import msgspec
 
@@ -19,12 +21,12 @@ from swarmd.dispatcher.feed.build import (
     backend,
     early_parts,
     endpoint_part,
-    gone,
     has_early_names,
     has_endpoint,
     is_serving,
     network_part,
     node_part,
+    node_parts,
     parts_of,
     plane_node,
     service_parts,
@@ -39,7 +41,10 @@ from swarmd.model.dataplane_delta import (
     Part,
     PlaneChange,
     ServicePart,
+    digest_of,
     form,
+    gone,
+    place_of,
 )
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeState
@@ -48,6 +53,7 @@ from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
 from swarmd.store.view import View
 from swarmd.wire.packed import pack
+from swarmd.wire.plane_shards import PlaneRequest, Shards
 
 #: Changes kept for slow sessions; one that lags further gets the whole plane again.
 KEPT_CHANGES = 20_000
@@ -92,9 +98,10 @@ class PlaneLog:
         self._early: set[ServiceID] = set()
         #: tasks that are anywhere in it
         self._tasks: dict[TaskID, _Shown] = {}
-        self._wholes: dict[NetworkID, _Whole] = {}
+        #: by `place_of`
+        self._wholes: dict[str, _Whole] = {}
         self._pruned = 0
-        self._vxlan_port = VXLAN_PORT
+        self.vxlan_port = VXLAN_PORT
 
     # ---- following the state
 
@@ -150,8 +157,8 @@ class PlaneLog:
 
     def _cluster(self, view: View) -> None:
         port = view.cluster.data_path_port if view.cluster else VXLAN_PORT
-        if port != self._vxlan_port:
-            self._vxlan_port = port
+        if port != self.vxlan_port:
+            self.vxlan_port = port
             self.forget()
 
     def forget(self) -> None:
@@ -286,54 +293,44 @@ class PlaneLog:
         newest_first = itertools.islice(reversed(self._changes), count)
         return list(newest_first)[::-1]
 
-    def head(self, node_id: NodeID) -> PlaneChange:
-        """The first message of a whole plane."""
-        nodes = tuple(NodePart(id=i, node=node) for i, node in self._nodes.items() if node)
-        return PlaneChange(
-            parts=nodes,
-            is_complete=True,
-            has_more=True,
-            node_id=node_id,
-            vxlan_port=self._vxlan_port,
-        )
-
     def renew(self) -> None:
         """Drop the cached networks, so that the next whole plane is built from the current state."""
         self._wholes.clear()
 
-    def whole(self, view: View, network_id: NetworkID) -> "_Whole":
-        """All parts of a network, cached for as long as the log has all later changes."""
-        known = self._wholes.get(network_id)
-        if known is None or self.since(known.position) is None:
-            known = self._wholes[network_id] = _Whole(self.end, parts_of(view, network_id))
+    def whole(self, view: View, place: str) -> "_Whole":
+        """All parts of a network, or all nodes; cached while the log has all later changes."""
+        known = self._wholes.get(place)
+        if known is None or self.end - known.position > len(self._changes):
+            parts = parts_of(view, NetworkID(place)) if place else node_parts(view)
+            known = self._wholes[place] = _Whole(place, self.end, parts)
         return known
 
 
 class _Whole:
-    """All parts of one network at one moment, made when the first session asks for them."""
+    """All parts of one place at one moment, encoded when the first session asks for them."""
 
-    def __init__(self, position: int, parts: Iterator[Part]) -> None:
+    def __init__(self, place: str, position: int, parts: Iterator[Part]) -> None:
+        self.place = place
         #: changes from here on are not in it
         self.position = position
+        self.shards: Shards[msgspec.Raw] = Shards()
         self._rest = parts
-        self._made: list[bytes] = []
 
-    def messages(self) -> Iterator[bytes]:
-        """The encoded messages, which all sessions share."""
-        for number in itertools.count():
-            if number == len(self._made):
-                portion = tuple(itertools.islice(self._rest, PORTION_PARTS))
-                if not portion:
-                    return
-                self._made.append(pack(PlaneChange(parts=portion, has_more=True)))
-            yield self._made[number]
+    def fill(self) -> bool:
+        """Add a portion of the parts to the shards; False once they have all."""
+        portion = [msgspec.Raw(pack(part)) for part in itertools.islice(self._rest, PORTION_PARTS)]
+        for encoded in portion:
+            self.shards.add(self.place, digest_of(encoded), encoded)
+        return len(portion) == PORTION_PARTS
 
 
 class PlaneFeed:
     """One session's data plane: a core that turns the log into messages."""
 
-    def __init__(self, node_id: NodeID, log: PlaneLog) -> None:
+    def __init__(self, node_id: NodeID, log: PlaneLog, request: PlaneRequest | None = None) -> None:
         self._node_id, self._log = node_id, log
+        #: what the node had when it subscribed, until it has been answered
+        self._request = request
         #: the first change that the node was not told; None before it was told anything
         self._position: int | None = None
         #: networks whose parts the node has
@@ -361,39 +358,55 @@ class PlaneFeed:
         """
         log, end = self._log, self._log.end
         changes = None if self._position is None else log.since(self._position)
-        is_complete = changes is None
-        known: _Held = frozenset() if changes is None else self._held
+        request, self._request = self._request, None
+        is_first = changes is None
+        known: _Held = frozenset() if is_first else self._held
         held = _networks_of(view, self._node_id)
-        parts: list[Part] = [NetworkPart(id=network_id) for network_id in sorted(known - held)]
-        parts.extend(part for part in changes or () if _concerns(part, known & held))
+        left = (frozenset(request.networks) if request else known) - held
+        parts: list[Part] = [NetworkPart(id=network_id) for network_id in sorted(left)]
+        kept = known & held
+        parts.extend(part for part in changes or () if _concerns(part, kept))
         self._held, self._position = held, end
-        new = [network for i, network in view.networks().items() if i in held - known]
-        wholes = [(network, log.whole(view, network.id)) for network in new]
-        missed = [_missed(log, whole, network.id) for network, whole in wholes]
+        headers = tuple(network_part(n) for n in view.networks().values() if n.id in held - known)
+        wholes = [log.whole(view, "")] if is_first else []
+        wholes += [log.whole(view, header.id) for header in headers]
+        parts.extend(part for whole in wholes for part in _missed(log, whole))
+        head = PlaneChange(parts=headers, has_more=True)
+        if is_first:
+            head = msgspec.structs.replace(
+                head, is_complete=request is None, node_id=self._node_id, vxlan_port=log.vxlan_port
+            )
         if self._is_marked or self._digest:
-            head = PlaneChange(
+            mark = PlaneChange(
                 is_marked=self._is_marked, digest=self._digest, form=form(), has_more=True
             )
             self._is_marked, self._digest = False, 0
-            yield pack(head)
-        if is_complete:
-            yield pack(log.head(self._node_id))
-        for network, whole in wholes:
-            yield pack(PlaneChange(parts=(network_part(network),), has_more=True))
-            yield from whole.messages()
-        parts.extend(itertools.chain.from_iterable(missed))
-        if is_complete or wholes or parts:
+            yield pack(mark)
+        if wholes:
+            yield from _lacking(head, wholes, request.shards if request else ())
+        if wholes or parts:
             yield pack(PlaneChange(parts=tuple(parts)))
 
 
-def _missed(log: PlaneLog, whole: _Whole, network_id: NetworkID) -> list[Part]:
+def _lacking(head: PlaneChange, wholes: Sequence[_Whole], had: Sequence[int]) -> Iterator[bytes]:
+    """The head with the shards that the node is to remove, and then those that it lacks."""
+    for whole in wholes:
+        while whole.fill():
+            yield pack(PlaneChange(has_more=True))  # others have their turn between two messages
+    shards = dict(itertools.chain.from_iterable(whole.shards for whole in wholes))
+    stale = tuple(name for name in had if name not in shards)
+    for name in had:
+        shards.pop(name, None)
+    yield pack(msgspec.structs.replace(head, stale=stale))
+    encoded = itertools.chain.from_iterable(shards.values())
+    while portion := tuple(itertools.islice(encoded, PORTION_PARTS)):
+        yield pack(PlaneChange(parts=cast("tuple[Part, ...]", portion), has_more=True))
+
+
+def _missed(log: PlaneLog, whole: _Whole) -> list[Part]:
     changes = log.since(whole.position)
     assert changes is not None
-    return [
-        part
-        for part in changes
-        if not isinstance(part, NodePart | NetworkPart) and part.network_id == network_id
-    ]
+    return [p for p in changes if place_of(p) == whole.place and not isinstance(p, NetworkPart)]
 
 
 def _concerns(part: Part, held: _Held) -> bool:

@@ -6,11 +6,12 @@ from contextlib import ExitStack
 from swarmd.dispatcher.feed.digests import PlaneDigests
 from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
 from swarmd.model.dataplane import DataPlane
-from swarmd.model.dataplane_delta import Part, PlaneChange, PlaneMirror
+from swarmd.model.dataplane_delta import Part, PlaneChange, PlaneMirror, digest_of, place_of
 from swarmd.model.ids import NodeID
 from swarmd.store.apply import Touched
 from swarmd.store.view import View
 from swarmd.wire.packed import unpack
+from swarmd.wire.plane_shards import PlaneRequest, Shards, with_removals
 from tests.unit.dispatcher.cluster import Cluster
 
 N1 = NodeID("n1")
@@ -28,6 +29,9 @@ class Follower:
         #: how often it was told one
         self.digests = 0
         self._mirror = PlaneMirror()
+        #: those that it named last, and how many of them it was to remove
+        self._shards: dict[int, list[Part]] = {}
+        self.stale = 0
         if log is None:
             log = PlaneLog()
             for _ in log.learn(cluster.tables.view()):
@@ -47,7 +51,8 @@ class Follower:
         change = unpack(message, PlaneChange)
         self.parts.extend(change.parts)
         self.digests += bool(change.digest)
-        plane = self._mirror.take(change)
+        self.stale += len(change.stale)
+        plane = self._mirror.take(with_removals(change, self._shards))
         self.plane = plane or self.plane
         return plane
 
@@ -62,6 +67,16 @@ class Follower:
         if self._feed is None:
             self._feed = PlaneFeed(self.node_id, self.log)
         return self._feed
+
+    def resume(self, log: PlaneLog) -> None:
+        """It subscribes to another leader, and says what it has."""
+        shards: Shards[Part] = Shards()
+        for part in self._mirror.parts():
+            shards.add(place_of(part), digest_of(part), part)
+        self._shards, self.log, self.stale = dict(shards), log, 0
+        networks, names = self._mirror.network_ids, tuple(self._shards)
+        request = PlaneRequest(session_id="", networks=networks, shards=names)
+        self._feed = PlaneFeed(self.node_id, log, request)
 
     def next(self) -> DataPlane | None:
         """The plane if there was news."""

@@ -420,8 +420,7 @@ def test_a_large_plane_is_sent_in_portions_that_sessions_share(
     first, second = Follower(cluster, N1), Follower(cluster, N2)
     second.log = first.log
     messages = [list(f.messages()) for f in (first, second)]
-    assert len(messages[0]) > 12
-    assert messages[0][2] is messages[1][2]
+    assert len(messages[0]) - 12 >= len(messages[1]) > 12, "only the first paused to make them"
     assert max(len(unpack(m, PlaneChange).parts) for m in messages[0]) <= 10
 
 

@@ -1,0 +1,58 @@
+"""Wakes the streams of the agents' sessions when they may have something to tell."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import NodeID
+
+#: Nodes whose streams run in one turn of the loop.
+TOGETHER = 200
+
+
+class Wakeups:
+    """The waiting streams of one kind, by node."""
+
+    def __init__(self) -> None:
+        #: in the order in which they came: a set of them would be woken in any order
+        self._events: dict[NodeID, dict[asyncio.Event, None]] = {}
+        self._for_all = Bell()
+
+    @contextmanager
+    def event(self, node_id: NodeID) -> Iterator[asyncio.Event]:
+        """An event that is set whenever the node's streams are woken."""
+        event = asyncio.Event()
+        self._events.setdefault(node_id, {})[event] = None
+        try:
+            yield event
+        finally:
+            del self._events[node_id][event]
+            if not self._events[node_id]:
+                del self._events[node_id]
+
+    def wake(self, node_id: NodeID) -> None:
+        """Wake one node's streams."""
+        for event in self._events.get(node_id, ()):
+            event.set()
+
+    def wake_all(self) -> None:
+        """Wake all streams.  If there are many, `run` does it; the calls until then count as one."""
+        if len(self._events) > TOGETHER:
+            self._for_all.ring()
+        else:
+            self.wake_all_at_once()
+
+    def wake_all_at_once(self) -> None:
+        """Wake all streams, without `run`."""
+        for node_id in self._events:
+            self.wake(node_id)
+
+    async def run(self) -> None:
+        """Serve `wake_all` until cancelled, and let heartbeats and requests through meanwhile."""
+        while True:
+            await self._for_all.wait()
+            for number, node_id in enumerate(list(self._events), 1):
+                self.wake(node_id)
+                if number % TOGETHER == 0:
+                    await asyncio.sleep(0)

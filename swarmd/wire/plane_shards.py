@@ -1,0 +1,55 @@
+"""How a node and a new leader find out which parts of a data plane the node lacks.
+
+Both divide the parts of each network, and those of the nodes, into *shards* by their hashes.  A shard
+is named by the sum of these.  The node names its shards.  The leader answers which of them it does not
+have, and sends those that the node did not name.  So neither needs to know what an earlier leader sent.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Annotated, Generic, TypeVar
+
+from msgspec import Meta
+from msgspec.structs import replace
+
+from swarmd.model.base import Record
+from swarmd.model.dataplane_delta import DIGESTS, Part, PlaneChange, gone
+from swarmd.model.ids import NetworkID
+
+T = TypeVar("T")
+
+#: Of one network.  More would lengthen each request, and fewer the answer for each changed part.
+SHARDS = 1024
+#: A node with more asks for its whole data plane.
+MOST_SHARDS = 100 * SHARDS
+
+
+class PlaneRequest(Record, frozen=True, kw_only=True):
+    """What a node has of its data plane when it subscribes again."""
+
+    session_id: str
+    networks: Annotated[tuple[NetworkID, ...], Meta(max_length=MOST_SHARDS)]
+    shards: Annotated[tuple[int, ...], Meta(max_length=MOST_SHARDS)]
+
+
+class Shards(Generic[T]):
+    """Parts, or their encodings, by shard."""
+
+    def __init__(self) -> None:
+        self._sums: dict[tuple[str, int], int] = {}
+        self._parts: dict[tuple[str, int], list[T]] = {}
+
+    def add(self, place: str, digest: int, part: T) -> None:
+        """Add a part, given its `place_of` and its `digest_of`."""
+        key = place, digest % SHARDS
+        self._sums[key] = (self._sums.get(key, 0) + digest) % DIGESTS
+        self._parts.setdefault(key, []).append(part)
+
+    def __iter__(self) -> Iterator[tuple[int, list[T]]]:
+        """The name and the parts of each shard."""
+        return zip(self._sums.values(), self._parts.values(), strict=True)
+
+
+def with_removals(change: PlaneChange, shards: Mapping[int, Sequence[Part]]) -> PlaneChange:
+    """The message, with the removal of each part of its stale shards before its own parts."""
+    removals = (gone(part) for name in change.stale for part in shards.get(name, ()))
+    return replace(change, parts=(*removals, *change.parts), stale=())

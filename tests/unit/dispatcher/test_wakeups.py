@@ -1,0 +1,32 @@
+"""News for all sessions does not stop a large swarm's leader."""
+
+import asyncio
+from contextlib import ExitStack
+
+from swarmd.dispatcher.wakeups import TOGETHER, Wakeups
+from tests.beside import beside
+
+
+async def test_many_streams_are_woken_a_portion_in_each_turn_of_the_loop():
+    wakeups, counts = Wakeups(), []
+    with ExitStack() as streams:
+        events = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(3 * TOGETHER)]
+        async with beside(wakeups.run()):
+            wakeups.wake_all()
+            for _ in range(10):
+                counts.append(sum(event.is_set() for event in events))
+                await asyncio.sleep(0)
+    assert sorted(set(counts)) == [0, TOGETHER, 2 * TOGETHER, 3 * TOGETHER]
+
+
+async def test_news_during_a_round_reaches_the_streams_that_were_woken_before_it():
+    wakeups = Wakeups()
+    with ExitStack() as streams:
+        first, *_ = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(3 * TOGETHER)]
+        async with asyncio.timeout(5), beside(wakeups.run()):
+            wakeups.wake_all()
+            await first.wait()
+            first.clear()
+            wakeups.wake_all()
+            await first.wait()
+        assert first.is_set()
