@@ -68,7 +68,7 @@ APP, INGRESS, HERE = NetworkID("app"), NetworkID("ingress"), NodeID("n0")
 #: the second byte of each network's addresses
 _SUBNETS = {APP: 1, INGRESS: 2}
 #: where the nodes' and the virtual addresses begin; tasks come before them
-_NODES, _VIPS = 50_000, 60_000
+_NODES, _VIPS = 25_000, 60_000
 _CLUSTERS = {
     "in an overlay network": (APP,),
     "published": (INGRESS,),
@@ -101,10 +101,6 @@ class Cluster:
 
     def parts(self) -> Iterator[Part]:
         """The whole data plane."""
-        nodes = [NodeID(f"n{number}") for number in range(self.nodes)]
-        for number, node_id in enumerate(nodes):
-            path = f"172.16.{(number + 1) // 256}.{(number + 1) % 256}"
-            yield NodePart(id=node_id, node=PlaneNode(id=node_id, data_path=path))
         for i in self.networks:
             subnets = (f"10.{_SUBNETS[i]}.0.0/16",)
             network = PlaneNetwork(
@@ -116,15 +112,22 @@ class Cluster:
                 is_ingress=i == INGRESS,
             )
             yield NetworkPart(id=i, network=network)
-            for number, node_id in enumerate(nodes):
-                own = Endpoint(addresses=address(i, _NODES + number), node_id=node_id)
-                yield EndpointPart(network_id=i, node_id=node_id, endpoint=own)
+        for number in range(self.nodes):
+            yield from self.node(number)
         for service in range(self.services):
             yield from self.service(service, is_there=True)
         for task in range(self.all_tasks):
             yield from self.backends(task, is_there=True)
         for task in range(self.all_tasks + 2):  # two for `Rows.small_service`
             yield from self.endpoints(task, is_there=True)
+
+    def node(self, number: int) -> Iterator[Part]:
+        """A node joins."""
+        node_id, path = NodeID(f"n{number}"), f"172.16.{(number + 1) // 256}.{(number + 1) % 256}"
+        yield NodePart(id=node_id, node=PlaneNode(id=node_id, data_path=path))
+        for i in self.networks:
+            own = Endpoint(addresses=address(i, _NODES + number), node_id=node_id)
+            yield EndpointPart(network_id=i, node_id=node_id, endpoint=own)
 
     def service(self, number: int, *, is_there: bool) -> Iterator[Part]:
         """A service is created or removed."""
@@ -342,6 +345,10 @@ class Rows:
         await row("service: its last task stops", send(*first(is_there=False)))
         await row("service: it is removed", send(*service(is_there=False)), is_gathered=True)
 
+    async def join(self, number: int) -> None:
+        """One more node joins."""
+        await self._row("a node joins", self._node.send(*self._cluster.node(number)))
+
     async def local_task(self) -> None:
         """One more container runs on this node, and ends before it serves."""
         row, node, number = self._row, self._node, self._cluster.all_tasks + 2
@@ -369,6 +376,8 @@ async def measure(cluster: Cluster, pids: Collection[int], changes: int, pause_s
             await rows.small_service()
         for _ in range(changes // 4):
             await rows.local_task()
+        for number in range(changes):
+            await rows.join(cluster.nodes + number)
     return rows
 
 

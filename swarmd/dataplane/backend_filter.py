@@ -89,18 +89,18 @@ class BackendFilter:
         """Record gossip's report that a node is alive or dead."""
         if is_alive is (node_id in self._dead):
             self._dead ^= {node_id}
-            self._filtered_plane.judge()
+            self._filtered_plane.judge_nodes([node_id])
 
     def leave(self, node_id: NodeID, *, has_left: bool) -> None:
         """Record whether gossip reports that a node's daemon announced its stop."""
         if has_left is not (node_id in self._left):
             self._left ^= {node_id}
-            self._filtered_plane.judge()
+            self._filtered_plane.judge_nodes([node_id])
 
     def reach_all_but(self, node_ids: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
         """Set the nodes with which this node cannot exchange traffic in networks of this kind."""
-        self._unreached[is_encrypted] = node_ids
-        self._filtered_plane.judge()
+        before, self._unreached[is_encrypted] = self._unreached[is_encrypted], node_ids
+        self._filtered_plane.judge_nodes(sorted(before ^ node_ids))
 
     def plane(self) -> DataPlane | None:
         """The data plane without dead backends; None before the first one arrives.

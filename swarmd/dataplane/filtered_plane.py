@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from swarmd.model.dataplane import Backend, DataPlane, PlaneService, ServiceNetwork
 from swarmd.model.dataplane_diff import changed_memberships, differing
-from swarmd.model.ids import NetworkID, ServiceID, TaskID
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 
 _ID, _TASK_ID = attrgetter("id"), attrgetter("task_id")
 #: An estimate of how many backends can be read in the time of a search for one.
@@ -36,6 +36,7 @@ class FilteredPlane:
         self._told = DataPlane()
         self._services: dict[ServiceID, PlaneService] = {}
         self._backends: dict[TaskID, dict[_Where, Backend]] = {}
+        self._tasks_on: dict[NodeID, dict[TaskID, None]] = {}
         self._faults: dict[_Where, dict[Backend, Fault]] = {}
         #: the services that lack backends, and the ids of those that must be sifted again
         self._filtered: dict[ServiceID, PlaneService] = {}
@@ -59,6 +60,11 @@ class FilteredPlane:
         for task_id in self._backends if task_ids is None else task_ids:
             for where, backend in self._backends.get(task_id, {}).items():
                 self._note(where, backend, self._fault_of(where[1], backend))
+
+    def judge_nodes(self, node_ids: Iterable[NodeID]) -> None:
+        """The same for the tasks of these nodes."""
+        for node_id in node_ids:
+            self.judge(self._tasks_on.get(node_id, ()))
 
     def plane(self) -> DataPlane:
         """The plane without faulty backends.  Unchanged parts keep their identity."""
@@ -85,8 +91,13 @@ class FilteredPlane:
             del self._backends[backend.task_id][where]
             if not self._backends[backend.task_id]:
                 del self._backends[backend.task_id]
+                tasks = self._tasks_on.get(backend.node_id, {})
+                tasks.pop(backend.task_id, None)
+                if not tasks:
+                    self._tasks_on.pop(backend.node_id, None)
         for backend in come:
             self._backends.setdefault(backend.task_id, {})[where] = backend
+            self._tasks_on.setdefault(backend.node_id, {})[backend.task_id] = None
             self._note(where, backend, self._fault_of(where[1], backend))
 
     def _note(self, where: _Where, backend: Backend, fault: Fault | None) -> None:

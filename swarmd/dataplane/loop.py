@@ -298,9 +298,7 @@ class DataPlanes:
 
     def node(self, node_id: NodeID) -> PlaneNode | None:
         """A node as the leader described it."""
-        return next(
-            (n for n in (self._backends.told or DataPlane()).nodes if n.id == node_id), None
-        )
+        return (self._backends.told or DataPlane()).node(node_id)
 
     @property
     def service_names(self) -> dict[ServiceID, str]:

@@ -22,6 +22,8 @@ from swarmd.model.devices import (
 )
 from swarmd.model.network import VNIS
 
+#: The set of the addresses from which nodes send VXLAN.  The caller adds it to each table.
+DATA_PATHS = "data_paths"
 _OVERLAY = f'"{BRIDGE_PREFIX}*"'
 #: The bridges of containers, unless an administrator has named them.
 _OF_CONTAINERS = (_OVERLAY, '"docker0"', '"docker_gwbridge"', '"br-*"')
@@ -96,8 +98,7 @@ def _input(plane: DataPlane, left: Collection[int], family: Family) -> Iterator[
     # Frames of our networks come from other nodes only.  WireGuard has verified its own senders.
     senders = [f'iifname "{TUNNEL}" accept'] if family is IPV6 else []
     senders.append('iifname "lo" drop')
-    nodes = _nodes(plane, family)
-    strangers = f"{family.keyword} saddr != {nodes} drop" if nodes else "drop"
+    strangers = f"{family.keyword} saddr != @{DATA_PATHS} drop"
     yield Chain("guard_sender", (*senders, *([strangers] if plane.nodes else [])))
 
     # A task reaches its own host, as in Docker, unless its network is internal.
@@ -130,9 +131,9 @@ def _forward(
 
     # They would get this node's address, and any address of another node takes them.  That node may
     # have networks of which this one knows nothing.
-    ip, nodes = family.keyword, _nodes(plane, family)
+    ip = family.keyword
     guards = (
-        *([f"{ip} daddr {nodes} {ip} saddr != {nodes} drop"] if nodes else []),
+        f"{ip} daddr @{DATA_PATHS} {ip} saddr != @{DATA_PATHS} drop",
         f"{_VNI} < {VNIS.start} {_VNI} != {_vnis(plane, left)} return",
         *(f"iifname {bridge} oifname != {bridge} drop" for bridge in _OF_CONTAINERS),
     )
@@ -175,9 +176,3 @@ def _by_bridge(plane: DataPlane, family: Family) -> Iterator[Chain | Set]:
 
 def _vnis(plane: DataPlane, left: Collection[int]) -> str:
     return f"{{ {', '.join(map(str, (*(network.vni for network in plane.networks), *left)))} }}"
-
-
-def _nodes(plane: DataPlane, family: Family) -> str:
-    """The data paths of this family as a set; empty text if there is none."""
-    addresses = family.among(node.data_path for node in plane.nodes)
-    return f"{{ {', '.join(addresses)} }}" if addresses else ""

@@ -7,7 +7,6 @@ and can mark it.  Back: marked answers take a table of their own, whatever the c
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
-from msgspec.structs import replace
 
 from swarmd.ingress.balance import ipv4
 from swarmd.ingress.marks import (
@@ -19,8 +18,8 @@ from swarmd.ingress.marks import (
     ROUTE_TABLE,
     RULE_PREFERENCE,
 )
-from swarmd.model.dataplane import NO_TASK, DataPlane, Endpoint
-from swarmd.model.dataplane_diff import moved_tasks
+from swarmd.model.dataplane import NO_TASK, DataPlane
+from swarmd.model.dataplane_diff import narrowed
 from swarmd.model.devices import BRIDGE_PREFIX, bridge_name, vxlan_name
 from swarmd.ports import MAIN_TABLE, Route, RoutingRule
 
@@ -103,15 +102,7 @@ def route_work(plane: DataPlane, observed: Routes) -> RouteWork:
 
 def moved_work(before: DataPlane, plane: DataPlane) -> RouteWork:
     """Like `route_work`, assuming that the kernel has the routes of `before`."""
-    ingress = plane.ingress
-    tasks = before.ingress and ingress and moved_tasks(before.ingress, ingress)
-    if ingress and tasks and before.node_id == plane.node_id:
-        # Of all endpoints these count: the tasks that came and went, their nodes, and this node.
-        nodes = dict.fromkeys([plane.node_id, *(e.node_id for n in tasks for e in n.endpoints)])
-        own = tuple(Endpoint(addresses=ingress.node_addresses(i), node_id=i) for i in nodes)
-        before, plane = (
-            replace(plane, networks=(replace(one, endpoints=own + one.endpoints),)) for one in tasks
-        )
+    before, plane = narrowed(before, plane) or (before, plane)
     return route_work(plane, wanted_routes(before))
 
 

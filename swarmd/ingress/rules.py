@@ -19,25 +19,22 @@ scales to zero, first packets are counted and dropped instead, so that the clien
 """
 
 import ipaddress
-from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from functools import lru_cache
 
 import msgspec
 from msgspec.structs import replace
 
 from swarmd.ingress.balance import IPV4, ipv4, to_ports
 from swarmd.ingress.entry_rules import entry_chains, unserved
-from swarmd.ingress.guards import from_nodes, ipv4_guards, ipv6_guards
+from swarmd.ingress.guards import DATA_PATHS, from_nodes, ipv4_guards, ipv6_guards
 from swarmd.ingress.marks import (
     COUNTER_PREFIX,
     MARK,
     MARK_MASK,
     RELAY_ENTRY,
     TABLE,
-    node_mark,
-    node_zone,
 )
+from swarmd.ingress.node_sets import NodeSets, node_sets
 from swarmd.ingress.published import (
     NO_PORTS,
     NONE_TAKEN,
@@ -48,13 +45,12 @@ from swarmd.ingress.published import (
 )
 from swarmd.lib.layered import Members, changed_keys, edited
 from swarmd.linux.ruleset import Chain, Counter, Part, Set, Table, hook
-from swarmd.model.dataplane import NO_TASK, DataPlane, Endpoint, PlaneNetwork, PlanePort
+from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork, PlanePort
 from swarmd.model.dataplane_diff import TasksHere, is_same_but_tasks, tasks_here
 from swarmd.model.devices import (
     BRIDGE_PREFIX,
     RESOLVER_PORT,
     bridge_name,
-    mac_of,
     vxlan_name,
 )
 from swarmd.model.ids import ServiceID
@@ -97,6 +93,14 @@ class _Led(msgspec.Struct, frozen=True):
         return counts
 
 
+class _Frame(msgspec.Struct, frozen=True):
+    """All that depends neither on services nor on tasks."""
+
+    routed: Table
+    bridged: Table
+    ipv6: Table
+
+
 class HostRules:
     """Builds this host's tables for each new data plane, reusing unchanged parts.
 
@@ -110,10 +114,14 @@ class HostRules:
         self._here: TasksHere = {}
         self._inside: frozenset[Port] = frozenset()
         self._left: frozenset[int] = frozenset()
-        self._frame = _frame(self._plane, self._inside, self._left)
-        self._led = _Led(self._frame[0])
-        #: the IPv6 guards that go with the last tables
-        self.ipv6 = ipv6_guards(self._plane, ())
+        self._nodes = NodeSets()
+        self._frame = _frame(self._plane, self._nodes, self._inside, self._left)
+        self._led = _Led(self._frame.routed)
+
+    @property
+    def ipv6(self) -> Table:
+        """The IPv6 guards that go with the last tables."""
+        return self._frame.ipv6
 
     def of(
         self, ports: Published, taken: Taken = NONE_TAKEN, left: frozenset[int] = frozenset()
@@ -125,9 +133,14 @@ class HostRules:
         plane, frame, table = ports.plane, self._frame, self._led.table
         is_same = (taken.inside, left) == (self._inside, self._left)
         if not (is_same and is_same_but_tasks(self._plane, plane)):
-            frame, self.ipv6 = _frame(plane, taken.inside, left), ipv6_guards(plane, sorted(left))
-            table = table.having(frame[0].parts, instead_of=self._frame[0].parts)
-        here, (routed, bridged) = tasks_here(self._here, self._plane, plane), frame
+            self._nodes = self._nodes.following(self._plane, plane) or node_sets(plane)
+            frame = _frame(plane, self._nodes, taken.inside, left)
+            table = table.having(frame.routed.parts, instead_of=self._frame.routed.parts)
+        here, routed, bridged = (
+            tasks_here(self._here, self._plane, plane),
+            frame.routed,
+            frame.bridged,
+        )
         if plane.ingress is None or not bridged.sets:  # the node is not in the ingress network
             self._led = _Led(routed)
         else:
@@ -195,24 +208,27 @@ def _limit(port: PlanePort) -> Iterator[str]:
 
 
 def _frame(
-    plane: DataPlane, inside: Collection[Port], left: Collection[int]
-) -> tuple[Table, Table]:
-    """All that depends neither on services nor on tasks."""
+    plane: DataPlane, nodes: NodeSets, inside: Collection[Port], left: Collection[int]
+) -> _Frame:
     routed, bridged = Table(f"ip {TABLE}"), Table(f"bridge {TABLE}")
+    ipv6 = ipv6_guards(plane, sorted(left))
     if plane.networks or left:
-        routed = routed.having([*ipv4_guards(plane, sorted(left)), *_questions(plane)])
+        paths = Set(DATA_PATHS, "type ipv4_addr", nodes.data_paths)
+        routed = routed.having([paths, *ipv4_guards(plane, sorted(left)), *_questions(plane)])
         bridged = bridged.having([from_nodes()])
+        ipv6 = ipv6.having([Set(DATA_PATHS, "type ipv6_addr", nodes.data_paths6)])
     ingress = plane.ingress
     if ingress is None or not ipv4(ingress.node_addresses(plane.node_id)):
-        return routed, bridged
+        return _Frame(routed, bridged, ipv6)
     mesh: list[Chain | Set] = [
-        *_sets(plane, ingress),
-        *_translation(plane, ingress, inside),
+        Set("nodes", "type ether_addr : mark", nodes.marks),
+        Set("zones", "typeof ether saddr : ct original zone", nodes.zones),
+        *_translation(plane, ingress, nodes, inside),
         *_way_back(ingress),
     ]
     first = routed.chains["guard_loopback"]
     mesh.append(replace(first, rules=(*first.rules, _zoning(ingress))))
-    return routed.having(mesh), bridged.having(_last_step(plane, ingress))
+    return _Frame(routed.having(mesh), bridged.having(_last_step(plane, ingress, nodes)), ipv6)
 
 
 def _questions(plane: DataPlane) -> Iterator[Chain]:
@@ -225,76 +241,32 @@ def _questions(plane: DataPlane) -> Iterator[Chain]:
         yield Chain("questions", (rule,), hook("nat", "prerouting", -111))
 
 
-def _sets(plane: DataPlane, ingress: PlaneNetwork) -> Iterator[Set]:
-    """The mark and the zone of each other node, by the MAC address of its bridge."""
-    peers = _peers(plane, ingress)
-    marks = (f"{mac} : {mark:#x}" for mac, mark in peers.items())
-    zones = (f"{mac} : {node_zone(mark)}" for mac, mark in peers.items())
-    yield Set("nodes", "type ether_addr : mark", frozenset(marks))
-    yield Set("zones", "typeof ether saddr : ct original zone", frozenset(zones))
-
-
-def _peers(plane: DataPlane, ingress: PlaneNetwork) -> dict[str, int]:
-    """MAC address of each other node's ingress bridge → the mark of what comes through it."""
-    return {
-        mac_of(endpoint.addresses): node_mark(address)
-        for endpoint in ingress.endpoints
-        if endpoint.task_id == NO_TASK and endpoint.node_id != plane.node_id
-        for address in ipv4(endpoint.addresses)
-    }
-
-
 def _translation(
-    plane: DataPlane, ingress: PlaneNetwork, inside: Collection[tuple[str, int]]
-) -> Iterator[Chain]:
+    plane: DataPlane, ingress: PlaneNetwork, nodes: NodeSets, inside: Collection[tuple[str, int]]
+) -> Iterator[Chain | Set]:
     # The relay asks for clients from elsewhere.
     loopback = f"ip daddr 127.0.0.0/8 ip daddr != {RELAY_ENTRY}"
     yield from entry_chains(["meta l4proto . th dport vmap @ports"], loopback, inside)
     (entry,) = ipv4(ingress.node_addresses(plane.node_id))
     out = f'ct status dnat oifname "{bridge_name(ingress.vni)}"'
-    sources = f"ip saddr {{ {', '.join(_cluster_sources(plane))} }}", "fib saddr type local"
+    yield Set("hosts", "type ipv4_addr", nodes.hosts)
+    sources = ["ip saddr @hosts", "fib saddr type local"]
+    if subnets := _cluster_subnets(plane, nodes):
+        sources.insert(0, f"ip saddr {{ {', '.join(subnets)} }}")
     hidden = tuple(f"{out} {source} snat to {entry}" for source in sources)
     # Before the engine's own rules at 100.
     yield Chain("hide", hidden, hook("nat", "postrouting", 90))
 
 
-def _cluster_sources(plane: DataPlane) -> list[str]:
-    """Cluster networks and nodes; each once and none within another, as a set of intervals wants.
+def _cluster_subnets(plane: DataPlane, nodes: NodeSets) -> list[str]:
+    """Those of the cluster networks; none within another, as a set of intervals wants.
 
     A network that overlaps the nodes' own stands nowhere (`overlay.subnet_conflicts`): its addresses are those
     of clients outside.
     """
-    texts = (address for node in plane.nodes for address in (node.data_path, *node.addresses))
-    nodes = sorted(map(_span, ipv4(texts)))
     subnets = (subnet for network in plane.networks for subnet in ipv4(network.subnets))
-    networks = [
-        (first, end)
-        for first, end in map(_span, subnets)
-        if bisect_left(nodes, (first,)) == bisect_left(nodes, (end,))
-    ]
-    merged: list[tuple[int, int]] = []
-    # A host drops what comes from its own address, so its tasks would not get its connections.
-    others = (_span(address) for node in plane.nodes for address in node.other_addresses)
-    for first, end in sorted([*networks, *nodes, *others]):
-        if merged and first <= merged[-1][1]:
-            merged[-1] = merged[-1][0], max(end, merged[-1][1])
-        else:
-            merged.append((first, end))
-    return [block for span in merged for block in _blocks(*span)]
-
-
-@lru_cache(maxsize=16_384)
-def _span(text: str) -> tuple[int, int]:
-    """An address or subnet as a half-open range of numbers."""
-    network = ipaddress.IPv4Network(text)
-    return int(network.network_address), int(network.broadcast_address) + 1
-
-
-@lru_cache(maxsize=16_384)
-def _blocks(first: int, end: int) -> tuple[str, ...]:
-    """The fewest CIDR blocks that cover a half-open range."""
-    ends = ipaddress.IPv4Address(first), ipaddress.IPv4Address(end - 1)
-    return tuple(map(str, ipaddress.summarize_address_range(*ends)))
+    standing = (ipaddress.IPv4Network(one) for one in subnets if one not in nodes.overlapped)
+    return list(map(str, ipaddress.collapse_addresses(standing)))
 
 
 def _from_outside(ingress: PlaneNetwork) -> str:
@@ -326,9 +298,8 @@ def _way_back(ingress: PlaneNetwork) -> Iterator[Chain]:
     yield Chain("remember", marking, hook("filter", "prerouting", -150))
 
 
-def _last_step(plane: DataPlane, ingress: PlaneNetwork) -> Iterator[Chain | Set]:
-    macs = (f"{mark:#x} : {mac}" for mac, mark in _peers(plane, ingress).items())
-    yield Set("nodes", "type mark : ether_addr", frozenset(macs))
+def _last_step(plane: DataPlane, ingress: PlaneNetwork, nodes: NodeSets) -> Iterator[Chain | Set]:
+    yield Set("nodes", "type mark : ether_addr", nodes.macs)
     ours = f'meta mark and {MARK_MASK:#x} == {MARK:#x} oifname "{vxlan_name(ingress.vni)}"'
     step = "ether daddr set meta mark map @nodes meta mark set 0"
     # Answers leave by the interface that they came in on, so the host would send redirects, and

@@ -7,7 +7,10 @@ plane.
 Addresses are text without prefix length, in tuples with at most one per family.
 """
 
-from collections.abc import Mapping
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Mapping
+from operator import attrgetter
+from typing import Any, TypeVar
 
 from swarmd.defaults import TUNNEL_PORT, VXLAN_PORT
 from swarmd.lib.memo import Memo
@@ -18,6 +21,19 @@ from swarmd.model.network import Segment, with_ipv6
 
 #: The task id of a node's own endpoint.
 NO_TASK = TaskID("")
+
+T = TypeVar("T")
+
+
+class Ordered(tuple[T, ...]):
+    """Nodes in the order of their ids, or endpoints in that of their tasks' and nodes' ids."""
+
+
+def _find(records: tuple[T, ...], key_of: Callable[[T], Any], key: Any) -> T | None:
+    if isinstance(records, Ordered):
+        place = bisect_left(records, key, key=key_of)
+        records = records[place : place + 1]
+    return next((record for record in records if key_of(record) == key), None)
 
 
 class PlaneNode(Record, frozen=True, kw_only=True, gc=False):
@@ -93,12 +109,22 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
             return part.virtual_ips
         return with_ipv6(part.virtual_ips, self.subnets, self.segments)
 
+    def task_endpoints(self) -> tuple[Endpoint, ...]:
+        """All endpoints but the nodes' own."""
+        if isinstance(self.endpoints, Ordered):
+            return self.endpoints[
+                bisect_right(self.endpoints, NO_TASK, key=attrgetter("task_id")) :
+            ]
+        return tuple(endpoint for endpoint in self.endpoints if endpoint.task_id)
+
+    def node_endpoint(self, node_id: NodeID) -> Endpoint | None:
+        """A node's own endpoint, if the node takes part."""
+        return _find(self.endpoints, attrgetter("task_id", "node_id"), (NO_TASK, node_id))
+
     def node_addresses(self, node_id: NodeID) -> tuple[str, ...]:
         """A node's own addresses in it; empty if the node does not take part."""
-        for endpoint in self.endpoints:
-            if endpoint.node_id == node_id and endpoint.task_id == NO_TASK:
-                return endpoint.addresses
-        return ()
+        endpoint = self.node_endpoint(node_id)
+        return endpoint.addresses if endpoint else ()
 
 
 class Backend(Record, frozen=True, kw_only=True, gc=False):
@@ -196,6 +222,10 @@ class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
     def ingress(self) -> PlaneNetwork | None:
         """The network of published ports, if this node takes part in it."""
         return next((network for network in self.networks if network.is_ingress), None)
+
+    def node(self, node_id: NodeID) -> PlaneNode | None:
+        """A node, if its address is known."""
+        return _find(self.nodes, attrgetter("id"), node_id)
 
     def own_addresses(self) -> list[str]:
         """This node's addresses in cluster networks, which only containers reach."""

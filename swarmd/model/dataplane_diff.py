@@ -4,16 +4,25 @@ A plane carries the difference that the leader sent.  A loop that has skipped a 
 lacks dead backends, compares records by identity: a plane shares what did not change with the last.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import filterfalse
+from operator import attrgetter
 from typing import Generic, TypeVar
 
 import msgspec
 from msgspec.structs import replace
 
 from swarmd.lib.layered import edited
-from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork, PlaneService, ServiceNetwork
-from swarmd.model.ids import NetworkID, ServiceID
+from swarmd.lib.memo import Memo
+from swarmd.model.dataplane import (
+    DataPlane,
+    Endpoint,
+    Ordered,
+    PlaneNetwork,
+    PlaneService,
+    ServiceNetwork,
+)
+from swarmd.model.ids import NetworkID, NodeID, ServiceID
 
 T = TypeVar("T")
 K = TypeVar("K")
@@ -24,7 +33,7 @@ Difference = tuple[tuple[T, ...], tuple[T, ...]]
 _STRIDE = 64
 
 
-class Revised(tuple[T, ...]):
+class Revised(Ordered[T]):
     """Records that know how they differ from their predecessor: by what the leader sent."""
 
     def __init__(self, _records: Iterable[T] = (), /) -> None:
@@ -78,25 +87,78 @@ def _but(records: Iterable[T], others: Iterable[T]) -> tuple[T, ...]:
     return tuple(record for record in records if id(record) not in known)
 
 
-def moved_tasks(old: PlaneNetwork, new: PlaneNetwork) -> tuple[PlaneNetwork, PlaneNetwork] | None:
-    """The network with only the removed, and only the added task endpoints.
-
-    None if anything else differs.
-    """
-    gone, come = differing(old.endpoints, new.endpoints)
-    is_alike = replace(old, endpoints=()) == replace(new, endpoints=())
-    if not is_alike or not all(endpoint.task_id for endpoint in (*gone, *come)):
-        return None
-    return replace(old, endpoints=gone), replace(new, endpoints=come)
-
-
 def is_same_but_tasks(old: DataPlane, new: DataPlane) -> bool:
     """Whether nothing differs but services and tasks."""
-    if len(old.networks) != len(new.networks):
+    if not _has_same_settings(old, new) or old.nodes != new.nodes:
         return False
-    if replace(old, networks=(), services=()) != replace(new, networks=(), services=()):
-        return False
-    return all(a is b or moved_tasks(a, b) for a, b in zip(old.networks, new.networks, strict=True))
+    return all(one.task_id for pair in _moved(old, new) for some in pair for one in some)
+
+
+def narrowed(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane] | None:
+    """Both planes without services, and with only the tasks and nodes that a change concerns.
+
+    These are the tasks and nodes that differ, the nodes of those tasks, and this node.  What is
+    derived from them for each task or node differs as it would between the whole planes.
+
+    None unless tasks came or went, and other nodes joined or told more of themselves.  Anything else
+    may concern the tasks that stayed.
+    """
+    if not _has_same_settings(old, new):
+        return None
+    moved, (left, joined) = _moved(old, new), differing(old.nodes, new.nodes)
+    paths = {node.id: node.data_path for node in joined}
+    entered = [one.node_id for _, come in moved for one in come if not one.task_id]
+    if (
+        any(paths.get(node.id) != node.data_path for node in left)
+        or not all(one.task_id for gone, _ in moved for one in gone)
+        or new.node_id in entered
+        or old.node(old.node_id) != new.node(new.node_id)
+        or _had_tasks(old, moved, paths.keys() - {node.id for node in left})
+    ):
+        return None
+    of_endpoints = (one.node_id for pair in moved for some in pair for one in some)
+    node_ids = sorted({new.node_id, *paths, *of_endpoints})
+    return (
+        _with_only(old, node_ids, [gone for gone, _ in moved]),
+        _with_only(new, node_ids, [come for _, come in moved]),
+    )
+
+
+def _had_tasks(old: DataPlane, moved: Sequence[Difference[Endpoint]], joined: set[NodeID]) -> bool:
+    """Whether a node that is new in the swarm or in a network had tasks there before."""
+    for network, (_, come) in zip(old.networks, moved, strict=True):
+        new = joined.union(one.node_id for one in come if not one.task_id)
+        if new and not _nodes_with_tasks(network).isdisjoint(new):
+            return True
+    return False
+
+
+@Memo
+def _nodes_with_tasks(network: PlaneNetwork) -> set[NodeID]:
+    return set(map(attrgetter("node_id"), network.task_endpoints()))
+
+
+def _has_same_settings(old: DataPlane, new: DataPlane) -> bool:
+    is_same = (old.node_id, old.vxlan_port) == (new.node_id, new.vxlan_port)
+    return is_same and has_same_networks(old, new)
+
+
+def _moved(old: DataPlane, new: DataPlane) -> list[Difference[Endpoint]]:
+    """The removed and added endpoints of each network."""
+    pairs = zip(old.networks, new.networks, strict=True)
+    return [differing(then.endpoints, now.endpoints) for then, now in pairs]
+
+
+def _with_only(
+    plane: DataPlane, node_ids: Sequence[NodeID], endpoints: Sequence[Iterable[Endpoint]]
+) -> DataPlane:
+    """The plane with these nodes and their own endpoints, and in each network these tasks."""
+    networks = []
+    for network, some in zip(plane.networks, endpoints, strict=True):
+        own = filter(None, map(network.node_endpoint, node_ids))
+        networks.append(replace(network, endpoints=(*own, *(e for e in some if e.task_id))))
+    nodes = tuple(filter(None, map(plane.node, node_ids)))
+    return replace(plane, nodes=nodes, networks=tuple(networks), services=())
 
 
 #: The endpoints of this node's tasks in each network.

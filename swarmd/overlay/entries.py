@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork
-from swarmd.model.dataplane_diff import moved_tasks
+from swarmd.model.dataplane_diff import is_same_but_tasks, narrowed
 from swarmd.model.devices import mac_of, vxlan_name
 
 
@@ -52,25 +52,27 @@ class Moved(msgspec.Struct, frozen=True):
 
 
 def moved(before: DataPlane, wanted: DataPlane) -> Moved | None:
-    """The lines for added and removed task endpoints; None if anything else changed."""
-    is_alike = len(before.networks) == len(wanted.networks) and (
-        (before.node_id, before.vxlan_port, before.nodes)
-        == (wanted.node_id, wanted.vxlan_port, wanted.nodes)
-    )
-    if not is_alike:
+    """The lines for tasks that came and went, and nodes that joined; None for any other change."""
+    planes = narrowed(before, wanted)
+    if planes is None or _needs_tunnel(*planes):
         return None
-    neighbours: list[str] = []
-    forwarding: list[str] = []
-    for old, new in zip(before.networks, wanted.networks, strict=True):
-        if old is new:
-            continue
-        tasks = moved_tasks(old, new)
-        if tasks is None:
-            return None
-        then, now = tasks
-        neighbours += neighbour_lines(wanted, now, neighbours_of(before, then))
-        forwarding += forwarding_lines(wanted, now, forwarding_of(before, then))
+    (then, now), neighbours, forwarding = planes, list[str](), list[str]()
+    for old, new in zip(then.networks, now.networks, strict=True):
+        if old != new or then.nodes != now.nodes:
+            neighbours += neighbour_lines(now, new, neighbours_of(then, old))
+            forwarding += forwarding_lines(now, new, forwarding_of(then, old))
     return Moved(tuple(neighbours), tuple(forwarding))
+
+
+def _needs_tunnel(then: DataPlane, now: DataPlane) -> bool:
+    """Whether WireGuard's peers or its key may have to change."""
+    if is_same_but_tasks(then, now):
+        return False
+    own, others = now.node(now.node_id), [node for node in now.nodes if node.id != now.node_id]
+    if own and own.tunnel_key and any(node.tunnel_key == own.tunnel_key for node in others):
+        return True
+    encrypted = (network for network in now.networks if network.is_encrypted)
+    return any(one.node_id != now.node_id for network in encrypted for one in network.endpoints)
 
 
 def forwarding_of(wanted: DataPlane, network: PlaneNetwork) -> dict[str, str]:

@@ -1,8 +1,8 @@
 """Reconciles this node's overlay networks with the newest data plane.
 
 A round observes, plans and applies.  It runs when networks change, when a caller waits for one,
-after the engine returns, and every few seconds to repair changes by other programs.  If only remote
-tasks changed, their entries are written without observing first.  Nothing is changed before the
+after the engine returns, and every few seconds to repair changes by other programs.  If only tasks
+changed or nodes joined, their entries are written without observing first.  Nothing is changed before the
 first plane arrives, so a restarted daemon without a manager does not disturb traffic.
 """
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from swarmd.lib.bell import Bell
 from swarmd.model.dataplane import DataPlane
-from swarmd.model.dataplane_diff import is_same_but_tasks
+from swarmd.model.dataplane_diff import is_same_but_tasks, narrowed
 from swarmd.model.ids import NodeID
 from swarmd.overlay.reachability import Reachability, addresses_of
 from swarmd.ports.resolver import Probe
@@ -75,7 +75,8 @@ class Prober:
         """Set the newest data plane."""
         before, self._plane = self._plane, plane
         if not is_same_but_tasks(before, plane):
-            self._follow()
+            planes = narrowed(before, plane)
+            self._follow(joined=planes[1] if planes else None)
 
     def live(self, node_id: NodeID, *, is_alive: bool) -> None:
         """Record gossip's view of a node.  One that comes back must answer a probe first."""
@@ -83,10 +84,12 @@ class Prober:
             self._dead ^= {node_id}
             self._follow()
 
-    def _follow(self) -> None:
-        ways = addresses_of(self._plane, is_encrypted=self._is_encrypted)
+    def _follow(self, joined: DataPlane | None = None) -> None:
+        """Probe the nodes of the plane; with `joined`, only these may be new."""
+        ways = addresses_of(joined or self._plane, is_encrypted=self._is_encrypted)
         live = {node_id: way for node_id, way in ways.items() if node_id not in self._dead}
-        self._ways.follow(live, asyncio.get_running_loop().time())
+        follow = self._ways.add if joined else self._ways.follow
+        follow(live, asyncio.get_running_loop().time())
         self._tell()
         self._bell.ring()
 

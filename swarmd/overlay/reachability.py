@@ -64,6 +64,14 @@ class Reachability:
         """Set the nodes to probe, and their addresses."""
         for node_id in [node_id for node_id in self._ways if node_id not in addresses]:
             del self._ways[node_id]
+        self.closed = self.closed.intersection(addresses)
+        self.silent &= self.closed
+        self.add(addresses, now)
+
+    def add(self, addresses: Mapping[NodeID, str], now: Seconds) -> None:
+        """Probe these nodes as well, or at other addresses."""
+        if self._has_begun and (new := [i for i in addresses if i not in self._ways]):
+            self.closed = self.closed.union(new)
         ask_at = now + SOON_S  # forwarding entries are written meanwhile
         for node_id, address in addresses.items():
             known = self._ways.get(node_id)
@@ -74,8 +82,6 @@ class Reachability:
             else:
                 known.address = address
         self._has_begun = self._has_begun or bool(addresses)
-        self.closed = frozenset(node_id for node_id, way in self._ways.items() if way.owed)
-        self.silent &= self.closed
 
     def due(self, now: Seconds) -> list[tuple[NodeID, str]]:
         """The nodes to probe now, with their addresses.  Report each result with `heard`."""

@@ -10,8 +10,7 @@ The same table closes a published task's ingress interface to everything but its
 The ports of routes are open only to the nodes, so that no other task can bypass a route's rules.
 """
 
-from collections.abc import Collection, Iterator, Mapping
-from functools import cached_property
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import islice, takewhile
 
 import msgspec
@@ -29,9 +28,10 @@ from swarmd.ingress.virtual_ips.shared_rules import (
     no_sharing,
     no_table,
 )
+from swarmd.lib.layered import Members
 from swarmd.linux.ruleset import Chain, Set, Table, hook
 from swarmd.model.dataplane import DataPlane, LocalTask
-from swarmd.model.dataplane_diff import changed_services, has_same_networks
+from swarmd.model.dataplane_diff import changed_services, has_same_networks, narrowed
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.network import with_ipv6
 
@@ -99,6 +99,9 @@ class ContainerTable(msgspec.Struct, frozen=True):
         return before.port_map == self.port_map and not has_lost(before.ways, self.ways)
 
 
+_NO_PROXIES: tuple[DataPlane, Members[str]] = DataPlane(), Members()
+
+
 class _Own(msgspec.Struct, frozen=True):
     """A container's rules that are not about VIPs."""
 
@@ -108,7 +111,7 @@ class _Own(msgspec.Struct, frozen=True):
     #: it has an IPv6 address in the ingress network, so it needs these rules even without a VIP
     is_guarded: bool
     #: the addresses that may reach the ports of its routes; None without routes
-    proxies: frozenset[str] | None = None
+    proxies: Members[str] | None = None
 
 
 class _Changed(msgspec.Struct, frozen=True):
@@ -134,6 +137,8 @@ class ContainerRules:
         self._earlier = before.sharing if before else {}
         self._earlier_own = before.own if before else {}
         self._changed = _changed(before.plane, plane) if before else None
+        #: the nodes' addresses in the ingress network, and of which plane; only routes need them
+        self.proxies: tuple[DataPlane, Members[str]] = before.proxies if before else _NO_PROXIES
         self._dual_stack = frozenset(network.id for network in plane.networks if network.has_ipv6)
 
     def of(self, task: LocalTask) -> ContainerTable:
@@ -155,15 +160,21 @@ class ContainerRules:
         known, changed = self._earlier_own.get(task.task_id), self._changed
         # The rules of a container with `resolver` have the names of backends.
         is_stale = changed is None or task.service_id in changed.republished or task.resolver
-        has_other_nodes = known and known.proxies is not None and known.proxies != self._proxies
+        has_other_nodes = known and known.proxies is not None and known.proxies != self._proxies()
         if known and known.task == task and not (is_stale or has_other_nodes):
             return known
-        anew = _own_rules(self.plane, task)
+        anew = _own_rules(self.plane, task, self._proxies() if _routed(self.plane, task) else None)
         return known if known and known == anew else anew
 
-    @cached_property
-    def _proxies(self) -> frozenset[str]:
-        return _proxies(self.plane)
+    def _proxies(self) -> Members[str]:
+        before, known = self.proxies
+        if before is not self.plane:
+            planes = narrowed(before, self.plane)
+            known = (
+                known.edited((), _proxies(planes[1])) if planes else Members(_proxies(self.plane))
+            )
+            self.proxies = self.plane, known
+        return known
 
     def _shared_by(self, ids: frozenset[NetworkID], family: Family) -> Shared:
         key = ids, family
@@ -196,26 +207,27 @@ def _changed(old: DataPlane, new: DataPlane) -> _Changed | None:
     return _Changed(networks, {service_id for service_id, *_ in before ^ now})
 
 
-def _own_rules(plane: DataPlane, task: LocalTask) -> _Own:
+def _own_rules(plane: DataPlane, task: LocalTask, proxies: Members[str] | None) -> _Own:
     ipv4 = (
         *_closed_ingress(plane, task, IPV4),
+        *([] if proxies is None else [Set("proxies", "type ipv4_addr", proxies)]),
         *_asking(plane, task),
         *counting_received(plane, task),
     )
     guard = tuple(_closed_ingress(plane, task, IPV6))
     ipv6 = *guard, _translating(_counting_udp(IPV6), _TO_VIPS6)
     tables = no_table(IPV4).having(ipv4), no_table(IPV6).having(ipv6)
-    return _Own(task, *tables, bool(guard), _proxies(plane) if _routed(plane, task) else None)
+    return _Own(task, *tables, bool(guard), proxies)
 
 
 def _routed(plane: DataPlane, task: LocalTask) -> tuple[int, ...]:
     return next((one.routed_ports for one in plane.services if one.id == task.service_id), ())
 
 
-def _proxies(plane: DataPlane) -> frozenset[str]:
+def _proxies(plane: DataPlane) -> Iterable[str]:
     """The nodes' addresses in the ingress network.  Their endpoints come before the tasks'."""
     nodes = takewhile(lambda one: not one.task_id, plane.ingress.endpoints if plane.ingress else ())
-    return frozenset(IPV4.among(address for node in nodes for address in node.addresses))
+    return IPV4.among(address for node in nodes for address in node.addresses)
 
 
 def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterator[Chain | Set]:
@@ -237,7 +249,6 @@ def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterat
     yield Set("published", "type inet_proto . inet_service", frozenset(ports))
     rules = [f"{to_us} meta l4proto . th dport @published accept"]
     if family is IPV4 and (routed := _routed(plane, task)):
-        yield Set("proxies", "type ipv4_addr", _proxies(plane))
         rules += (f"{to_us} ip saddr @proxies tcp dport {port} accept" for port in routed)
     yield Chain("guard_ingress", (*rules, f"{to_us} drop"), hook("filter", "input", 0))
 

@@ -10,10 +10,13 @@ from benchmarks.node_speed import APP, HERE, INGRESS, Cluster
 from swarmd.dataplane.backend_filter import BackendFilter
 from swarmd.dataplane.loop import attached_tasks
 from swarmd.dns.zone import Zones
+from swarmd.ingress.routes import moved_work
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.ruleset import changes
 from swarmd.model.dataplane import ServiceNetwork
 from swarmd.model.dataplane_delta import PlaneChange, PlaneMirror
+from swarmd.overlay.entries import moved
+from swarmd.overlay.prober import Prober
 from tests.planes import HostTables
 
 
@@ -25,6 +28,7 @@ class Node:
         self._zones, self._host, self._rules = Zones(), HostTables(), None
         (self._task,) = attached_tasks([cluster.container(0, pid=8)])
         self._tables = (None,) * 4
+        self._prober, self._plane = Prober(None, self.serving.reach_all_but), None
         self.take(cluster.parts(), is_complete=True, node_id=HERE)
 
     def take(self, parts, **more):
@@ -32,6 +36,11 @@ class Node:
         self.serving.take(self._mirror.take(PlaneChange(parts=tuple(parts), **more)))
         plane = self.serving.plane()
         self._zones.of(plane)
+        self._prober.follow(plane)
+        if self._plane:
+            moved(self._plane, plane)
+            moved_work(self._plane, plane)
+        self._plane = plane
         self._rules = ContainerRules(plane, self._rules)
         host = *self._host.of(plane), self._host.ipv6(plane)
         before, self._tables = self._tables, (*host, self._rules.of(self._task).rules)
@@ -79,14 +88,26 @@ def costs(services, tasks):
 
 
 @pytest.mark.parametrize(("services", "tasks"), [(1, 4000), (400, 10), (2000, 2)])
-def test_a_change_costs_the_same_among_4000_tasks(services, tasks):
+async def test_a_change_costs_the_same_among_4000_tasks(services, tasks):
     small = costs(min(services, 40), min(tasks, 40))
     for what, (count, text) in costs(services, tasks).items():
         assert count < 1.5 * small[what][0], what
         assert len(text) < 2000, what
 
 
-def test_removed_services_leave_no_records_behind():
+async def test_a_join_costs_the_same_among_4000_nodes():
+    def cost(nodes):
+        options = SimpleNamespace(services=100, tasks=nodes // 100, nodes=nodes, containers=1)
+        cluster = Cluster(options, (INGRESS, APP))
+        node = Node(cluster)
+        return lines_run(lambda: node.take(cluster.node(nodes)))
+
+    (small, _), (large, text) = cost(100), cost(4000)
+    assert large < 1.2 * small
+    assert [line.split()[:2] for line in text.splitlines()] == [["add", "element"]] * 5
+
+
+async def test_removed_services_leave_no_records_behind():
     def records():
         return sum(isinstance(one, ServiceNetwork) for one in gc.get_objects())
 

@@ -1,5 +1,6 @@
 """A node that follows its planes change by change ends where a node ends that sees only the last."""
 
+import itertools
 import random
 import re
 from functools import partial
@@ -19,6 +20,7 @@ from swarmd.model.dataplane import (
     Endpoint,
     LocalTask,
     PlaneNetwork,
+    PlaneNode,
     PlanePort,
     ServiceNetwork,
 )
@@ -26,11 +28,19 @@ from swarmd.model.dataplane_delta import (
     BackendPart,
     EndpointPart,
     NetworkPart,
+    NodePart,
     PlaneChange,
     PlaneMirror,
     ServicePart,
 )
 from swarmd.model.dataplane_diff import differing
+from swarmd.overlay.entries import (
+    forwarding_lines,
+    forwarding_of,
+    moved,
+    neighbour_lines,
+    neighbours_of,
+)
 from swarmd.sim.kernel import applied
 from tests.planes import HostTables, keeping, without
 from tests.unit.dns.test_zone import answers
@@ -38,6 +48,8 @@ from tests.unit.dns.test_zone import answers
 pytestmark = pytest.mark.parametrize("seed", range(4))
 
 NODES, SERVICES, TASKS = 4, 5, 150
+#: More nodes, which join and leave but have no tasks.
+IDLE = 12
 NETWORKS = ("0", "1")
 
 
@@ -45,6 +57,15 @@ def node(number, *, is_there):
     for net in NETWORKS:
         own = Endpoint(addresses=(f"10.{net}.0.{number + 1}",), node_id=f"n{number}")
         yield EndpointPart(network_id=net, node_id=own.node_id, endpoint=own if is_there else None)
+
+
+def host(number, *, is_there, kind=0):
+    """Each `kind` has other addresses.  Some are those of other nodes, or lie in a network."""
+    others = ((), ("172.17.0.1",), ("172.17.0.1", f"172.18.0.{number}"), ())[kind]
+    seen = (f"10.1.3.{number}",) if kind == 3 else ("198.51.100.7",)
+    path = f"192.0.{2 + (kind == 3)}.{number}"
+    one = PlaneNode(id=f"n{number}", data_path=path, addresses=seen, other_addresses=others)
+    yield NodePart(id=one.id, node=one if is_there else None)
 
 
 def service(number, *, is_there, kind=0):
@@ -64,6 +85,7 @@ def service(number, *, is_there, kind=0):
             virtual_ips=(f"10.{net}.2.{place}",)[: number % 4],
             is_counted=kind in (1, 3),
             wakes=wakes,
+            routed_ports=(8080,) if net == "0" and kind != 3 else (),
             port_map=(("udp", 53, 5353),) if kind == 3 else (),
         )
         names = {
@@ -102,14 +124,17 @@ def planes(draw):
         id="0", name="in", vni=1, subnets=("10.0.0.0/16",), endpoints=(), is_ingress=True
     )
     second = replace(first, id="1", name="shop", vni=2, subnets=("10.1.0.0/16",), is_ingress=False)
-    kinds = [(node, NODES), (service, SERVICES), (task, TASKS)]
+    kinds = [(node, NODES), (host, NODES), (service, SERVICES), (task, TASKS)]
     parts = [NetworkPart(id=one.id, network=one) for one in (first, second)]
     parts += (p for make, count in kinds for n in range(count) for p in make(n, is_there=True))
     yield mirror.take(PlaneChange(parts=tuple(parts), is_complete=True, node_id="n0"))
     for _ in range(80):
         parts, other = [], partial(service, kind=draw.randrange(4))
-        choices = [*kinds, (other, SERVICES), (tasks_of, SERVICES)]
-        for make, count in draw.choices(choices, (1, 1, 12, 2, 1), k=draw.choice((1, 1, 3, 60))):
+        choices = [*kinds, (other, SERVICES), (tasks_of, SERVICES), (node, NODES + IDLE)]
+        choices.append((partial(host, kind=draw.choice((0, 1, 1, 2, 2, 3))), NODES + IDLE))
+        for make, count in draw.choices(
+            choices, (1, 1, 1, 12, 2, 1, 3, 5), k=draw.choice((1, 1, 3, 60))
+        ):
             parts += make(draw.randrange(count), is_there=draw.random() < 0.6)
         if draw.random() < 0.1:
             parts.append(NetworkPart(id="1", network=replace(second, name=draw.choice("ab"))))
@@ -242,3 +267,16 @@ def test_the_same_tasks_serve(seed, search_cost, monkeypatch):
             withdrawn.add(task_id)
             serving.withdraw(node_id, [task_id])
         assert serving.plane() == expected(plane)
+
+
+def test_the_same_entries_are_added_and_deleted(seed):
+    joins = 0
+    for before, plane in itertools.pairwise(planes(random.Random(seed))):
+        if (lines := moved(before, plane)) is not None:
+            joins += len(plane.nodes) > len(before.nodes)
+            wanted = set()
+            for old, new in zip(before.networks, plane.networks, strict=True):
+                wanted.update(neighbour_lines(plane, new, neighbours_of(before, old)))
+                wanted.update(forwarding_lines(plane, new, forwarding_of(before, old)))
+            assert {*lines.neighbours, *lines.forwarding} == wanted
+    assert joins

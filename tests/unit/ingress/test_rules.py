@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from swarmd.ingress.guards import ipv6_guards
-from swarmd.ingress.published import NONE_TAKEN, Taken
+from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Taken
+from swarmd.ingress.rules import HostRules
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.ruleset import changes
 from swarmd.model.dataplane import (
@@ -188,8 +189,9 @@ def test_sources_that_are_hidden_overlap_nowhere() -> None:
         for index, node in enumerate(plane().nodes)
     )
     text = host_rules(msgspec.structs.replace(plane(), nodes=nodes))
-    hidden = "10.0.0.0/24, 10.0.1.0/31, 10.0.1.2/32, 192.0.2.1/32, 192.0.2.2/31, 198.51.100.7/32"
-    assert f"ip saddr {{ {hidden} }} snat" in text
+    assert "ip saddr { 10.0.0.0/24 } snat" in text
+    hosts = "10.0.1.0, 10.0.1.1, 10.0.1.2, 192.0.2.1, 192.0.2.2, 192.0.2.3, 198.51.100.7"
+    assert f"hosts {{ {hosts} }}" in text
 
 
 def test_every_address_of_a_node_is_hidden() -> None:
@@ -197,15 +199,21 @@ def test_every_address_of_a_node_is_hidden() -> None:
     first, *rest = plane().nodes
     first = msgspec.structs.replace(first, other_addresses=("10.0.1.9", "203.0.113.5"))
     text = host_rules(msgspec.structs.replace(plane(), nodes=(first, *rest)))
-    assert "{ 10.0.0.0/23, 192.0.2.1/32, 192.0.2.2/31, 203.0.113.5/32 } snat" in text
+    assert "ip saddr { 10.0.0.0/23 } snat" in text
+    assert "ip saddr @hosts snat" in text
+    assert "hosts { 10.0.1.9, 192.0.2.1, 192.0.2.2, 192.0.2.3, 203.0.113.5 }" in text
 
 
 def test_only_nodes_may_send_frames_of_our_networks() -> None:
     """`real/test_walls.py` sends them.  The other family's table takes none at all."""
     text = host_rules(plane())
     assert lines(text, "udp dport 4789 @th,96,24 { 4096, 4097 } goto guard_sender")
-    assert lines(text, "guard_sender ip saddr != { 192.0.2.1, 192.0.2.2, 192.0.2.3 } drop")
-    assert ipv6_guards(plane(), ()).chains["guard_sender"].rules[-1] == "drop"
+    assert lines(text, "guard_sender ip saddr != @data_paths drop")
+    assert lines(text, "element ip swarmd data_paths { 192.0.2.1, 192.0.2.2, 192.0.2.3 }")
+    rules = HostRules()
+    rules.of(NO_PORTS.following(plane()))
+    assert rules.ipv6.chains["guard_sender"].rules[-1] == "ip6 saddr != @data_paths drop"
+    assert not rules.ipv6.sets["data_paths"].elements
 
 
 def test_only_the_first_hook_looks_up_the_route_to_a_source() -> None:

@@ -1,0 +1,83 @@
+"""The sets of the host's tables that have an element for each node.
+
+The rules only name these sets.  So a node that joins adds its elements, and changes no rule.
+"""
+
+import ipaddress
+import socket
+from bisect import bisect_left
+from collections.abc import Iterator
+
+import msgspec
+
+from swarmd.ingress.balance import IPV4, IPV6, ipv4
+from swarmd.ingress.marks import node_mark, node_zone
+from swarmd.lib.layered import Members
+from swarmd.model.dataplane import NO_TASK, DataPlane
+from swarmd.model.dataplane_diff import narrowed
+from swarmd.model.devices import mac_of
+
+_NONE: Members[str] = Members()
+
+
+class NodeSets(msgspec.Struct, frozen=True):
+    """The elements of each set."""
+
+    #: from which nodes send VXLAN
+    data_paths: Members[str] = _NONE
+    data_paths6: Members[str] = _NONE
+    #: all IPv4 addresses from which nodes may connect
+    hosts: Members[str] = _NONE
+    #: by the MAC address of each other node's ingress bridge: the mark and zone of what comes through it
+    marks: Members[str] = _NONE
+    zones: Members[str] = _NONE
+    #: these MAC addresses by their marks
+    macs: Members[str] = _NONE
+    #: the subnets of cluster networks in which a node's own address lies
+    overlapped: Members[str] = _NONE
+
+    def following(self, before: DataPlane, plane: DataPlane) -> "NodeSets | None":
+        """The sets of `plane`, given those of `before`; None unless they only gain elements.
+
+        Nodes may share an address, so one node's loss of it says nothing about the set.
+        """
+        if (planes := narrowed(before, plane)) is None:
+            return None
+        then, now = (msgspec.structs.astuple(node_sets(one)) for one in planes)
+        if any(old - new for old, new in zip(then, now, strict=True)):
+            return None
+        known = msgspec.structs.astuple(self)
+        return NodeSets(*(one.edited((), new) for one, new in zip(known, now, strict=True)))
+
+
+def node_sets(plane: DataPlane) -> NodeSets:
+    """The sets for all nodes of a plane."""
+    paths = [node.data_path for node in plane.nodes]
+    own = ipv4([*paths, *(address for node in plane.nodes for address in node.addresses)])
+    # A host drops what comes from its own address, so its tasks would not get its connections.
+    others = ipv4(address for node in plane.nodes for address in node.other_addresses)
+    bridges = list(_bridges(plane))
+    numbers = sorted(int.from_bytes(socket.inet_aton(address)) for address in own)
+    subnets = (subnet for network in plane.networks for subnet in ipv4(network.subnets))
+    return NodeSets(
+        data_paths=Members(IPV4.among(paths)),
+        data_paths6=Members(IPV6.among(paths)),
+        hosts=Members([*own, *others]),
+        marks=Members(f"{mac} : {mark:#x}" for mac, mark in bridges),
+        zones=Members(f"{mac} : {node_zone(mark)}" for mac, mark in bridges),
+        macs=Members(f"{mark:#x} : {mac}" for mac, mark in bridges),
+        overlapped=Members(subnet for subnet in subnets if _has_any(subnet, numbers)),
+    )
+
+
+def _bridges(plane: DataPlane) -> Iterator[tuple[str, int]]:
+    for endpoint in plane.ingress.endpoints if plane.ingress else ():
+        if endpoint.task_id == NO_TASK and endpoint.node_id != plane.node_id:
+            for address in ipv4(endpoint.addresses):
+                yield mac_of(endpoint.addresses), node_mark(address)
+
+
+def _has_any(subnet: str, addresses: list[int]) -> bool:
+    network = ipaddress.IPv4Network(subnet)
+    first, last = int(network.network_address), int(network.broadcast_address)
+    return bisect_left(addresses, first) != bisect_left(addresses, last + 1)
