@@ -174,7 +174,12 @@ class Cluster:
         )
         spec = SimpleNamespace(task_template=SimpleNamespace(container_spec=None), ports=())
         return SimpleNamespace(
-            task=task, spec=spec, container_id=f"c{number}", pid=pid, is_serving=is_serving
+            task=task,
+            spec=spec,
+            container_id=f"c{number}",
+            pid=pid,
+            is_serving=is_serving,
+            is_unready=False,
         )
 
 
@@ -245,6 +250,7 @@ class Node:
             random=SystemRandom(),
             resolver_sockets=listen,
             standby=None,
+            proxy=SimpleNamespace(may_run=lambda: False),
             probe=self._probe,
             supervise=lambda _name, run: run(),
         )
