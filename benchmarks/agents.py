@@ -63,6 +63,7 @@ class Agent:
         self._number, self._came, self._clock = number, came, ports.clock
         self._links = ConnectionPool(ports.network, lambda: identity.credentials, lambda *_: None)
         self._known: set[str] = set()
+        self._period_s = 0.0
         self.has_session = asyncio.Event()
 
     async def run(self, leader: str, *, wants_plane: bool = True) -> None:
@@ -72,10 +73,11 @@ class Agent:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._links.run())
             async for message in self._client.open(SessionRequest(description=self._describe())):
+                self._period_s = message.heartbeat_period_s
                 if not self.has_session.is_set():
                     self.has_session.set()
                     beat = Heartbeat(session_id=message.session_id, engine_reachable=True)
-                    group.create_task(self._beat(beat, message.heartbeat_period_s))
+                    group.create_task(self._beat(beat))
                     group.create_task(self._follow(message.session_id))
                     if wants_plane:
                         group.create_task(self._follow_plane(message.session_id))
@@ -90,9 +92,9 @@ class Agent:
             feature_level=FEATURE_LEVEL,
         )
 
-    async def _beat(self, beat: Heartbeat, period_s: float) -> None:
+    async def _beat(self, beat: Heartbeat) -> None:
         while True:
-            await asyncio.sleep(period_s)
+            await asyncio.sleep(self._period_s)
             await self._client.heartbeat(beat)
 
     async def _follow(self, session_id: str) -> None:

@@ -21,7 +21,9 @@ from swarmd.model.spec import EndpointSpec, PortConfig
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.store.apply import restore, snapshot
 from swarmd.store.entry import PatchTask
+from swarmd.wire.packed import pack
 from tests.unit.dispatcher.cluster import Cluster, spec
+from tests.unit.dispatcher.feed.follower import Follower
 
 
 def row(what: str, steps: Iterable[object]) -> None:
@@ -31,7 +33,7 @@ def row(what: str, steps: Iterable[object]) -> None:
         size += len(step) if isinstance(step, bytes) else 0
         turns.next()
     turns.next()
-    sent = f"{size / 2**20:8.1f}" if size else ""
+    sent = f"{size / 2**10:8.1f}" if size else ""
     print(f"{what:48} {sum(turns.taken):9.0f} {max(turns.taken):9.0f} {sent}", flush=True)
 
 
@@ -71,19 +73,44 @@ def events(cluster: Cluster, tasks: int) -> None:
     row("a snapshot is encoded", snapshot(cluster.tables.view()))
     row("a snapshot is restored", map(restore, [list(snapshot(cluster.tables.view()))]))
     ports = EndpointSpec(ports=(PortConfig(target_port=80),))
-    cluster.deploy(spec(3, name="published", endpoint_spec=ports))
+    cluster.deploy(spec(300, name="published", endpoint_spec=ports))
     row("a service publishes a port", thinking(cluster))
+    planes(cluster)
+
+
+def run_published(cluster: Cluster) -> None:
+    """The new tasks of the published service report that they run."""
+    for task in cluster.tasks("published"):
+        if task.is_wanted and task.status.state < TaskState.RUNNING:
+            cluster.set_status(task, TaskState.RUNNING)
+
+
+def planes(cluster: Cluster) -> None:
+    """What a new leader sends a node that has nothing, all, or all but ten new tasks."""
+    run_published(cluster)
     log, view = PlaneLog(), cluster.tables.view()
     row("a new leader computes the data plane", log.learn(view))
     for number, which in enumerate(("the first", "each further"), 1):
         row(f"{which} node gets its data plane", PlaneFeed(NodeID(f"n{number}"), log).next(view))
+    node = Follower(cluster, NodeID("n1"), log)
+    node.next()
+    row("a node says what it has", map(pack, map(node.resume, [log])))
+    row("it lacks nothing", node.messages())
+    for task in cluster.tasks("published")[:10]:
+        cluster.set_status(task, TaskState.FAILED)
+    list(thinking(cluster))
+    run_published(cluster)
+    list(log.learn(cluster.tables.view()))
+    node.resume(log)
+    list(PlaneFeed(NodeID("n2"), log).next(cluster.tables.view()))
+    row("it has missed that ten tasks were replaced", node.messages())
 
 
 def main() -> None:
     """Run and print."""
     options = arguments(__doc__, nodes=30_000, services=250, tasks=1_000)
     calm_collector()
-    print(f"{'CPU ms':48} {'all':>9} {'longest':>9} {'MiB':>8}")
+    print(f"{'CPU ms':48} {'all':>9} {'longest':>9} {'KiB':>8}")
     cluster = Unthinking(nodes=options.nodes)
     row("all nodes get their addresses", thinking(cluster))
     for number in range(options.services):

@@ -1,15 +1,14 @@
 """30,000 nodes and 250,000 tasks in the simulator: what each phase costs the managers.
 
-    python -m benchmarks.largest_swarm [--nodes 30000] [--services 250] [--tasks 1000] [--ingress 0]
+    python -m benchmarks.largest_swarm [--nodes 30000] [--services 250] [--tasks 1000] [--published 100]
 
 Three managers run the whole daemon, with Raft, store and sessions.  The workers are the agents of
 `benchmarks.agents`: they join, send heartbeats, follow their assignments and report.  They have no
 engine, gossip or open port, and only `--planes` of them follow their data plane.  Virtual time waits
 for the processor, so a phase whose CPU time exceeds its virtual time would overload a real leader.
 
-The ingress network is removed first, unless `--ingress 1`.  With it, each manager writes rules and
-entries for every node at each join, which takes most of the time.  `benchmarks.largest` measures
-single decisions at this size.
+The first workers run `--published` services with a port each.  So each manager, as a node, also writes
+entries and rules for every worker that joins.  `benchmarks.largest` measures single decisions at this size.
 """
 
 import asyncio
@@ -48,7 +47,9 @@ MANAGERS = 3
 #: Joins at once; the port admits 256 peers without a certificate.
 JOINING = 200
 #: Virtual seconds: of a quiet phase, and the longest of any other.
-QUIET_S, LONGEST_S = 10.0, 300.0
+QUIET_S, LONGEST_S = 30.0, 300.0
+#: Of each published service.
+REPLICAS = 3
 #: Agents look for a new leader within this time.
 RETRY_S = 2.0
 _FIRST_WORKER = IPv4Address("172.16.0.1")
@@ -109,13 +110,17 @@ class Swarm:
         self._processes: list[Process] = []
         self._arrived = self._lost = 0
 
-    async def run(self, nodes: int, services: int, tasks: int, *, has_ingress: bool) -> None:
+    async def run(self, nodes: int, services: int, tasks: int, published: int) -> None:
         """Run all phases, and print a row for each."""
         token = await self._form()
-        if not has_ingress:
-            await self._remove_ingress()
+        await self._join_each(iter(range(REPLICAS)), token)
+        for number in range(published):
+            ports = {"Ports": [{"TargetPort": 80}]}
+            await self._create(f"published{number}", REPLICAS, EndpointSpec=ports)
+        await self._until_running(published * REPLICAS)
+        self._arrived = 0
         async with self._phase(f"{nodes} nodes join"):
-            numbers = iter(range(nodes))
+            numbers = iter(range(REPLICAS, nodes))
             async with asyncio.TaskGroup() as group:
                 for _ in range(JOINING):
                     group.create_task(self._join_each(numbers, token))
@@ -171,12 +176,6 @@ class Swarm:
             await self._on(position, daemon.join(request))
         return token(cluster.join_secrets.worker)
 
-    async def _remove_ingress(self) -> None:
-        daemon = self._leader().daemon
-        assert daemon is not None
-        (network_id,) = (one.id for one in daemon.view().networks().values() if one.spec.ingress)
-        await self._client.write("cluster_network_remove", "DELETE", network_id)
-
     async def _on(self, position: int, work: object) -> None:
         process = self._world.machines[position].host.process
         assert process is not None
@@ -225,8 +224,8 @@ class Swarm:
     def _came(self, _service_id: str) -> None:
         self._arrived += 1
 
-    async def _create(self, name: str, replicas: int) -> None:
-        body = json.dumps(sleeper(name, replicas)).encode()
+    async def _create(self, name: str, replicas: int, **more: object) -> None:
+        body = json.dumps(sleeper(name, replicas) | more).encode()
         await self._client.write("service_create", "POST", "", body, self._leader())
 
     async def _until_running(self, count: int) -> None:
@@ -253,14 +252,14 @@ class Swarm:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, nodes=30_000, services=250, tasks=1_000, planes=3, ingress=0)
+    options = arguments(__doc__, nodes=30_000, services=250, tasks=1_000, planes=3, published=100)
     calm_collector()
     heads = "virtual", "leader", "follower", "longest", "MiB, all"
     print(f"{'seconds':44} {' '.join(f'{head:>9}' for head in heads)}")
     with contextlib.closing(TimedLoop()) as loop:
         swarm = Swarm(loop, options.planes)
         size = options.nodes, options.services, options.tasks
-        loop.run_until_complete(swarm.run(*size, has_ingress=bool(options.ingress)))
+        loop.run_until_complete(swarm.run(*size, options.published))
         for error in loop.unhandled:
             raise error
 

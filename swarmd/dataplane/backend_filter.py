@@ -9,9 +9,10 @@ never loses all backends that way, because a probe may be wrong.  The same holds
 announced its stop: its containers run on, but it could not withdraw one that exits.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Set
 
 from swarmd.dataplane.filtered_plane import Fault, FilteredPlane
+from swarmd.lib.layered import Members
 from swarmd.model.dataplane import Backend, DataPlane, Endpoint
 from swarmd.model.dataplane_diff import differing
 from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID
@@ -31,7 +32,7 @@ class BackendFilter:
         #: those whose daemon announced its stop
         self._left: set[NodeID] = set()
         #: by `overlay.reachability`: for encrypted networks (True), and for the others
-        self._unreached: dict[bool, frozenset[NodeID]] = {False: frozenset(), True: frozenset()}
+        self._unreached: dict[bool, Set[NodeID]] = {False: Members(), True: Members()}
         self._encrypted: set[NetworkID] = set()
         #: tasks of this node that traffic may go to; None until the agent has looked
         self._here: frozenset[TaskID] | None = None
@@ -97,10 +98,10 @@ class BackendFilter:
             self._left ^= {node_id}
             self._filtered_plane.judge_nodes([node_id])
 
-    def reach_all_but(self, node_ids: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
+    def reach_all_but(self, node_ids: Set[NodeID], *, is_encrypted: bool = False) -> None:
         """Set the nodes with which this node cannot exchange traffic in networks of this kind."""
         before, self._unreached[is_encrypted] = self._unreached[is_encrypted], node_ids
-        self._filtered_plane.judge_nodes(sorted(before ^ node_ids))
+        self._filtered_plane.judge_nodes(sorted((*(before - node_ids), *(node_ids - before))))
 
     def plane(self) -> DataPlane | None:
         """The data plane without dead backends; None before the first one arrives.

@@ -7,7 +7,7 @@ leader answers, the node keeps its last data plane.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from functools import partial
 
 import msgspec
@@ -399,7 +399,7 @@ class DataPlanes:
         """Note whether a node's daemon announced its stop.  Call before `on_liveness`."""
         self._backends.leave(node_id, has_left=has_left)
 
-    def _on_unreachable(self, unreached: frozenset[NodeID], *, is_encrypted: bool = False) -> None:
+    def _on_unreachable(self, unreached: Set[NodeID], *, is_encrypted: bool = False) -> None:
         self._backends.reach_all_but(unreached, is_encrypted=is_encrypted)
         self._tell()
 

@@ -5,6 +5,7 @@
     feed/       what each node must know of networks
 
     server       the loop: sessions, heartbeats, streams, commits
+    wakeups      wakes the sessions' streams
     logs         passes log lines from agents to readers
     down_checks  what is checked before a node is marked down early
 

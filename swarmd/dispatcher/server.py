@@ -33,6 +33,7 @@ from swarmd.dispatcher.session_facts import (
     held_lost,
     managers_of,
     session_message,
+    slowdown,
     told_of,
 )
 from swarmd.dispatcher.sessions import TICK_S, Sessions
@@ -95,7 +96,9 @@ class Dispatcher:
         self._store, self._term = store, term
         self._clock, self._random, self._crypto = ports.clock, ports.random, ports.crypto
         self._witness = witness
-        self._sessions = Sessions(heartbeat_period_s(store.view()))
+        #: the highest that a node may have been told in this term
+        self._slowdown = 1
+        self._sessions = Sessions(self._period_s(store.view()))
         self._clones = Clones()
         #: called when a node is no longer silent
         self.on_heard: Callable[[], None] = lambda: None
@@ -178,7 +181,7 @@ class Dispatcher:
             was_in_doubt = self._sessions.is_in_doubt
             gone = [(one.node_id, one.cause.value) for one in expired]
             view = self._store.view()
-            self._sessions.period_s = heartbeat_period_s(view)
+            self._sessions.period_s = self._period_s(view)
             gone += [(node_id, ENGINE_AWAY) for node_id in without_engine(view, self._store.now())]
             async with asyncio.TaskGroup() as group:  # the store commits them as one batch
                 for node_id, cause in gone:
@@ -186,6 +189,10 @@ class Dispatcher:
                     group.create_task(self._write_retried(partial(_down, node_id, cause)))
             if any(forgotten(view, self._store.now())):
                 await self._write_retried(lambda view, now: tuple(forgotten(view, now)))
+
+    def _period_s(self, view: View) -> float:
+        self._slowdown = max(self._slowdown, slowdown(view))
+        return heartbeat_period_s(view) * self._slowdown
 
     async def _write_retried(self, decide: Callable[[View, Timestamp], Sequence[Change]]) -> None:
         """What must be written as long as this manager leads."""

@@ -18,6 +18,11 @@ from swarmd.store.entry import Kind
 from swarmd.store.homes import recorded_changes
 from swarmd.store.view import View
 
+#: With each so many nodes, their heartbeats come one period later.
+NODES_PER_PERIOD = 5_000
+#: A node may get a lease that long after its last heartbeat, and the shortest lasts four periods.
+MOST_PERIODS = 3
+
 
 def session_message(
     view: View, peer: Peer, session_id: str, term: int, managers: tuple[ManagerAddress, ...]
@@ -26,12 +31,13 @@ def session_message(
     node, cluster = view.node(peer.node_id), view.cluster
     if node is None or cluster is None:
         return None
+    leases = leases_on(view, node)
     return SessionMessage(
         session_id=session_id,
         term=term,
         cluster_id=cluster.id,
         managers=managers,
-        heartbeat_period_s=heartbeat_period_s(view),
+        heartbeat_period_s=heartbeat_period_s(view) * (1 if leases else slowdown(view)),
         role=announced_role(node, peer, cluster),
         availability=node.spec.availability,
         trusted=cluster.trusted,
@@ -41,7 +47,7 @@ def session_message(
         rotates_logs=cluster.rotates_logs,
         resumes_planes=True,
         homes=recorded_changes(view, node),
-        leases=leases_on(view, node),
+        leases=leases,
         operations=tuple(
             msgspec.structs.replace(one, done_bytes=0, problem="")
             for _, one in sorted(view.open_operations().items())
@@ -93,3 +99,8 @@ def heartbeat_period_s(view: View) -> float:
     """The configured heartbeat period, but at least the interval at which deadlines are checked."""
     period_s = view.cluster.spec.dispatcher.heartbeat_period / 1e9 if view.cluster else 5.0
     return max(period_s, TICK_S)
+
+
+def slowdown(view: View) -> int:
+    """How many periods lie between the heartbeats of a node without leases.  Gossip is as quick."""
+    return min(1 + len(view.nodes()) // NODES_PER_PERIOD, MOST_PERIODS)

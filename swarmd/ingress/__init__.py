@@ -6,6 +6,7 @@ published          the published ports and their backends (pure)
 entry_rules        the rules by which connections to them enter (pure)
 port_reservations  reserves published ports and detects conflicts with local programs
 rules              the host's routing mesh as nftables tables (pure)
+node_sets          the sets of those tables that name the nodes (pure)
 guards             the rules that keep networks apart (pure)
 routes             the route changes that the mesh needs (pure)
 hairpin            lets a task reach itself through a published port (pure)

@@ -4,7 +4,6 @@ The rules only name these sets.  So a node that joins adds its elements, and cha
 """
 
 import ipaddress
-import socket
 from bisect import bisect_left
 from collections.abc import Iterator
 
@@ -57,7 +56,7 @@ def node_sets(plane: DataPlane) -> NodeSets:
     # A host drops what comes from its own address, so its tasks would not get its connections.
     others = ipv4(address for node in plane.nodes for address in node.other_addresses)
     bridges = list(_bridges(plane))
-    numbers = sorted(int.from_bytes(socket.inet_aton(address)) for address in own)
+    numbers = sorted(int(ipaddress.IPv4Address(address)) for address in set(own))
     subnets = (subnet for network in plane.networks for subnet in ipv4(network.subnets))
     return NodeSets(
         data_paths=Members(IPV4.among(paths)),

@@ -3,9 +3,10 @@
 import asyncio
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Set
 
 from swarmd.lib.bell import Bell
+from swarmd.lib.layered import Members
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.dataplane_diff import is_same_but_tasks, narrowed
 from swarmd.model.ids import NodeID
@@ -31,7 +32,7 @@ class Prober:
     def __init__(
         self,
         probe: Probe,
-        on_change: Callable[[frozenset[NodeID]], None],
+        on_change: Callable[[Set[NodeID]], None],
         *,
         is_encrypted: bool = False,
     ) -> None:
@@ -45,14 +46,14 @@ class Prober:
         self._plane = DataPlane()
         #: nodes that gossip calls dead: nobody asks them
         self._dead: set[NodeID] = set()
-        self._closed: frozenset[NodeID] = frozenset()
-        self._silent: frozenset[NodeID] = frozenset()
+        self._closed: Members[NodeID] = Members()
+        self._silent: Members[NodeID] = Members()
         self._bell = Bell()
 
     @property
     def warnings(self) -> tuple[str, ...]:
         """A warning about nodes that do not answer probes, if there are any."""
-        nodes = [node for node in self._plane.nodes if node.id in self._silent]
+        nodes = list(filter(None, map(self._plane.node, self._silent)))
         if not nodes:
             return ()
         first = min(nodes, key=lambda node: node.data_path)

@@ -17,6 +17,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from swarmd.lib.layered import Members
 from swarmd.model.dataplane import NO_TASK, DataPlane
 from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
@@ -51,9 +52,9 @@ class Reachability:
 
     def __init__(self) -> None:
         #: nodes that get no traffic as long as other nodes have backends
-        self.closed: frozenset[NodeID] = frozenset()
+        self.closed: Members[NodeID] = Members()
         #: the `closed` nodes that failed to answer a probe
-        self.silent: frozenset[NodeID] = frozenset()
+        self.silent: Members[NodeID] = Members()
         self._ways: dict[NodeID, _Way] = {}
         #: a heap of planned probes; an entry is void if its path has another time now
         self._planned: list[tuple[Seconds, NodeID]] = []
@@ -62,16 +63,16 @@ class Reachability:
 
     def follow(self, addresses: Mapping[NodeID, str], now: Seconds) -> None:
         """Set the nodes to probe, and their addresses."""
-        for node_id in [node_id for node_id in self._ways if node_id not in addresses]:
+        gone = [node_id for node_id in self._ways if node_id not in addresses]
+        for node_id in gone:
             del self._ways[node_id]
-        self.closed = self.closed.intersection(addresses)
-        self.silent &= self.closed
+        self.closed, self.silent = self.closed.edited(gone, ()), self.silent.edited(gone, ())
         self.add(addresses, now)
 
     def add(self, addresses: Mapping[NodeID, str], now: Seconds) -> None:
         """Probe these nodes as well, or at other addresses."""
-        if self._has_begun and (new := [i for i in addresses if i not in self._ways]):
-            self.closed = self.closed.union(new)
+        if self._has_begun:
+            self.closed = self.closed.edited((), (i for i in addresses if i not in self._ways))
         ask_at = now + SOON_S  # forwarding entries are written meanwhile
         for node_id, address in addresses.items():
             known = self._ways.get(node_id)
@@ -123,9 +124,9 @@ class Reachability:
         heapq.heappush(self._planned, (ask_at, node_id))
 
 
-def _having(nodes: frozenset[NodeID], node_id: NodeID, *, is_in: bool) -> frozenset[NodeID]:
+def _having(nodes: Members[NodeID], node_id: NodeID, *, is_in: bool) -> Members[NodeID]:
     """The set with or without a node; the same object if that is no change."""
-    return nodes if (node_id in nodes) == is_in else nodes ^ {node_id}
+    return nodes.edited([node_id], [node_id] if is_in else ())
 
 
 def addresses_of(plane: DataPlane, *, is_encrypted: bool = False) -> Mapping[NodeID, str]:

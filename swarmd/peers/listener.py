@@ -12,6 +12,8 @@ log = logging.getLogger(__name__)
 
 #: Interval at which open connections are checked for expired certificates and removed nodes.
 JUDGE_S = 1.0
+#: So many are checked in that time; more take longer.  Each call is authorized as well.
+JUDGED_TOGETHER = 5_000
 #: Time limit of a connection without a certificate; a join takes half of it at most.
 STRANGER_S: Seconds = 30.0
 
@@ -67,10 +69,12 @@ class PeerListener:
         """
         while True:
             await asyncio.sleep(JUDGE_S)
-            now = self._ports.clock.monotonic()
-            for connection, since in list(self._connections.items()):
-                peer = connection.peer
+            for number, (connection, since) in enumerate(list(self._connections.items()), 1):
+                if number % JUDGED_TOGETHER == 0:
+                    await asyncio.sleep(JUDGE_S)
+                now, peer = self._ports.clock.monotonic(), connection.peer
                 is_stranger = not peer.node_id
-                if now - since > STRANGER_S if is_stranger else self._is_over(peer):
+                is_over = now - since > STRANGER_S if is_stranger else self._is_over(peer)
+                if is_over and connection in self._connections:
                     log.info("connection ended", extra={"node": peer.node_id, "host": peer.host})
                     connection.close()

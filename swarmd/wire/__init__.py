@@ -10,6 +10,7 @@
     ipam                validates subnets as the engine does
     templates           expands templates in specs
     packed              typed msgpack, between nodes
+    plane_shards        which parts of a data plane a node lacks
     backup              the encrypted backup file
 
 Requests to the engine:

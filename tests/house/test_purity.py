@@ -55,7 +55,7 @@ IO = {
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",
     "dataplane": "loop nameservers standalone stream withdrawal_delivery withdrawals",
     "deploy": "down files project revision",
-    "dispatcher": "down_checks logs server",
+    "dispatcher": "down_checks logs server wakeups",
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",
     "dns": "forward probe server sockets standby",

@@ -12,12 +12,13 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.ca.former import with_demoted
 from swarmd.dispatcher.down_checks import Answer
 from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
-from swarmd.dispatcher.session_facts import announced_role
+from swarmd.dispatcher.session_facts import announced_role, session_message
 from swarmd.dispatcher.sessions import GRACE_PERIODS
 from swarmd.errors import InvalidArgumentError, NoLeaderError, NotPermittedError
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.model.assignment import Heartbeat, SessionMessage, SessionRequest
 from swarmd.model.dataplane_delta import PlaneChange
+from swarmd.model.homes import Lease
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import EngineDescription, Node, NodeDescription, NodeState, Role
 from swarmd.ports import Clock, Peer
@@ -272,3 +273,33 @@ async def test_a_node_that_said_goodbye_is_down_as_soon_as_its_host_stops_answer
         scene.dispatcher.suspect(node_id, has_left=True)
         await asyncio.sleep(5)
         assert scene.store.view().node(node_id).status.state is state
+
+
+def test_nodes_of_a_large_swarm_beat_less_often_and_keep_their_grace_when_it_shrinks(monkeypatch):
+    async def story():
+        monkeypatch.setattr("swarmd.dispatcher.session_facts.NODES_PER_PERIOD", 1)
+        async with leading(clock=LoopClock()) as scene:
+            await asyncio.sleep(70.0)  # the other nodes are down by then
+            request = SessionRequest(description=NodeDescription(), engine_reachable=True)
+            stream = scene.dispatcher.session(_peer(N1), pack(request))
+            message = unpack(await anext(stream), SessionMessage)
+            assert message.heartbeat_period_s == 15.0
+            monkeypatch.undo()
+            beat = pack(Heartbeat(session_id=message.session_id, engine_reachable=True))
+            await asyncio.sleep(1.0)
+            await scene.dispatcher.heartbeat(_peer(N1), beat)
+            for seconds, state in ((44.0, NodeState.READY), (2.0, NodeState.DOWN)):
+                await asyncio.sleep(seconds)
+                assert scene.store.view().node(N1).status.state is state
+            await stream.aclose()
+
+    told(story())
+
+
+async def test_a_node_with_a_lease_beats_as_often_in_a_large_swarm(monkeypatch):
+    monkeypatch.setattr("swarmd.dispatcher.session_facts.NODES_PER_PERIOD", 1)
+    leases = {"swarmd.home.db.1": Lease(stop_after=1, kill_after=2)}
+    monkeypatch.setattr("swarmd.dispatcher.session_facts.leases_on", lambda *_: leases)
+    async with leading() as scene:
+        message = session_message(scene.store.view(), _peer(N1), "session", 1, ())
+    assert message.heartbeat_period_s == 5.0

@@ -68,7 +68,7 @@ class Follower:
             self._feed = PlaneFeed(self.node_id, self.log)
         return self._feed
 
-    def resume(self, log: PlaneLog) -> None:
+    def resume(self, log: PlaneLog) -> PlaneRequest:
         """It subscribes to another leader, and says what it has."""
         shards: Shards[Part] = Shards()
         for part in self._mirror.parts():
@@ -77,6 +77,7 @@ class Follower:
         networks, names = self._mirror.network_ids, tuple(self._shards)
         request = PlaneRequest(session_id="", networks=networks, shards=names)
         self._feed = PlaneFeed(self.node_id, log, request)
+        return request
 
     def next(self) -> DataPlane | None:
         """The plane if there was news."""
