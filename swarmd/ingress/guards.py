@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator
 
 from swarmd.ingress.balance import IPV4, IPV6, Family, ipv4
 from swarmd.ingress.marks import FROM_NODE, TABLE
+from swarmd.ingress.node_sets import NodeSets, node_sets
 from swarmd.linux.ruleset import Chain, Set, Table, hook
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.devices import (
@@ -22,8 +23,6 @@ from swarmd.model.devices import (
 )
 from swarmd.model.network import VNIS
 
-#: The set of the addresses from which nodes send VXLAN.  The caller adds it to each table.
-DATA_PATHS = "data_paths"
 _OVERLAY = f'"{BRIDGE_PREFIX}*"'
 #: The bridges of containers, unless an administrator has named them.
 _OF_CONTAINERS = (_OVERLAY, '"docker0"', '"docker_gwbridge"', '"br-*"')
@@ -31,8 +30,9 @@ _OF_CONTAINERS = (_OVERLAY, '"docker0"', '"docker_gwbridge"', '"br-*"')
 _VNI = "@th,96,24"
 
 
-def ipv4_guards(plane: DataPlane, left: Collection[int]) -> Iterator[Chain | Set]:
+def ipv4_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets) -> Iterator[Chain | Set]:
     """The guards for IPv4.  `left` has the VXLAN ids of removed networks that still have a bridge."""
+    yield Set("data_paths", "type ipv4_addr", nodes.data_paths)
     yield from _input(plane, left, IPV4)
     # From elsewhere only what somebody published.
     inward = f"iifname != {_OVERLAY} oifname {_OVERLAY}"
@@ -58,7 +58,7 @@ def ipv4_guards(plane: DataPlane, left: Collection[int]) -> Iterator[Chain | Set
     yield Chain("guard_loopback", tuple(arriving), hook("filter", "prerouting", -300))
 
 
-def ipv6_guards(plane: DataPlane, left: Collection[int]) -> Table:
+def ipv6_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets | None = None) -> Table:
     """The guards for IPv6.  Networks without IPv6 need them too: a container can make such packets."""
     table = Table(f"ip6 {TABLE}_guards")
     if not (plane.networks or left):
@@ -68,7 +68,10 @@ def ipv6_guards(plane: DataPlane, left: Collection[int]) -> Table:
     arriving = Chain(
         "guard_source", (_forged_frames(plane, left),), hook("filter", "prerouting", -300)
     )
-    return table.having([arriving, *_input(plane, left, IPV6), *_forward(plane, left, IPV6, rules)])
+    paths = Set("data_paths", "type ipv6_addr", (nodes or node_sets(plane)).data_paths6)
+    return table.having(
+        [paths, arriving, *_input(plane, left, IPV6), *_forward(plane, left, IPV6, rules)]
+    )
 
 
 def from_nodes() -> Chain:
@@ -98,7 +101,7 @@ def _input(plane: DataPlane, left: Collection[int], family: Family) -> Iterator[
     # Frames of our networks come from other nodes only.  WireGuard has verified its own senders.
     senders = [f'iifname "{TUNNEL}" accept'] if family is IPV6 else []
     senders.append('iifname "lo" drop')
-    strangers = f"{family.keyword} saddr != @{DATA_PATHS} drop"
+    strangers = f"{family.keyword} saddr != @data_paths drop"
     yield Chain("guard_sender", (*senders, *([strangers] if plane.nodes else [])))
 
     # A task reaches its own host, as in Docker, unless its network is internal.
@@ -133,7 +136,7 @@ def _forward(
     # have networks of which this one knows nothing.
     ip = family.keyword
     guards = (
-        f"{ip} daddr @{DATA_PATHS} {ip} saddr != @{DATA_PATHS} drop",
+        f"{ip} daddr @data_paths {ip} saddr != @data_paths drop",
         f"{_VNI} < {VNIS.start} {_VNI} != {_vnis(plane, left)} return",
         *(f"iifname {bridge} oifname != {bridge} drop" for bridge in _OF_CONTAINERS),
     )

@@ -26,7 +26,7 @@ from msgspec.structs import replace
 
 from swarmd.ingress.balance import IPV4, ipv4, to_ports
 from swarmd.ingress.entry_rules import entry_chains, unserved
-from swarmd.ingress.guards import DATA_PATHS, from_nodes, ipv4_guards, ipv6_guards
+from swarmd.ingress.guards import from_nodes, ipv4_guards, ipv6_guards
 from swarmd.ingress.marks import (
     COUNTER_PREFIX,
     MARK,
@@ -211,12 +211,10 @@ def _frame(
     plane: DataPlane, nodes: NodeSets, inside: Collection[Port], left: Collection[int]
 ) -> _Frame:
     routed, bridged = Table(f"ip {TABLE}"), Table(f"bridge {TABLE}")
-    ipv6 = ipv6_guards(plane, sorted(left))
+    ipv6 = ipv6_guards(plane, sorted(left), nodes)
     if plane.networks or left:
-        paths = Set(DATA_PATHS, "type ipv4_addr", nodes.data_paths)
-        routed = routed.having([paths, *ipv4_guards(plane, sorted(left)), *_questions(plane)])
+        routed = routed.having([*ipv4_guards(plane, sorted(left), nodes), *_questions(plane)])
         bridged = bridged.having([from_nodes()])
-        ipv6 = ipv6.having([Set(DATA_PATHS, "type ipv6_addr", nodes.data_paths6)])
     ingress = plane.ingress
     if ingress is None or not ipv4(ingress.node_addresses(plane.node_id)):
         return _Frame(routed, bridged, ipv6)
