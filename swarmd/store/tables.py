@@ -44,11 +44,11 @@ _V = TypeVar("_V", bound=View)
 #: Answered requests that are remembered: a retry within so many writes gets the first answer.
 RESULTS_KEPT = 10_000
 #: A layer keeps deleted records in memory, and these can hold secrets.  The scheduler reads the
-#: last two for every node, which a layer would slow down.
+#: last one for every task, which a layer would slow down.
 _COPIED_WHOLE = frozenset(
     (
         *("_secrets", "_configs", "_revisions", "_plans", "_certificates", "_stack_objects"),
-        *("_logins", "_receivers", "_nodes", "_usage"),
+        *("_logins", "_receivers", "_nodes"),
     )
 )
 

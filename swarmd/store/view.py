@@ -102,7 +102,7 @@ class View:
         self._by_node: MutableMapping[NodeID, dict[TaskID, Task]] = {}
         self._service_of: MutableMapping[TaskID, ServiceID] = {}
         #: of every node, in their order, and of removed nodes that still have tasks
-        self._usage: dict[NodeID, NodeUsage] = {}
+        self._usage: MutableMapping[NodeID, NodeUsage] = {}
         #: mark → nodes that have it (`store.marks`)
         self._marked: MutableMapping[str, dict[NodeID, None]] = {}
         #: network, even a removed one → nodes that have an address in it

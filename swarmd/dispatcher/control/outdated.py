@@ -40,11 +40,12 @@ def work_of(view: View, service: Service, clean: Cleanliness, now: Timestamp) ->
     listed = roster(view, service)
     slots = [s for s in listed.slots.values() if s.wanted or is_given_up(view, service, s, now)]
     version = service.spec_version
-    closed = _closed_nodes(view, service)
     quiet = [
         task
         for task in listed.quiet_tasks()
-        if task.spec_version != version and task.node_id not in closed and not clean.is_clean(task)
+        if task.spec_version != version
+        and not clean.is_clean(task)
+        and not _is_closed(view, service, task.node_id)
     ]
     if quiet:  # the history is long
         tried = _tried(view, service, now)
@@ -62,7 +63,7 @@ def work_of(view: View, service: Service, clean: Cleanliness, now: Timestamp) ->
             for slot in sorted((*slots, *reached), key=in_order)
             if _is_dirty(slot, clean)
             # What was begun there is finished.
-            and (slot.key not in closed or any(map(clean.is_clean, slot.wanted)))
+            and (not _is_closed(view, service, slot.key) or any(map(clean.is_clean, slot.wanted)))
         ],
     )
 
@@ -87,15 +88,13 @@ def _tried(view: View, service: Service, now: Timestamp) -> Container[SlotKey]:
     }
 
 
-def _closed_nodes(view: View, service: Service) -> frozenset[str]:
-    """Nodes on which a global service's task stays as it is, or is to be followed by none.
+def _is_closed(view: View, service: Service, node_id: str) -> bool:
+    """Whether a global service's task on this node stays as it is, or is to be followed by none.
 
-    An update waits for none of them: once one is open again, another update brings it in line.
+    An update waits for no such node: once it is open again, another update brings it in line.
     """
-    spec = view.spec(service)
-    if not spec.mode.kind.is_per_node:
-        return frozenset()
-    return frozenset(node.id for node in view.nodes().values() if not takes_updates(spec, node))
+    spec, node = view.spec(service), view.node(node_id)
+    return spec.mode.kind.is_per_node and node is not None and not takes_updates(spec, node)
 
 
 def _is_dirty(slot: Slot, clean: Cleanliness) -> bool:

@@ -28,7 +28,7 @@ from swarmd.model.settings import priority
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.store.usage import NodeUsage, reservations
-from swarmd.store.view import View
+from swarmd.store.view import NO_TASKS, View
 
 NO_PORTS: frozenset[tuple[str, int]] = frozenset()
 #: Architectures that have two names.
@@ -131,11 +131,11 @@ def candidate(
     Host ports and generic resources are looked up only if the spec asks for some.
     """
     usage = view.usage(node.id)
-    others = view.tasks_on(node.id)
+    generic = needs.reserved.generic_resources
+    others = view.tasks_on(node.id) if generic or needs.host_ports else NO_TASKS
     if excluding is not None:
         usage = usage.plus(excluding, needs.reserved, -1)
         others = {task_id: task for task_id, task in others.items() if task_id != excluding.id}
-    generic = needs.reserved.generic_resources
     return Candidate(
         node=node,
         usage=usage,

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from swarmd.dispatcher.scheduler import place
+from swarmd.lib import layered
 from swarmd.model.spec import Placement
 from swarmd.model.task import TaskState
 from swarmd.store.entry import Delete, Kind
@@ -38,6 +39,7 @@ def choices(seed: int) -> list[tuple[str, str, str]]:
 def test_a_shortlist_changes_no_choice(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     among_all = choices(seed)
     monkeypatch.setattr(place, "COUNTED_NODES", 1)
+    monkeypatch.setattr(layered, "PLAIN_SIZE", 8)
     assert choices(seed) == among_all
 
 
