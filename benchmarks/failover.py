@@ -7,8 +7,8 @@ service; asked again and again, and a manager that answers with an error is aske
 `longest wait of a writer`: of one that creates a service after the other at another manager, while the
 leader's daemon is stopped as a service manager does it, and while leadership is handed over.
 `power-off to replacement`: a follower's, then the leader's, host ends without a word, until as many
-tasks as before run on the other hosts, as a manager shows it.  `--peer 1` does the same to the
-engine's own swarm mode, in as many rounds, which takes twenty minutes.
+tasks as before run on the other hosts, as a manager shows it; `inf` is not within two minutes.
+`--peer 1` does the same to the engine's own swarm mode, in as many rounds, which takes twenty minutes.
 
 `--load` counts false deaths instead: busy processes raise the load average to that number for under
 two minutes, while tasks are stopped and started and each daemon in turn is frozen for three seconds.
@@ -17,6 +17,7 @@ Status 1 if a node was marked down.
 
 import contextlib
 import itertools
+import math
 import os
 import signal
 import statistics
@@ -134,8 +135,10 @@ def power_off(lab: Lab, members: list[Member], *, leads: bool) -> float:
     assert not is_replaced(), "the victim had no task"
     began = time.perf_counter()
     cut_power(lab, victim.host)
-    until(is_replaced, _LONGEST_S, 2 * POLL_S)
-    took = time.perf_counter() - began
+    took = math.inf
+    with contextlib.suppress(TimeoutError):
+        until(is_replaced, _LONGEST_S, 2 * POLL_S)
+        took = time.perf_counter() - began
     lab.poweron(victim.host)
     victim.start()
     return took
