@@ -102,6 +102,7 @@ class DownChecks:
         self._early: dict[NodeID, _Check] = {}
         self._queue: asyncio.Queue[_Check] = asyncio.Queue()
         self._room = asyncio.Semaphore(_MOST_HOSTS)
+        self._meetings = asyncio.Semaphore(_MOST_HOSTS * KNOCKS)
 
     def hear(self, node: Node | None, report: Report) -> None:
         """Queue a check of a node, unless it is down or removed."""
@@ -131,14 +132,18 @@ class DownChecks:
 
     async def _meet(self, node: Node) -> None:
         self._knockable.discard(node.id)
-        if await self._witness.is_host_up(node):
-            self._knockable.add(node.id)
+        async with self._meetings:
+            if await self._witness.is_host_up(node):
+                self._knockable.add(node.id)
 
     async def _check(self, check: _Check) -> None:
         node = check.node
         if check.report is not Report.LEFT:
             self._ask_session(node.id)
+        if check.report is not Report.LEFT and self._room.locked():
+            self._sessions.unchecked[node.id] = check.since
         is_silent = await self._stays_silent(check, KNOCKS)
+        self._sessions.unchecked.pop(node.id, None)
         if self._early.get(node.id) is check:
             del self._early[node.id]
         if check.report is Report.SUSPECTED or not self._is_awaited(check):
@@ -161,6 +166,7 @@ class DownChecks:
         log.info("a node's daemon is silent, but its host answers", extra={"node": check.node.id})
         while self._is_awaited(check):
             await asyncio.sleep(CONFIRM_S)
+            self._ask_session(check.node.id)  # any member can gossip that a node has left
             if await self._stays_silent(check, 2 * KNOCKS):
                 self._confirm(check)
                 return

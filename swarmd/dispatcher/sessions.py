@@ -79,6 +79,8 @@ class Sessions:
         self._doubt_until: Seconds = float("-inf")
         #: nodes that are expected to be silent, because an operator declared them lost
         self.expected: frozenset[NodeID] = frozenset()
+        #: when gossip reported the nodes whose check had to wait for others, until it ends
+        self.unchecked: dict[NodeID, Seconds] = {}
 
     # ---- input
 
@@ -184,7 +186,9 @@ class Sessions:
     def _is_doubted(self, due: Sequence[tuple[Seconds, NodeID]], now: Seconds) -> bool:
         """Too many at once: the fault is more likely here."""
         self._deaths = [death for death in self._deaths if death[0] > now - WINDOW_S]
-        together = sum(node_id not in self.expected for _, node_id in due) + len(self._deaths)
+        going = {node_id for _, node_id in due}
+        going.update(i for i, since in self.unchecked.items() if self.is_awaited(i, since))
+        together = len(going - self.expected) + len(self._deaths)
         total = len(self._sessions) + len(self._deaths)
         if together < 2 or together <= total * DOUBTED_SHARE:
             return False

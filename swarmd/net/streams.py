@@ -36,6 +36,8 @@ log = logging.getLogger(__name__)
 
 #: From the first SYN to the end of the handshake.
 CONNECT_TIMEOUT_S: Seconds = 5.0
+#: Connections that the kernel accepts for a daemon that stands still.  Beyond them its host seems dead.
+BACKLOG = 4096
 #: Received and not yet taken: reading stops above it.  A longer frame still gets through.
 MOST_UNREAD_BYTES = 1024 * 1024
 #: Sent and not yet taken by the kernel: `drain` waits above it.
@@ -73,7 +75,9 @@ class TLSNetwork:
         host, port = split_address(address)
         loop = asyncio.get_running_loop()
         # A host of "" binds every address of both families.
-        listener.server = await loop.create_server(listener.new_protocol, host or None, port)
+        listener.server = await loop.create_server(
+            listener.new_protocol, host or None, port, backlog=BACKLOG
+        )
         return listener
 
     async def connect(self, address: Address, credentials: Credentials) -> "StreamConnection":

@@ -20,7 +20,7 @@ SUSPICION_S = 0.6
 
 
 class Worker:
-    """A node with a session, and the leader's checks of it.  Its daemon answers nothing."""
+    """A node with a session, and the leader's checks of it.  By default its daemon answers nothing."""
 
     def __init__(self) -> None:
         self.node = msgspec.structs.replace(Cluster(nodes=1).tables.node("n1"), member=None)
@@ -29,7 +29,12 @@ class Worker:
         self.round_trip_s = 0.001
         self.at_its_port = Answer.SILENT
         self.clock, self.sessions = LoopClock(), Sessions(5.0)
-        self.checks = DownChecks(self.sessions, self, self.clock, lambda _: None)
+        self.checks = DownChecks(self.sessions, self, self.clock, self._ask_session)
+        self.is_daemon_alive = False
+
+    def _ask_session(self, _node_id: NodeID) -> None:
+        if self.is_daemon_alive:
+            asyncio.get_running_loop().call_later(0.01, self.beat)
 
     def dead(self) -> Iterable[NodeID]:
         return ()
@@ -134,3 +139,29 @@ async def test_another_node_at_its_address_does_not_keep_a_node_alive() -> None:
     async with joined() as worker:
         worker.knocks, worker.at_its_port = itertools.repeat(True), Answer.ANOTHER
         assert await worker.down_after_s() == pytest.approx(SUSPICION_S + 1.1, abs=0.02)
+
+
+@in_virtual_time
+async def test_a_node_that_is_said_to_have_left_stays_if_its_session_answers() -> None:
+    async with joined() as worker:
+        worker.knocks, worker.is_daemon_alive = iter([True]), True
+        worker.checks.hear(worker.node, Report.LEFT)
+        assert not await worker.checks.found.wait(10.0)
+
+
+@pytest.mark.parametrize(("cut_off", "down"), [(400, 0), (300, 300)])
+@in_virtual_time
+async def test_a_third_of_a_large_swarm_is_doubted_although_its_checks_take_turns(
+    cut_off: int, down: int
+) -> None:
+    async with joined() as worker:
+        sessions, expired = worker.sessions, []
+        nodes = [msgspec.structs.replace(worker.node, id=f"w{n}") for n in range(1000)]
+        for node in nodes:
+            sessions.register(node.id, "session", worker.clock.monotonic())
+        for node in nodes[:cut_off]:
+            worker.checks.hear(node, Report.DEAD)
+        for _ in range(40):
+            await asyncio.sleep(0.25)
+            expired += sessions.expire(worker.clock.monotonic())
+        assert len(expired) == down
