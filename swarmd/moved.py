@@ -254,6 +254,7 @@ OLD_NAMES = {
     "dispatcher.planedigest": "dispatcher.feed.digests",
     "dispatcher.planeparts": "dispatcher.feed.build",
     "dispatcher.planeparts:PlainPart": "dispatcher.feed.build:StandalonePart",
+    "dispatcher.planeparts:gone": "model.dataplane_delta:gone",
     "dispatcher.planeparts:plain_parts": "dispatcher.feed.build:standalone_parts",
     "dispatcher.stacks": "stacks",
     "dispatcher.stacks.basis": "stacks.basis",

@@ -104,8 +104,7 @@ class PlaneStream:
             if self._shards is None:
                 self._shards = await _shards_of(self._mirror)
             if 0 < len(self._shards) <= MOST_SHARDS:
-                networks, shards = self._mirror.network_ids, tuple(self._shards)
-                request = PlaneRequest(session_id=session_id, networks=networks, shards=shards)
+                request = PlaneRequest(session_id=session_id, shards=tuple(self._shards))
                 return methods.RESUME_PLANE, pack(request)
         self._mirror, self._shards = PlaneMirror(), None
         return methods.DATA_PLANE, session_id.encode()

@@ -16,6 +16,7 @@ from swarmd.ports import Peer, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
 from swarmd.store.homes import recorded_changes
+from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 
 #: With each so many nodes, their heartbeats come one period later.
@@ -90,7 +91,7 @@ def managers_of(view: View) -> tuple[ManagerAddress, ...]:
     """The addresses of all managers, which an agent may ask for the leader."""
     return tuple(
         ManagerAddress(node_id=n.id, raft_id=n.member.raft_id, address=n.member.address)
-        for n in view.nodes().values()
+        for n in view.nodes_marked(MANAGING)
         if n.member is not None
     )
 

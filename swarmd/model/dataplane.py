@@ -8,7 +8,7 @@ Addresses are text without prefix length, in tuples with at most one per family.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from operator import attrgetter
 from typing import Any, TypeVar
 
@@ -120,6 +120,13 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
     def node_endpoint(self, node_id: NodeID) -> Endpoint | None:
         """A node's own endpoint, if the node takes part."""
         return _find(self.endpoints, attrgetter("task_id", "node_id"), (NO_TASK, node_id))
+
+    def node_endpoints(self, node_ids: Iterable[NodeID]) -> Iterator[Endpoint]:
+        """The same for several nodes."""
+        if isinstance(self.endpoints, Ordered):
+            return filter(None, map(self.node_endpoint, node_ids))
+        own = {one.node_id: one for one in self.endpoints if not one.task_id}
+        return filter(None, map(own.get, node_ids))
 
     def node_addresses(self, node_id: NodeID) -> tuple[str, ...]:
         """A node's own addresses in it; empty if the node does not take part."""

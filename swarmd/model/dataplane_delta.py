@@ -331,19 +331,21 @@ class PlaneMirror:
             self.is_right = change.form != form() or change.digest == self._marked
         if change.is_complete:
             self._begin(change)
-        elif change.node_id:
-            self._node_id, self._vxlan_port = change.node_id, change.vxlan_port
         for part in change.parts:
             self._set(part)
+        if change.node_id and not change.is_complete:
+            self._resume(change)
         return None if change.has_more else self._whole()
 
-    @property
-    def network_ids(self) -> tuple[NetworkID, ...]:
-        """The networks whose headers it has."""
-        return tuple(self._networks)
+    def _resume(self, head: PlaneChange) -> None:
+        """The first answer to a `PlaneRequest` has the header of each network that stays."""
+        self._node_id, self._vxlan_port = head.node_id, head.vxlan_port
+        named = {part.id for part in head.parts if isinstance(part, NetworkPart)}
+        for network_id in sorted(self._networks.keys() - named):
+            self._set(NetworkPart(id=network_id))
 
     def parts(self) -> Iterator[Part]:
-        """All that it has but these headers, as the leader sent them."""
+        """All that it has but the networks' headers, as the leader sent them."""
         for node in self._nodes:
             yield NodePart(id=node.id, node=node)
         for i, network in self._networks.items():

@@ -87,11 +87,23 @@ def _but(records: Iterable[T], others: Iterable[T]) -> tuple[T, ...]:
     return tuple(record for record in records if id(record) not in known)
 
 
+def moved_tasks(old: PlaneNetwork, new: PlaneNetwork) -> tuple[PlaneNetwork, PlaneNetwork] | None:
+    """The network with only the removed, and only the added task endpoints.
+
+    None if anything else differs.
+    """
+    gone, come = differing(old.endpoints, new.endpoints)
+    is_alike = replace(old, endpoints=()) == replace(new, endpoints=())
+    if not is_alike or not all(endpoint.task_id for endpoint in (*gone, *come)):
+        return None
+    return replace(old, endpoints=gone), replace(new, endpoints=come)
+
+
 def is_same_but_tasks(old: DataPlane, new: DataPlane) -> bool:
     """Whether nothing differs but services and tasks."""
     if not _has_same_settings(old, new) or old.nodes != new.nodes:
         return False
-    return all(one.task_id for pair in _moved(old, new) for some in pair for one in some)
+    return all(a is b or moved_tasks(a, b) for a, b in zip(old.networks, new.networks, strict=True))
 
 
 def narrowed(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane] | None:
@@ -155,7 +167,7 @@ def _with_only(
     """The plane with these nodes and their own endpoints, and in each network these tasks."""
     networks = []
     for network, some in zip(plane.networks, endpoints, strict=True):
-        own = filter(None, map(network.node_endpoint, node_ids))
+        own = network.node_endpoints(node_ids)
         networks.append(replace(network, endpoints=(*own, *(e for e in some if e.task_id))))
     nodes = tuple(filter(None, map(plane.node, node_ids)))
     return replace(plane, nodes=nodes, networks=tuple(networks), services=())

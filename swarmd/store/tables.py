@@ -181,8 +181,10 @@ class Tables(View):
             self._inner(self._by_node, task.node_id)[task.id] = task
             self._count(task, 1)
 
-    def delete_node(self, node_id: NodeID) -> None:
-        """Delete a node but not its tasks."""
+    def delete_node(self, node_id: NodeID, *, is_replaced: bool = False) -> None:
+        """Delete a node but not its tasks.  If it `is_replaced`, that is left to `put_node`."""
+        if is_replaced:
+            return
         self._take("_nodes")
         self._index_node(node_id, self._nodes.pop(node_id, None), None)
         self._set_usage(node_id, self.usage(node_id))

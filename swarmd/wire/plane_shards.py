@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from swarmd.model.base import Record
 from swarmd.model.dataplane_delta import DIGESTS, Part, PlaneChange, gone
-from swarmd.model.ids import NetworkID
 
 T = TypeVar("T")
 
@@ -27,7 +26,6 @@ class PlaneRequest(Record, frozen=True, kw_only=True):
     """What a node has of its data plane when it subscribes again."""
 
     session_id: str
-    networks: Annotated[tuple[NetworkID, ...], Meta(max_length=MOST_SHARDS)]
     shards: Annotated[tuple[int, ...], Meta(max_length=MOST_SHARDS)]
 
 

@@ -179,6 +179,11 @@ class ShownService(msgspec.Struct, frozen=True, omit_defaults=True, rename="pasc
     service_status: ServiceCounts | None = None
     job_status: _JobStatus | None = None
 
+    def encoded(self, counts: ServiceCounts | None = None) -> bytes:
+        """Its JSON, with the counts if they were asked for."""
+        whole = self if counts is None else msgspec.structs.replace(self, service_status=counts)
+        return msgspec.json.encode(whole)
+
 
 def shown(
     service: Service,
@@ -201,11 +206,15 @@ def shown(
     )
 
 
-def encode(service: ShownService, counts: ServiceCounts | None = None) -> bytes:
-    """Encode a service for `inspect`, or for a list."""
-    if counts is not None:
-        service = msgspec.structs.replace(service, service_status=counts)
-    return msgspec.json.encode(service)
+def encode(
+    service: Service,
+    spec: ServiceSpec,
+    previous: ServiceSpec | None,
+    networks: Mapping[NetworkID, Network],
+    counts: ServiceCounts | None = None,
+) -> bytes:
+    """Encode a service for `inspect`."""
+    return shown(service, spec, previous, networks).encoded(counts)
 
 
 def _endpoint(

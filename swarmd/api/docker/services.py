@@ -44,7 +44,6 @@ from swarmd.wire.service import (
     ServiceCounts,
     ShownService,
     decode_spec,
-    encode,
     shown,
     with_defaults,
 )
@@ -137,7 +136,7 @@ async def inspect(call: Call) -> Response:
     view = call.view
     service = find_service(view, call.request.params["id"])
     fill = call.request.flag("insertDefaults")
-    return respond.encoded(encode(_shown(view, service, fill_defaults=fill)))
+    return respond.encoded(_shown(view, service, fill_defaults=fill).encoded())
 
 
 async def list_(call: Call) -> Response:
@@ -157,7 +156,7 @@ def _matching(call: Call, filters: Filters, *, with_status: bool) -> Iterator[by
     wants_all = not (filters or rights.stacks)
     for service in view.services().values():
         if wants_all or is_wanted(service):
-            yield encode(_listed(view, service), counted(view, service) if with_status else None)
+            yield _listed(view, service).encoded(counted(view, service) if with_status else None)
         else:
             yield None
 

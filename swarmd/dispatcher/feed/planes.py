@@ -61,6 +61,8 @@ KEPT_CHANGES = 20_000
 PORTION_PARTS = 500
 
 _Held = frozenset[NetworkID]
+#: Their `place_of`.
+_NODES = NetworkID("")
 
 
 class _Shown(msgspec.Struct, frozen=True, gc=False):
@@ -101,7 +103,7 @@ class PlaneLog:
         #: by `place_of`
         self._wholes: dict[str, _Whole] = {}
         self._pruned = 0
-        self.vxlan_port = VXLAN_PORT
+        self._vxlan_port = VXLAN_PORT
 
     # ---- following the state
 
@@ -157,8 +159,8 @@ class PlaneLog:
 
     def _cluster(self, view: View) -> None:
         port = view.cluster.data_path_port if view.cluster else VXLAN_PORT
-        if port != self.vxlan_port:
-            self.vxlan_port = port
+        if port != self._vxlan_port:
+            self._vxlan_port = port
             self.forget()
 
     def forget(self) -> None:
@@ -293,16 +295,22 @@ class PlaneLog:
         newest_first = itertools.islice(reversed(self._changes), count)
         return list(newest_first)[::-1]
 
+    def head(self, node_id: NodeID) -> PlaneChange:
+        """The first message of a whole plane."""
+        return PlaneChange(
+            is_complete=True, has_more=True, node_id=node_id, vxlan_port=self._vxlan_port
+        )
+
     def renew(self) -> None:
         """Drop the cached networks, so that the next whole plane is built from the current state."""
         self._wholes.clear()
 
-    def whole(self, view: View, place: str) -> "_Whole":
-        """All parts of a network, or all nodes; cached while the log has all later changes."""
-        known = self._wholes.get(place)
+    def whole(self, view: View, network_id: NetworkID) -> "_Whole":
+        """All parts of a network, or the `_NODES`; cached while the log has all later changes."""
+        known = self._wholes.get(network_id)
         if known is None or self.end - known.position > len(self._changes):
-            parts = parts_of(view, NetworkID(place)) if place else node_parts(view)
-            known = self._wholes[place] = _Whole(place, self.end, parts)
+            parts = parts_of(view, network_id) if network_id else node_parts(view)
+            known = self._wholes[network_id] = _Whole(network_id, self.end, parts)
         return known
 
 
@@ -362,20 +370,16 @@ class PlaneFeed:
         is_first = changes is None
         known: _Held = frozenset() if is_first else self._held
         held = _networks_of(view, self._node_id)
-        left = (frozenset(request.networks) if request else known) - held
-        parts: list[Part] = [NetworkPart(id=network_id) for network_id in sorted(left)]
+        parts: list[Part] = [NetworkPart(id=network_id) for network_id in sorted(known - held)]
         kept = known & held
         parts.extend(part for part in changes or () if _concerns(part, kept))
         self._held, self._position = held, end
         headers = tuple(network_part(n) for n in view.networks().values() if n.id in held - known)
-        wholes = [log.whole(view, "")] if is_first else []
+        wholes = [log.whole(view, _NODES)] if is_first else []
         wholes += [log.whole(view, header.id) for header in headers]
         parts.extend(part for whole in wholes for part in _missed(log, whole))
-        head = PlaneChange(parts=headers, has_more=True)
-        if is_first:
-            head = msgspec.structs.replace(
-                head, is_complete=request is None, node_id=self._node_id, vxlan_port=log.vxlan_port
-            )
+        head = log.head(self._node_id) if is_first else PlaneChange(has_more=True)
+        head = msgspec.structs.replace(head, parts=headers, is_complete=is_first and not request)
         if self._is_marked or self._digest:
             mark = PlaneChange(
                 is_marked=self._is_marked, digest=self._digest, form=form(), has_more=True

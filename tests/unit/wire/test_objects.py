@@ -123,9 +123,7 @@ def test_a_service_in_the_middle_of_an_update() -> None:
         ),
     )
     counts = ServiceCounts(running_tasks=1, desired_tasks=2)
-    shown = msgspec.json.decode(
-        wire_service.encode(wire_service.shown(service, SPEC, SPEC, {}), counts)
-    )
+    shown = msgspec.json.decode(wire_service.encode(service, SPEC, SPEC, {}, counts))
     assert shown["Version"] == {"Index": 12}
     assert shown["PreviousSpec"] == shown["Spec"]
     assert shown["Endpoint"] == {"Spec": {}}

@@ -74,8 +74,7 @@ class Follower:
         for part in self._mirror.parts():
             shards.add(place_of(part), digest_of(part), part)
         self._shards, self.log, self.stale = dict(shards), log, 0
-        networks, names = self._mirror.network_ids, tuple(self._shards)
-        request = PlaneRequest(session_id="", networks=networks, shards=names)
+        request = PlaneRequest(session_id="", shards=tuple(self._shards))
         self._feed = PlaneFeed(self.node_id, log, request)
         return request
 

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 from hypothesis import given, settings
+from msgspec.structs import replace
 
 from swarmd.dataplane.stream import PlaneStream
 from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
@@ -12,6 +13,7 @@ from swarmd.lib.repairs import Repairs
 from swarmd.model.dataplane_delta import NetworkPart, PlaneChange
 from swarmd.model.task import TaskState
 from swarmd.peers import methods
+from swarmd.store.entry import PutNode
 from swarmd.wire.packed import unpack
 from swarmd.wire.plane_shards import PlaneRequest
 from tests.beside import beside
@@ -51,6 +53,16 @@ def test_a_new_leader_sends_about_as_much_as_the_node_has_missed():
     assert follower.next() == plane_of(cluster, N1)
     assert follower.stale <= 4
     assert len(follower.parts) < 15
+
+
+def test_a_node_forgets_a_network_that_it_left_while_it_had_no_leader():
+    cluster = with_web()
+    follower = Follower(cluster, N1)
+    assert len(follower.next().networks) == 2
+    node = cluster.tables.node(N1)
+    cluster.commit(PutNode(record=replace(node, addresses=node.addresses[:1])))
+    follower.resume(new_leader(cluster))
+    assert [network.id for network in follower.next().networks] == ["ingress"]
 
 
 @given(EVENTS)
