@@ -14,6 +14,7 @@ entries and rules for every worker that joins.  `benchmarks.largest` measures si
 import asyncio
 import contextlib
 import contextvars
+import gc
 import json
 import resource
 import time
@@ -34,6 +35,7 @@ from swarmd.model.cluster import ClusterSpec
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.task import TaskState
 from swarmd.ports import Address
+from swarmd.sim import kernel
 from swarmd.sim.chance import SimClock, SimRandom
 from swarmd.sim.client import Client
 from swarmd.sim.crypto import SimCrypto
@@ -64,6 +66,16 @@ class TimedLoop(SimLoop):
         super().__init__(seed=0)
         self.spent_s: Counter[str] = Counter()
         self.longest_s = 0.0
+        #: all hosts share one garbage collector, so it is counted apart
+        self.longest_collection_s = self._collected_s = self._collecting_since = 0.0
+        gc.callbacks.append(self._on_collection)
+
+    def _on_collection(self, phase: str, _info: object) -> None:
+        now = time.thread_time()
+        if phase == "stop":
+            self._collected_s += now - self._collecting_since
+            self.longest_collection_s = max(self.longest_collection_s, now - self._collecting_since)
+        self._collecting_since = now
 
     def call_soon(self, callback: Any, *args: Any, context: Any = None) -> asyncio.Handle:  # type: ignore[override]  # whatever it is given
         """As `AbstractEventLoop.call_soon`, by which every task takes its steps."""
@@ -72,9 +84,9 @@ class TimedLoop(SimLoop):
         return super().call_soon(callback, *args, context=context)
 
     def _timed(self, callback: Callable[..., object], *args: object) -> None:
-        began = time.thread_time()
+        began = time.thread_time() - self._collected_s
         callback(*args)
-        took = time.thread_time() - began
+        took = time.thread_time() - self._collected_s - began
         self.spent_s[_HOST.get()] += took  # type: ignore[assignment]  # Counter is typed for int
         self.longest_s = max(self.longest_s, took)
 
@@ -148,12 +160,12 @@ class Swarm:
     async def _phase(self, what: str) -> AsyncIterator[None]:
         loop = self._loop
         loop.spent_s.clear()
-        loop.longest_s, began = 0.0, loop.now
+        loop.longest_s, loop.longest_collection_s, began = 0.0, 0.0, loop.now
         yield
         first, second, *_ = (*sorted(loop.spent_s.values(), reverse=True), 0, 0)
         resident = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
         figures = f"{loop.now - began:9.1f} {first:9.1f} {second:9.1f} {loop.longest_s:9.2f}"
-        print(f"{what:44} {figures} {resident:9}", flush=True)
+        print(f"{what:44} {figures} {loop.longest_collection_s:9.2f} {resident:9}", flush=True)
 
     async def _form(self) -> str:
         """Start the managers, which take no tasks; returns the workers' token."""
@@ -254,7 +266,9 @@ def main() -> None:
     """Run and print."""
     options = arguments(__doc__, nodes=30_000, services=250, tasks=1_000, planes=3, published=100)
     calm_collector()
-    heads = "virtual", "leader", "follower", "longest", "MiB, all"
+    # The simulated kernel keeps its rules as one text.  `benchmarks.node_speed` has the real one.
+    setattr(kernel, "applied", lambda known, _text: known)  # noqa: B010 - a function
+    heads = "virtual", "leader", "follower", "longest", "collector", "MiB, all"
     print(f"{'seconds':44} {' '.join(f'{head:>9}' for head in heads)}")
     with contextlib.closing(TimedLoop()) as loop:
         swarm = Swarm(loop, options.planes)
