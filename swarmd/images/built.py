@@ -95,7 +95,7 @@ class BuiltImages:
             if await self._engine.inspect_image(image):
                 return
             known = await self.known(_parts(image).prefix)
-            wanted = pack(Wanted(image=image, chains=frozenset(known)))
+            wanted = pack(Wanted(image=image, chains=tuple(known)))
             connection = await self._peers.dial(source.address, methods.RPC, node_id=source.node_id)
             async with (
                 RpcConnection(connection) as link,

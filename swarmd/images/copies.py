@@ -51,8 +51,8 @@ class Wanted(msgspec.Struct, frozen=True, kw_only=True):
     """A node's request for the layers of a built image that it lacks."""
 
     image: str
-    #: see `engine.built.chains`
-    chains: frozenset[str]
+    #: see `engine.built.chains`; a set would be sent in another order by each process
+    chains: tuple[str, ...]
 
 
 class _Held(msgspec.Struct, frozen=True, kw_only=True):
@@ -133,11 +133,12 @@ class Copies:
         held = self._use(Offer(image=wanted.image, node_id=peer.node_id))
         if (image := await self._engine.inspect_image(held.image_id)) is None:
             raise NotFoundError("image", wanted.image)
-        if arrived := self.arrivals.chunks(wanted.image, count_known(image.layers, wanted.chains)):
+        known = frozenset(wanted.chains)
+        if arrived := self.arrivals.chunks(wanted.image, count_known(image.layers, known)):
             for chunk in arrived:
                 yield chunk
             return
-        rewriter = without_known(image.layers, wanted.chains)
+        rewriter = without_known(image.layers, known)
         async with contextlib.aclosing(self._engine.save_image(image.id)) as chunks:
             async for chunk in chunks:
                 if part := rewriter.feed(chunk):
