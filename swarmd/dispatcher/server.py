@@ -179,8 +179,8 @@ class Dispatcher:
                     "many nodes went silent at once, so this manager's own network may be at fault: waiting before they are marked down"
                 )
             was_in_doubt = self._sessions.is_in_doubt
-            gone = [(one.node_id, one.cause.value) for one in expired]
             view = self._store.view()
+            gone = [(one.node_id, one.cause.value) for one in expired if view.node(one.node_id)]
             self._sessions.period_s = self._period_s(view)
             gone += [(node_id, ENGINE_AWAY) for node_id in without_engine(view, self._store.now())]
             async with asyncio.TaskGroup() as group:  # the store commits them as one batch
