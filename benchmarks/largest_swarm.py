@@ -31,6 +31,7 @@ from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.lifecycle.join import Joining, join
 from swarmd.daemon.main import calm_collector
 from swarmd.errors import SwarmError
+from swarmd.lib.repairs import Pace
 from swarmd.model.cluster import ClusterSpec
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.task import TaskState
@@ -49,7 +50,9 @@ MANAGERS = 3
 #: Joins at once; the port admits 256 peers without a certificate.
 JOINING = 200
 #: Virtual seconds: of a quiet phase, and the longest of any other.
-QUIET_S, LONGEST_S = 30.0, 300.0
+QUIET_S, LONGEST_S = 60.0, 300.0
+#: For each node: a comparison of 30,000 takes a second.
+COMPARISON_PAUSE_S = 50 / 30_000
 #: Of each published service.
 REPLICAS = 3
 #: Agents look for a new leader within this time.
@@ -268,6 +271,9 @@ def main() -> None:
     calm_collector()
     # The simulated kernel keeps its rules as one text.  `benchmarks.node_speed` has the real one.
     setattr(kernel, "applied", lambda known, _text: known)  # noqa: B010 - a function
+    # Periodic comparisons pause for fifty times as long as they took, but take no virtual time.
+    pause_s = max(5.0, options.nodes * COMPARISON_PAUSE_S)
+    setattr(Pace, "pause_after", lambda *_: pause_s)  # noqa: B010 - a method
     heads = "virtual", "leader", "follower", "longest", "collector", "MiB, all"
     print(f"{'seconds':44} {' '.join(f'{head:>9}' for head in heads)}")
     with contextlib.closing(TimedLoop()) as loop:
