@@ -98,6 +98,8 @@ class DownChecks:
         self.found = Bell()
         #: nodes whose host answered a knock when their session began
         self._knockable: set[NodeID] = set()
+        #: how many were left when those without a session were last dropped
+        self._kept = 0
         #: the running checks that began with a suspicion
         self._early: dict[NodeID, _Check] = {}
         self._queue: asyncio.Queue[_Check] = asyncio.Queue()
@@ -135,6 +137,9 @@ class DownChecks:
         async with self._meetings:
             if await self._witness.is_host_up(node):
                 self._knockable.add(node.id)
+        if len(self._knockable) > 2 * self._kept:  # so that a join seldom costs a walk over all
+            self._knockable = set(filter(self._sessions.has, self._knockable))
+            self._kept = len(self._knockable)
 
     async def _check(self, check: _Check) -> None:
         node = check.node

@@ -165,3 +165,19 @@ async def test_a_third_of_a_large_swarm_is_doubted_although_its_checks_take_turn
             await asyncio.sleep(0.25)
             expired += sessions.expire(worker.clock.monotonic())
         assert len(expired) == down
+
+
+@in_virtual_time
+async def test_nodes_that_are_gone_are_forgotten_and_one_that_stays_is_not() -> None:
+    async with joined() as worker:
+        worker.knocks = itertools.repeat(True)
+        for number in range(20):
+            node = msgspec.structs.replace(worker.node, id=f"w{number}")
+            worker.sessions.register(node.id, "session", worker.clock.monotonic())
+            worker.checks.hear(node, Report.CAME)
+            while worker.sessions.has(node.id):
+                await asyncio.sleep(0.5)
+                worker.beat()
+                worker.sessions.expire(worker.clock.monotonic())
+        assert len(worker.checks._knockable) <= 4
+        assert worker.node.id in worker.checks._knockable
