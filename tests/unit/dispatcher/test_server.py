@@ -22,7 +22,7 @@ from swarmd.model.homes import Lease
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import EngineDescription, Node, NodeDescription, NodeState, Role
 from swarmd.ports import Clock, Peer
-from swarmd.store.entry import Change, PutCluster, PutNetwork, PutNode
+from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNetwork, PutNode
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.wire.packed import pack, unpack
@@ -251,6 +251,21 @@ def test_nodes_that_die_together_are_marked_down_in_one_batch() -> None:
             assert min(counts) >= 2
 
     told(story(), seed=0)
+
+
+@in_virtual_time
+async def test_a_removed_node_is_not_logged_as_marked_down(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """Its session expires like those of the others."""
+    async with leading(clock=LoopClock()) as scene:
+        stream, _ = await scene.session(N2)
+        await stream.aclose()
+        await scene.write(Delete(kind=Kind.NODE, id=N2))
+        await asyncio.sleep(120)
+        assert not scene.dispatcher.has_session(N2)
+    logged = [record.node for record in caplog.records if record.msg == "marked a node down"]
+    assert sorted(logged) == ["n1", "n3"]
 
 
 @pytest.mark.parametrize(

@@ -5,11 +5,13 @@ import logging
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from pathlib import Path
 
 import pytest
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.net import streams, tls
+from swarmd.net.addresses import split_address
 from swarmd.net.connection_limits import DEFAULTS, Limits
 from swarmd.net.frames import MAX_FRAME_BYTES
 from swarmd.net.streams import TLSNetwork
@@ -18,6 +20,8 @@ from tests.unit.net.pki import HOUR, anonymous, credentials
 
 MANAGER = credentials("node-1", "manager")
 WORKER = credentials("node-2", "worker")
+#: The kernel's cap on every backlog.
+SOMAXCONN = int(Path("/proc/sys/net/core/somaxconn").read_text())
 
 
 @asynccontextmanager
@@ -427,6 +431,15 @@ async def test_a_knock_is_not_logged_as_a_failed_handshake(
         await connection.receive()
         connection.close()
     assert caplog.messages == ["TLS handshake failed"]
+
+
+async def test_the_kernel_accepts_thousands_of_knocks_while_the_daemon_stands_still() -> None:
+    """The loop gets no turn here.  A closed connection keeps its place, and needs no open file."""
+    async with serving(introduce) as address:
+        for number in range(min(4096, SOMAXCONN)):
+            with socket.socket() as knock:
+                knock.settimeout(2.0)
+                assert knock.connect_ex(split_address(address)) == 0, f"only {number} were accepted"
 
 
 async def test_a_port_in_use_is_an_oserror() -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from itertools import pairwise
 
 import msgspec
 import pytest
@@ -161,6 +162,35 @@ def test_live_connections_end_when_their_node_is_removed_or_its_certificate_ends
             await remove(node, "goes")
             await asyncio.sleep(JUDGE_S + 0.5)
             assert open_ones() == ["stays"]
+            for task in held:
+                task.cancel()
+
+    played(scene, story)
+
+
+def test_connections_are_judged_in_portions_and_all_of_a_removed_node_end(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarmd.peers.listener.JUDGED_TOGETHER", 4)
+
+    async def story(node: Node) -> None:
+        await remove(node, "goes")
+        stays, goes = (
+            [pipe(client=member(node, "worker", node_id=name), server=Peer())[1] for _ in range(10)]
+            for name in ("stays", "goes")
+        )
+        async with asyncio.TaskGroup() as group:
+            held = []
+            for end in (*stays, *goes):
+                held.append(group.create_task(node._listener._accept(end)))
+                await asyncio.sleep(0.001)  # accepted in this order
+            closed = [0]
+            for _ in range(8):
+                await asyncio.sleep(JUDGE_S)
+                closed.append(sum(end.is_closed for end in goes))
+            assert closed[-1] == len(goes)
+            assert max(after - before for before, after in pairwise(closed)) == 4
+            assert not any(end.is_closed for end in stays)
             for task in held:
                 task.cancel()
 

@@ -1,0 +1,56 @@
+"""What a node asks of another that offers a built image."""
+
+import asyncio
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from swarmd.engine.built import chains
+from swarmd.images.arrivals import Arrivals
+from swarmd.images.built import BuiltImages
+from swarmd.images.sources import Source
+from swarmd.model.names import built_name
+from swarmd.net.rpc import decode_question
+from swarmd.ports import Peer
+from swarmd.ports.engine import EngineImage
+from tests.unit.net.pipe import Pipe, pipe
+
+OLD = EngineImage(id="sha256:" + "a" * 64, layers=tuple(f"sha256:{n:064}" for n in range(20)))
+OLD_NAME = built_name("shop", "web", "amd64", OLD.id)
+NEW_NAME = built_name("shop", "web", "amd64", "b" * 64)
+
+
+class Host:
+    """The engine and the peers of a node that has the old image."""
+
+    def __init__(self) -> None:
+        self.near, self.far = pipe(client=Peer(), server=Peer())
+
+    async def image_names(self, _prefix: str) -> list[str]:
+        return [OLD_NAME]
+
+    async def inspect_image(self, reference: str) -> EngineImage | None:
+        return OLD if reference == OLD_NAME else None
+
+    async def dial(self, *_: object, **_named: object) -> Pipe:
+        return self.near
+
+
+async def test_a_node_names_the_layers_that_it_has_in_a_fixed_order(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The order of a set follows PYTHONHASHSEED, so the simulator's seeds would not replay."""
+
+    async def load(_images: BuiltImages, _image: str, _known: object, chunks) -> None:
+        await anext(chunks)
+
+    monkeypatch.setattr(BuiltImages, "_load", load)
+    host = Host()
+    images = BuiltImages(SimpleNamespace(engine=host), host, None, Arrivals())
+    async with asyncio.TaskGroup() as group:
+        source = Source(node_id="n2", hostname="n2", address="10.0.0.2:2377")
+        copying = group.create_task(images.copy(NEW_NAME, source))
+        call = decode_question(await host.far.receive())
+        copying.cancel()
+    assert msgspec.msgpack.decode(call.payload)["chains"] == chains(OLD.layers)
