@@ -26,6 +26,7 @@ from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode, level_of
 from swarmd.store.homes import forgotten_changes
+from swarmd.store.marks import ENGINELESS, with_tunnel_key
 from swarmd.store.view import View
 
 #: Why a node gets no tasks, and after a grace is DOWN, though its daemon lives.
@@ -46,13 +47,8 @@ ENGINE_GRACE = 30 * SECOND
 
 def without_engine(view: View, now: Timestamp) -> Sequence[NodeID]:
     """Nodes whose engine has been unreachable for `ENGINE_GRACE` and that are not DOWN yet."""
-    return [
-        node.id
-        for node in view.nodes().values()
-        if not node.status.engine_reachable
-        and node.status.state is not NodeState.DOWN
-        and now - node.status.since >= ENGINE_GRACE
-    ]
+    nodes = view.nodes_marked(ENGINELESS)
+    return [node.id for node in nodes if now - node.status.since >= ENGINE_GRACE]
 
 
 def check_description(size_bytes: int) -> None:
@@ -175,9 +171,8 @@ def _tunnel_key(view: View, node: Node, text: str, host: str) -> str:
     if node.description is not None and text == node.description.tunnel_key:
         return text
     is_taken = any(
-        other.description is not None and other.description.tunnel_key == text
-        for other in view.nodes().values()
-        if other.id != node.id and (other.status.state, other.status.addr) != (NodeState.DOWN, host)
+        (other.status.state, other.status.addr) != (NodeState.DOWN, host)
+        for other in view.nodes_marked(with_tunnel_key(text))
     )
     return "" if is_taken else text
 

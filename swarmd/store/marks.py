@@ -1,13 +1,20 @@
 """The marks by which nodes are indexed, so that finding a few nodes costs no look at all."""
 
 from swarmd.model.homes import NO_CHANGES
-from swarmd.model.node import Node, Role
+from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.settings import home_service
 
 #: A node that is a manager, is to become one, or has not quite ceased to be one.
 MANAGING = "managing"
 #: A node that remembers getting or losing a home label which it does not have.
 REMEMBERING = "remembering"
+#: A node that is not down, although its engine does not answer.
+ENGINELESS = "engineless"
+
+
+def with_tunnel_key(key: str) -> str:
+    """The mark of the nodes that have this public WireGuard key."""
+    return f"tunnel key {key}"
 
 
 def marks_of(node: Node) -> set[str]:
@@ -18,4 +25,8 @@ def marks_of(node: Node) -> set[str]:
         marks.add(MANAGING)
     if any(label not in node.spec.labels for label in remembered):
         marks.add(REMEMBERING)
+    if not node.status.engine_reachable and node.status.state is not NodeState.DOWN:
+        marks.add(ENGINELESS)
+    if node.description and node.description.tunnel_key:
+        marks.add(with_tunnel_key(node.description.tunnel_key))
     return marks
