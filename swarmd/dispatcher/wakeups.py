@@ -6,9 +6,13 @@ from contextlib import contextmanager
 
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import NodeID
+from swarmd.ports import Seconds
 
 #: Nodes whose streams run in one turn of the loop.
 TOGETHER = 200
+#: After all streams were woken, the leader has that long per node for other work.  A message to one
+#: takes about half of it.
+PAUSE_S: Seconds = 0.0002
 
 
 class Wakeups:
@@ -49,10 +53,15 @@ class Wakeups:
             self.wake(node_id)
 
     async def run(self) -> None:
-        """Serve `wake_all` until cancelled, and let heartbeats and requests through meanwhile."""
+        """Serve `wake_all` until cancelled, and let heartbeats and requests through meanwhile.
+
+        What changes during a pause reaches each node in one message.  So many changes in a row, such
+        as joins, cost the leader no more messages a second than a few do.
+        """
         while True:
             await self._for_all.wait()
             for number, node_id in enumerate(list(self._events), 1):
                 self.wake(node_id)
                 if number % TOGETHER == 0:
                     await asyncio.sleep(0)
+            await asyncio.sleep(PAUSE_S * len(self._events))

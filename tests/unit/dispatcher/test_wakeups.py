@@ -3,8 +3,11 @@
 import asyncio
 from contextlib import ExitStack
 
-from swarmd.dispatcher.wakeups import TOGETHER, Wakeups
+import pytest
+
+from swarmd.dispatcher.wakeups import PAUSE_S, TOGETHER, Wakeups
 from tests.beside import beside
+from tests.virtual import in_virtual_time
 
 
 async def test_many_streams_are_woken_a_portion_in_each_turn_of_the_loop():
@@ -30,3 +33,17 @@ async def test_news_during_a_round_reaches_the_streams_that_were_woken_before_it
             wakeups.wake_all()
             await first.wait()
         assert first.is_set()
+
+
+@in_virtual_time
+async def test_however_much_changes_the_leader_wakes_a_bounded_number_of_streams_a_second():
+    wakeups, count, woken = Wakeups(), 5 * TOGETHER, 0
+    with ExitStack() as streams:
+        first, *_ = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(count)]
+        async with beside(wakeups.run()):
+            for _ in range(1000):
+                wakeups.wake_all()
+                await asyncio.sleep(0.001)
+                woken += first.is_set()
+                first.clear()
+    assert woken == pytest.approx(1 / (PAUSE_S * count), abs=1)
