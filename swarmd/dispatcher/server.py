@@ -248,7 +248,7 @@ class Dispatcher:
         self._to_learn.ring()
         while True:
             await self._to_learn.wait()
-            for _ in self._planes.learn(self._store.view()):
+            for _ in self._planes.learn(self._store.glance()):
                 await asyncio.sleep(0)
             self._has_learned.set()
             self._plane_streams.wake_all()

@@ -1,16 +1,16 @@
 """The data plane as the managers see it: from the committed state to what each node must know.
 
 `PlaneLog` records the changes to the plane of *all* nodes.  Each session's `PlaneFeed` reads on
-from its position and takes what concerns its node's networks.  So a change is processed once for
-the log and once per session, whatever the cluster's size, and an unrelated write wakes no session.
+from its position and takes what concerns its node's networks.  So a change is encoded once, and
+copied once per session, whatever the cluster's size.  An unrelated write wakes no session.
 A new session is sent the shards that its node lacks (`wire.plane_shards`).  Sessions that start
 together share the work of making them.
 """
 
 import itertools
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import cast
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from typing import TypeVar, cast
 
 import msgspec
 
@@ -55,6 +55,8 @@ from swarmd.store.view import View
 from swarmd.wire.packed import pack
 from swarmd.wire.plane_shards import PlaneRequest, Shards
 
+T = TypeVar("T")
+
 #: Changes kept for slow sessions; one that lags further gets the whole plane again.
 KEPT_CHANGES = 20_000
 #: Parts of one message of a whole plane: about two milliseconds.
@@ -78,13 +80,22 @@ class _Shown(msgspec.Struct, frozen=True, gc=False):
 _NOWHERE = _Shown(ServiceID(""))
 
 
+class _Change(msgspec.Struct, frozen=True, gc=False):
+    """A changed part, encoded once for all sessions."""
+
+    part: Part
+    #: its `place_of`
+    place: str
+    encoded: msgspec.Raw
+
+
 class PlaneLog:
     """An ordered log of data plane changes; it must be notified of every write."""
 
     def __init__(self) -> None:
         #: position of the next change
         self.end = 0
-        self._changes: deque[Part] = deque(maxlen=KEPT_CHANGES)
+        self._changes: deque[_Change] = deque(maxlen=KEPT_CHANGES)
         self._nodes: dict[NodeID, PlaneNode | None] = {}
         #: node → its addresses by network, and whether it is down
         self._standing: dict[NodeID, tuple[Mapping[NetworkID, str], bool]] = {}
@@ -108,19 +119,25 @@ class PlaneLog:
     # ---- following the state
 
     def learn(self, view: View) -> Iterator[None]:
-        """Load the whole state, yielding every few hundred tasks; then call `forget`."""
+        """Load the whole state, yielding every few hundred nodes or tasks; then call `forget`.
+
+        If writes go on meanwhile, `view` must be the live tables.  An older record would overwrite
+        what `changed` has noted.
+        """
         self._cluster(view)
         self._networks = {n.id: network_part(n) for n in view.networks().values()}
-        for node_id in view.nodes():
-            self._node(view, node_id)
-        for service in list(view.services().values()):
+        for node_ids in _portions(view.nodes()):
+            for node_id in node_ids:
+                self._node(view, node_id)
+            yield
+        for service in filter(None, map(view.service, list(view.services()))):
             self._services[service.id] = {p.network_id: p for p in service_parts(view, service)}
             if has_early_names(view, service.id):
                 self._early.add(service.id)
             self._note_shares(view, service.id)
             yield
-        for tasks in list(view.services_with_tasks().values()):
-            for portion in _portions(tasks):
+        for service_id in list(view.services_with_tasks()):
+            for portion in _portions(view.tasks_of(service_id)):
                 for task_id in portion:
                     self._task(view, task_id)
                 yield
@@ -154,7 +171,7 @@ class PlaneLog:
         return self.end > before
 
     def _add(self, part: Part) -> None:
-        self._changes.append(part)
+        self._changes.append(_Change(part, place_of(part), msgspec.Raw(pack(part))))
         self.end += 1
 
     def _cluster(self, view: View) -> None:
@@ -289,11 +306,18 @@ class PlaneLog:
 
     def since(self, position: int) -> Sequence[Part] | None:
         """The changes since `position`; None if they are no longer kept."""
-        count = self.end - position
-        if count > len(self._changes):
-            return None
-        newest_first = itertools.islice(reversed(self._changes), count)
-        return list(newest_first)[::-1]
+        return [one.part for one in self._from(position)] if self.reaches(position) else None
+
+    def reaches(self, position: int) -> bool:
+        """Whether all changes since `position` are kept."""
+        return self.end - position <= len(self._changes)
+
+    def encoded_since(self, position: int, places: Container[str]) -> list[msgspec.Raw]:
+        """The changes since `position` in some networks, or in the `_NODES`."""
+        return [one.encoded for one in self._from(position) if one.place in places]
+
+    def _from(self, position: int) -> Iterator[_Change]:
+        return reversed(list(itertools.islice(reversed(self._changes), self.end - position)))
 
     def head(self, node_id: NodeID) -> PlaneChange:
         """The first message of a whole plane."""
@@ -308,7 +332,7 @@ class PlaneLog:
     def whole(self, view: View, network_id: NetworkID) -> "_Whole":
         """All parts of a network, or the `_NODES`; cached while the log has all later changes."""
         known = self._wholes.get(network_id)
-        if known is None or self.end - known.position > len(self._changes):
+        if known is None or not self.reaches(known.position):
             parts = parts_of(view, network_id) if network_id else node_parts(view)
             known = self._wholes[network_id] = _Whole(network_id, self.end, parts)
         return known
@@ -365,16 +389,15 @@ class PlaneFeed:
         Exhaust the iterator before the next call.  The store may change between two messages.
         """
         log, end = self._log, self._log.end
-        changes = None if self._position is None else log.since(self._position)
-        request, self._request = self._request, None
-        is_first = changes is None
+        position, request, self._request = self._position, self._request, None
+        is_first = position is None or not log.reaches(position)
         known: _Held = frozenset() if is_first else self._held
         held = _networks_of(view, self._node_id)
-        parts: list[Part] = [NetworkPart(id=network_id) for network_id in sorted(known - held)]
-        kept = known & held
-        parts.extend(part for part in changes or () if _concerns(part, kept))
+        parts: list[Part | msgspec.Raw] = [NetworkPart(id=one) for one in sorted(known - held)]
+        if position is not None and not is_first:
+            parts += log.encoded_since(position, {_NODES, *known & held})
         self._held, self._position = held, end
-        headers = tuple(network_part(n) for n in view.networks().values() if n.id in held - known)
+        headers = _headers(view, held - known)
         wholes = [log.whole(view, _NODES)] if is_first else []
         wholes += [log.whole(view, header.id) for header in headers]
         parts.extend(part for whole in wholes for part in _missed(log, whole))
@@ -389,7 +412,7 @@ class PlaneFeed:
         if wholes:
             yield from _lacking(head, wholes, request.shards if request else ())
         if wholes or parts:
-            yield pack(PlaneChange(parts=tuple(parts)))
+            yield _message(parts)
 
 
 def _lacking(head: PlaneChange, wholes: Sequence[_Whole], had: Sequence[int]) -> Iterator[bytes]:
@@ -404,7 +427,16 @@ def _lacking(head: PlaneChange, wholes: Sequence[_Whole], had: Sequence[int]) ->
     yield pack(msgspec.structs.replace(head, stale=stale))
     encoded = itertools.chain.from_iterable(shards.values())
     while portion := tuple(itertools.islice(encoded, PORTION_PARTS)):
-        yield pack(PlaneChange(parts=cast("tuple[Part, ...]", portion), has_more=True))
+        yield _message(portion, has_more=True)
+
+
+def _message(parts: Iterable[Part | msgspec.Raw], *, has_more: bool = False) -> bytes:
+    return pack(PlaneChange(parts=cast("tuple[Part, ...]", tuple(parts)), has_more=has_more))
+
+
+def _headers(view: View, ids: _Held) -> tuple[NetworkPart, ...]:
+    """In the order of the networks."""
+    return tuple(network_part(n) for n in view.networks().values() if n.id in ids) if ids else ()
 
 
 def _missed(log: PlaneLog, whole: _Whole) -> list[Part]:
@@ -413,21 +445,11 @@ def _missed(log: PlaneLog, whole: _Whole) -> list[Part]:
     return [p for p in changes if place_of(p) == whole.place and not isinstance(p, NetworkPart)]
 
 
-def _concerns(part: Part, held: _Held) -> bool:
-    match part:
-        case NodePart():
-            return True
-        case NetworkPart():
-            return part.id in held
-        case _:
-            return part.network_id in held
-
-
 def _networks_of(view: View, node_id: NodeID) -> _Held:
     """None, if the node is unknown or has no address; one without a VNI does not stand yet."""
     node = view.node(node_id)
-    held = {address.network_id for address in node.addresses} if node else set()
-    return frozenset(n.id for n in view.networks().values() if n.id in held and n.vni)
+    held = (view.network(address.network_id) for address in node.addresses) if node else ()
+    return frozenset(network.id for network in held if network and network.vni)
 
 
 def _stacks(parts: Mapping[NetworkID, ServicePart]) -> dict[NetworkID, str]:
@@ -440,7 +462,7 @@ def _differing(old: tuple[NetworkID, ...], new: tuple[NetworkID, ...]) -> list[N
     return [i for i in dict.fromkeys((*old, *new)) if (i in old) is not (i in new)]
 
 
-def _portions(tasks: Mapping[TaskID, Task]) -> Iterator[Sequence[TaskID]]:
-    ids = iter(list(tasks))
+def _portions(records: Iterable[T]) -> Iterator[Sequence[T]]:
+    ids = iter(list(records))
     while portion := list(itertools.islice(ids, PORTION_PARTS)):
         yield portion
