@@ -13,6 +13,7 @@ What must not look like a death:
 Source: swarmkit manager/dispatcher/nodes.go (grace = 3 periods; 6 after a change of leader).
 """
 
+import math
 from collections.abc import Iterable, Sequence
 from enum import Enum
 
@@ -73,6 +74,8 @@ class Sessions:
         #: the heartbeat period; a change takes effect at each agent's next heartbeat
         self.period_s = period_s
         self._sessions: dict[NodeID, Session] = {}
+        #: no deadline is earlier, so `expire` need not look before
+        self._earliest: Seconds = math.inf
         self._last_tick: Seconds | None = None
         #: recent deaths: (when, node)
         self._deaths: list[tuple[Seconds, NodeID]] = []
@@ -90,12 +93,14 @@ class Sessions:
         for node_id in node_ids:
             fresh = Session(id="", deadline=now + grace, last_beat=now)
             self._sessions.setdefault(node_id, fresh)
+        self._watch(now + grace)
 
     def register(self, node_id: NodeID, session_id: str, now: Seconds) -> str:
         """Start a session; return the id of the one that it replaces, or ""."""
         old = self._sessions.get(node_id)
         grace = GRACE_PERIODS * self.period_s
         self._sessions[node_id] = Session(id=session_id, deadline=now + grace, last_beat=now)
+        self._watch(now + grace)
         return old.id if old else ""
 
     def beat(self, node_id: NodeID, session_id: str, now: Seconds) -> bool:
@@ -106,6 +111,7 @@ class Sessions:
         session.last_beat = now
         session.deadline = now + GRACE_PERIODS * self.period_s
         session.cause = Cause.SILENT
+        self._watch(session.deadline)
         return True
 
     def is_current(self, node_id: NodeID, session_id: str) -> bool:
@@ -141,6 +147,7 @@ class Sessions:
         if session is not None and session.id == session_id:
             session.deadline = now + DISCONNECTED_S
             session.cause = Cause.GONE
+            self._watch(session.deadline)
 
     def confirmed_dead(self, node_id: NodeID, asked_at: Seconds, now: Seconds) -> None:
         """Expire a node that gossip reported dead and whose host did not answer.
@@ -151,6 +158,10 @@ class Sessions:
         if session is not None and session.last_beat <= asked_at:
             session.deadline = min(session.deadline, now)
             session.cause = Cause.DEAD
+            self._watch(session.deadline)
+
+    def _watch(self, deadline: Seconds) -> None:
+        self._earliest = min(self._earliest, deadline)
 
     # ---- output
 
@@ -161,6 +172,9 @@ class Sessions:
         returned again unless it registers again.
         """
         self._forgive_lateness(now)
+        if now < self._earliest:
+            return ()
+        self._earliest = min((s.deadline for s in self._sessions.values()), default=math.inf)
         due = sorted(
             ((s.deadline, node_id) for node_id, s in self._sessions.items() if s.deadline <= now),
         )
@@ -202,7 +216,8 @@ class Sessions:
         return self._last_tick is not None and self._last_tick < self._doubt_until
 
     def check(self) -> None:
-        """Invariant: only a node that was found dead has its deadline before its last heartbeat."""
+        """Invariants: `expire` misses no deadline; only a dead node's is before its last heartbeat."""
+        assert all(s.deadline >= self._earliest for s in self._sessions.values())
         assert all(
             s.deadline >= s.last_beat or s.cause is Cause.DEAD for s in self._sessions.values()
         )

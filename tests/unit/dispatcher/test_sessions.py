@@ -133,3 +133,13 @@ def test_a_node_counts_as_heard_from_its_recorded_registration_until_its_goodbye
     assert not core.is_silent(A)
     core.leave(A, "session of a", 0.0)
     assert core.is_silent(A)
+
+
+def test_a_deadline_that_comes_nearer_is_not_missed() -> None:
+    """The heartbeat period is shortened after the leader last looked at all deadlines."""
+    core = sessions(A)
+    core.beat(A, "session of a", 14.0)
+    assert tick(core, 0.25, 16.0) == []
+    core.period_s = 1.0
+    core.beat(A, "session of a", 16.0)
+    assert tick(core, 16.25, 20.0) == [(A, 19.0)]
