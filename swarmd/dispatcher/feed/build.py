@@ -95,7 +95,7 @@ def _task_parts(view: View, service_id: ServiceID) -> Iterator[Part]:
     service = view.service(service_id)
     parts = {part.network_id for part in service_parts(view, service)} if service else ()
     for task in view.tasks_of(service_id).values():
-        if has_endpoint(task):
+        if task.attachments and has_endpoint(task):
             networks = [attachment.network_id for attachment in task.attachments]
             for network_id in networks:
                 yield endpoint_part(view, task.id, network_id, task)

@@ -23,12 +23,14 @@ class DigestLoop:
     async def run(self, has_learned: asyncio.Event, wake: Callable[[], None]) -> None:
         """Run until cancelled; `wake` is called after each round, so that sessions send digests."""
         await has_learned.wait()
-        took_s: Seconds = 0.0
         pace = Pace(PERIOD_S)
+        pause_s = pace.pause_after(0.0)
         while True:
-            await asyncio.sleep(pace.pause_after(took_s))
+            await asyncio.sleep(pause_s)
+            if not self.core.is_due(self._store.glance()):
+                continue
             began = self._clock.monotonic()
             for _ in self.core.tell(self._store.view()):
                 await asyncio.sleep(0)
             wake()
-            took_s = self._clock.monotonic() - began
+            pause_s = pace.pause_after(self._clock.monotonic() - began)

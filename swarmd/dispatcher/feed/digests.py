@@ -43,6 +43,10 @@ class PlaneDigests:
         finally:
             del self._feeds[feed]
 
+    def is_due(self, view: View) -> bool:
+        """Whether a session has not been given the digest of this state."""
+        return bool(self._feeds) and (view.index != self._index or not all(self._feeds.values()))
+
     def tell(self, view: View) -> Iterator[None]:
         """Give the feeds their digests, yielding every few hundred parts.
 

@@ -81,3 +81,16 @@ def test_digests_of_parts_that_a_node_knows_otherwise_are_not_compared() -> None
     assert mirror.is_right
     mirror.take(PlaneChange(digest=5, form=form()))
     assert mirror.is_right is False
+
+
+def test_no_session_is_woken_for_a_digest_that_it_has() -> None:
+    cluster = with_web()
+    follower = Follower(cluster, N1)
+    follower.next()
+    digests = PlaneDigests(follower.log)
+    with digests.told_to(follower.feed):
+        assert digests.is_due(cluster.tables)
+        list(digests.tell(cluster.tables.view()))
+        assert not digests.is_due(cluster.tables)
+        cluster.down("n2")
+        assert digests.is_due(cluster.tables)
