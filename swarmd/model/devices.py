@@ -58,8 +58,8 @@ def mac_of(addresses: Sequence[str]) -> str:
     return _mac(addresses[0])
 
 
-# Asked for every endpoint of every network with every plane.
-@lru_cache(maxsize=16_384)
+# Asked for every endpoint in each comparison of entries.  A cache for fewer than all never hits.
+@lru_cache(maxsize=65_536)
 def _mac(address: str) -> str:
     packed = ipaddress.ip_address(address).packed
     return ":".join(f"{byte:02x}" for byte in b"\x02\x42" + packed[-4:])
