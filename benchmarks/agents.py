@@ -27,6 +27,7 @@ from swarmd.daemon.lifecycle.join import Joining, join
 from swarmd.errors import SwarmError
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.model.assignment import Heartbeat, SessionRequest, StatusReport, StatusUpdate
+from swarmd.model.base import Record
 from swarmd.model.node import EngineDescription, NodeDescription, Resources
 from swarmd.model.spec import Platform
 from swarmd.model.task import TaskState, TaskStatus
@@ -38,6 +39,8 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Clock, Crypto, Network, Random
 from swarmd.ports.bundle import Ports
 from swarmd.store.entry import FEATURE_LEVEL
+from swarmd.wire.packed import pack, unpack
+from swarmd.wire.plane_shards import PlaneRequest
 
 SOCKET = Path("/run/swarmd.sock")
 #: So many at once, each of two handshakes and a certificate.
@@ -54,6 +57,12 @@ def joining_ports(clock: Clock, random: Random, crypto: Crypto, network: Network
     )
 
 
+class _Framing(Record, frozen=True):
+    """Of a `PlaneChange`."""
+
+    has_more: bool = False
+
+
 class Agent:
     """One node's session, without an engine behind it."""
 
@@ -64,12 +73,14 @@ class Agent:
         self._links = ConnectionPool(ports.network, lambda: identity.credentials, lambda *_: None)
         self._known: set[str] = set()
         self._period_s = 0.0
-        self.has_session = asyncio.Event()
+        self.has_session, self.has_plane = asyncio.Event(), asyncio.Event()
+        self.plane_bytes = 0
 
-    async def run(self, leader: str, *, wants_plane: bool = True) -> None:
-        """Until the session with the manager at this address ends."""
+    async def run(self, leader: str, shards: tuple[int, ...] = ()) -> None:
+        """Until the session with the manager at this address ends.  It has these of its data plane."""
         self._client = RpcDispatcher(self._links, leader)
         self.has_session.clear()
+        self.has_plane.clear()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._links.run())
             async for message in self._client.open(SessionRequest(description=self._describe())):
@@ -79,8 +90,8 @@ class Agent:
                     beat = Heartbeat(session_id=message.session_id, engine_reachable=True)
                     group.create_task(self._beat(beat))
                     group.create_task(self._follow(message.session_id))
-                    if wants_plane:
-                        group.create_task(self._follow_plane(message.session_id))
+                    request = PlaneRequest(session_id=message.session_id, shards=shards)
+                    group.create_task(self._follow_plane(request))
             raise ConnectionError("the manager ended the session")
 
     def _describe(self) -> NodeDescription:
@@ -108,10 +119,13 @@ class Agent:
                 updates = tuple(StatusUpdate(task_id=task.id, status=runs) for task in new)
                 await self._client.report(StatusReport(session_id=session_id, updates=updates))
 
-    async def _follow_plane(self, session_id: str) -> None:
+    async def _follow_plane(self, request: PlaneRequest) -> None:
         leader = self._client.address
-        async for _ in self._links.stream(leader, methods.DATA_PLANE, session_id.encode()):
-            pass
+        async for message in self._links.stream(leader, methods.RESUME_PLANE, pack(request)):
+            self.plane_bytes += len(message)
+            # Its parts stay encoded: all agents share one processor.
+            if not (self.has_plane.is_set() or unpack(message, _Framing).has_more):
+                self.has_plane.set()
 
 
 class Swarm:
@@ -144,7 +158,7 @@ class Swarm:
             async with room:
                 agent = Agent(await join(joining, ports), number, self.came, ports)
                 self._running.append(running.create_task(self._keep(agent, door)))
-                await agent.has_session.wait()
+                await agent.has_plane.wait()
 
         async with asyncio.TaskGroup() as group:
             for number in range(count):
@@ -160,7 +174,7 @@ class Swarm:
             await agent.run(door)
         except* (SwarmError, OSError) as errors:
             self.lost.append(str(errors.exceptions[0]))
-            agent.has_session.set()
+            agent.has_plane.set()
 
     async def deploy(self, name: str, replicas: int) -> list[float]:
         """Seconds from the request until each task was with its agent."""

@@ -3,8 +3,8 @@
     python -m benchmarks.largest_swarm [--nodes 30000] [--services 250] [--tasks 1000] [--published 100]
 
 Three managers run the whole daemon, with Raft, store and sessions.  The workers are the agents of
-`benchmarks.agents`: they join, send heartbeats, follow their assignments and report.  They have no
-engine, gossip or open port, and only `--planes` of them follow their data plane.  Virtual time waits
+`benchmarks.agents`: they join, send heartbeats, follow their assignments and report.  They receive
+their data planes, but do not apply them, and have no engine, gossip or open port.  Virtual time waits
 for the processor, so a phase whose CPU time exceeds its virtual time would overload a real leader.
 
 The first workers run `--published` services with a port each.  So each manager, as a node, also writes
@@ -30,9 +30,12 @@ from swarmd.ca.tokens import join_token
 from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.lifecycle.join import Joining, join
 from swarmd.daemon.main import calm_collector
+from swarmd.dispatcher.feed.planes import PlaneLog
+from swarmd.dispatcher.wakeups import PAUSE_S
 from swarmd.errors import SwarmError
 from swarmd.lib.repairs import Pace
 from swarmd.model.cluster import ClusterSpec
+from swarmd.model.ids import NetworkID
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.task import TaskState
 from swarmd.ports import Address
@@ -44,11 +47,14 @@ from swarmd.sim.host import Host, Process
 from swarmd.sim.loop import SimLoop
 from swarmd.sim.net import SimNetwork
 from swarmd.sim.world import Machine, World
+from swarmd.store.view import View
 from swarmd.wire.swarm import InitRequest, JoinRequest
 
 MANAGERS = 3
 #: Joins at once; the port admits 256 peers without a certificate.
 JOINING = 200
+#: Virtual seconds of a join.  Without them, all joins would fall into one pause of the leader's messages.
+JOIN_S = 1.0
 #: Virtual seconds: of a quiet phase, and the longest of any other.
 QUIET_S, LONGEST_S = 60.0, 300.0
 #: For each node: a comparison of 30,000 takes a second.
@@ -114,9 +120,10 @@ class TimedWorld(World):
 class Swarm:
     """The managers, the agents, and the phases that are measured."""
 
-    def __init__(self, loop: TimedLoop, planes: int) -> None:
-        self._loop, self._planes = loop, planes
+    def __init__(self, loop: TimedLoop) -> None:
+        self._loop = loop
         self._world = TimedWorld(loop, 0, MANAGERS)
+        self._world.fabric.trace = lambda *_: None  # it would hash every message
         self._client = Client(self._world)
         self._hosts = {machine.host.address: machine.host for machine in self._world.machines}
         for host in self._hosts.values():
@@ -124,6 +131,8 @@ class Swarm:
         self._agents: list[Agent] = []
         self._processes: list[Process] = []
         self._arrived = self._lost = 0
+        #: of the data plane that the workers have when they lose their leader
+        self._shards: tuple[int, ...] = ()
 
     async def run(self, nodes: int, services: int, tasks: int, published: int) -> None:
         """Run all phases, and print a row for each."""
@@ -139,6 +148,7 @@ class Swarm:
             async with asyncio.TaskGroup() as group:
                 for _ in range(JOINING):
                     group.create_task(self._join_each(numbers, token))
+            await asyncio.sleep(2 * PAUSE_S * nodes)  # until all know of the last
         async with self._phase("nothing happens"):
             await asyncio.sleep(QUIET_S)
         async with self._phase(f"{services * tasks} tasks are placed and run"):
@@ -150,10 +160,11 @@ class Swarm:
         async with self._phase("one more task is placed and runs"):
             await self._create("single", 1)
             await self._until(lambda: self._arrived > services * tasks)
+        self._shards = self._plane_shards()
         async with self._phase("the leader dies, and all sessions move"):
             self._world.kill(self._leader())
             await self._until(lambda: self._lost >= nodes)
-            await self._until(lambda: all(agent.has_session.is_set() for agent in self._agents))
+            await self._until(lambda: all(agent.has_plane.is_set() for agent in self._agents))
         async with self._phase("nothing happens"):
             await asyncio.sleep(QUIET_S)
         self._end()
@@ -164,11 +175,17 @@ class Swarm:
         loop = self._loop
         loop.spent_s.clear()
         loop.longest_s, loop.longest_collection_s, began = 0.0, 0.0, loop.now
+        for agent in self._agents:
+            agent.plane_bytes = 0
         yield
+        sent = sum(agent.plane_bytes for agent in self._agents) / 2**20
         first, second, *_ = (*sorted(loop.spent_s.values(), reverse=True), 0, 0)
         resident = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
         figures = f"{loop.now - began:9.1f} {first:9.1f} {second:9.1f} {loop.longest_s:9.2f}"
-        print(f"{what:44} {figures} {loop.longest_collection_s:9.2f} {resident:9}", flush=True)
+        print(
+            f"{what:44} {figures} {loop.longest_collection_s:9.2f} {sent:9.0f} {resident:9}",
+            flush=True,
+        )
 
     async def _form(self) -> str:
         """Start the managers, which take no tasks; returns the workers' token."""
@@ -203,6 +220,11 @@ class Swarm:
                 return machine
         raise LookupError("no manager leads")
 
+    def _view(self) -> View:
+        daemon = self._leader().daemon
+        assert daemon is not None
+        return daemon.view()
+
     def _door(self) -> Address:
         return Address(f"{self._leader().host.address}:2377")
 
@@ -224,17 +246,28 @@ class Swarm:
             )
             agent = Agent(await join(joining, ports), number, self._came, ports)
             self._agents.append(agent)
-            process.spawn(self._keep(agent, wants_plane=number < self._planes))
-            await agent.has_session.wait()
+            process.spawn(self._keep(agent))
+            await agent.has_plane.wait()
+            await asyncio.sleep(self._world.chance.uniform(0, 2 * JOIN_S))
 
-    async def _keep(self, agent: Agent, *, wants_plane: bool) -> None:
+    async def _keep(self, agent: Agent) -> None:
         while True:
             try:
-                await agent.run(self._door(), wants_plane=wants_plane)
+                await agent.run(self._door(), self._shards)
             except* (SwarmError, OSError, LookupError):
                 self._lost += agent.has_session.is_set()
                 agent.has_session.clear()
+                agent.has_plane.clear()
             await asyncio.sleep(self._world.chance.uniform(0, RETRY_S))
+
+    def _plane_shards(self) -> tuple[int, ...]:
+        """All workers have the ingress network alone, so one data plane stands for all."""
+        view, log = self._view(), PlaneLog()
+        list(log.learn(view))
+        wholes = [log.whole(view, place) for place in (NetworkID(""), *view.networks())]
+        while any(whole.fill() for whole in wholes):
+            pass
+        return tuple(name for whole in wholes for name, _ in whole.shards)
 
     def _came(self, _service_id: str) -> None:
         self._arrived += 1
@@ -245,19 +278,15 @@ class Swarm:
 
     async def _until_running(self, count: int) -> None:
         await self._until(lambda: self._arrived >= count)
-        daemon = self._leader().daemon
-        assert daemon is not None
         running = TaskState.RUNNING
-        await self._until(lambda: all(t.status.state is running for t in daemon.view().tasks()))
+        await self._until(lambda: all(t.status.state is running for t in self._view().tasks()))
 
     async def _until(self, holds: Callable[[], bool]) -> None:
         if not await self._world.until(holds, LONGEST_S):
             raise SystemExit(f"a phase did not end within {LONGEST_S:g} virtual seconds")
 
     def _end(self) -> None:
-        daemon = self._leader().daemon
-        assert daemon is not None
-        nodes = daemon.view().nodes().values()
+        nodes = self._view().nodes().values()
         down = sum(node.status.state is NodeState.DOWN and not node.member for node in nodes)
         print(f"sessions lost: {self._lost}, one for each node is due; workers down: {down}")
         for process in self._processes:
@@ -267,17 +296,17 @@ class Swarm:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, nodes=30_000, services=250, tasks=1_000, planes=3, published=100)
+    options = arguments(__doc__, nodes=30_000, services=250, tasks=1_000, published=100)
     calm_collector()
     # The simulated kernel keeps its rules as one text.  `benchmarks.node_speed` has the real one.
     setattr(kernel, "applied", lambda known, _text: known)  # noqa: B010 - a function
     # Periodic comparisons pause for fifty times as long as they took, but take no virtual time.
     pause_s = max(5.0, options.nodes * COMPARISON_PAUSE_S)
     setattr(Pace, "pause_after", lambda *_: pause_s)  # noqa: B010 - a method
-    heads = "virtual", "leader", "follower", "longest", "collector", "MiB, all"
+    heads = "virtual", "leader", "follower", "longest", "collector", "MiB sent", "resident"
     print(f"{'seconds':44} {' '.join(f'{head:>9}' for head in heads)}")
     with contextlib.closing(TimedLoop()) as loop:
-        swarm = Swarm(loop, options.planes)
+        swarm = Swarm(loop)
         size = options.nodes, options.services, options.tasks
         loop.run_until_complete(swarm.run(*size, options.published))
         for error in loop.unhandled:
