@@ -318,3 +318,25 @@ async def test_a_node_with_a_lease_beats_as_often_in_a_large_swarm(monkeypatch):
     async with leading() as scene:
         message = session_message(scene.store.view(), _peer(N1), "session", 1, ())
     assert message.heartbeat_period_s == 5.0
+
+
+@pytest.mark.parametrize("turns", range(4))
+@in_virtual_time
+async def test_what_changes_while_a_new_leader_learns_the_plane_is_told_when_it_changes_back(
+    monkeypatch, turns
+):
+    monkeypatch.setattr("swarmd.dispatcher.feed.planes.PORTION_PARTS", 1)
+    async with leading(clock=LoopClock()) as scene:
+        node = scene.store.view().node("n3")
+        moved = msgspec.structs.replace(node.status, addr="10.77.0.33")
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await scene.write(PutNode(record=msgspec.structs.replace(node, status=moved)))
+        stream, session_id = await scene.session(N1)
+        plane = await scene.planes(N1, session_id)
+        await scene.write(PutNode(record=node))
+        async with asyncio.timeout(1):
+            [part] = unpack(await anext(plane), PlaneChange).parts
+        assert part.node.addresses == (node.status.addr,)
+        await plane.aclose()
+        await stream.aclose()

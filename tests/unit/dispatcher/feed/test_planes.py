@@ -1,12 +1,9 @@
 """What a node is told of networks, services and other nodes, and when it is told again."""
 
-import itertools
-
 import msgspec
 import pytest
 from hypothesis import given, settings
 
-from swarmd.dispatcher.feed.planes import PlaneLog
 from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.dataplane import (
     NO_TASK,
@@ -30,7 +27,7 @@ from swarmd.model.spec import (
     ServiceSpec,
 )
 from swarmd.model.task import ContainerStatus, TaskState
-from swarmd.store.entry import PutCluster, PutNetwork, PutNode
+from swarmd.store.entry import PutCluster, PutNetwork
 from swarmd.wire.packed import unpack
 from tests.unit.dispatcher.cluster import Cluster, constraints, spec
 from tests.unit.dispatcher.control.test_allocate import attached, with_network
@@ -491,21 +488,6 @@ def test_changes_come_to_the_same_as_everything_anew(events: list[tuple[str, int
         followers[0].next()
         assert (tell_digests(cluster, followers)[0], followers[0].is_wrong) == (1, False)
         assert not followers[1].is_wrong
-
-
-@pytest.mark.parametrize("steps", range(1, 4))
-def test_a_node_that_is_down_while_a_new_leader_learns_gets_its_backends_back(steps: int) -> None:
-    cluster, log = with_web(), PlaneLog()
-    cluster.watchers.append(lambda touched: log.changed(cluster.tables, touched))
-    ready = cluster.tables.nodes()[N2]
-    learning = log.learn(cluster.tables)
-    assert len(list(itertools.islice(learning, steps))) == steps
-    cluster.down("n2")
-    list(learning)
-    follower = Follower(cluster, N1, log)
-    assert backend_nodes(follower.next()) == ["n1", "n3"]
-    cluster.commit(PutNode(record=ready))
-    assert backend_nodes(follower.next()) == ["n1", "n2", "n3"]
 
 
 def networked(number: int, variant: int) -> ServiceSpec:
