@@ -227,8 +227,10 @@ class Dispatcher:
             self._to_learn.ring()
             self._wake_everybody()
             return
+        before = self._planes.end
         if self._planes.changed(self._store.glance(), touched):
-            self._plane_streams.wake_all()
+            # A backend cannot wait: the task that it replaces is told to stop at once.
+            self._plane_streams.wake_all(can_wait=self._planes.is_only_nodes_since(before))
         kinds = {one.kind for one in touched}
         managers = managers_of(self._store.glance()) if Kind.NODE in kinds else self._managers
         if kinds & {Kind.CLUSTER, Kind.LOGIN} or managers != self._managers:

@@ -10,7 +10,7 @@ from swarmd.ports import Seconds
 
 #: Nodes whose streams run in one turn of the loop.
 TOGETHER = 200
-#: After all streams were woken, the leader has that long per node for other work.  A message to one
+#: After all streams were woken, news that can wait does so for that long per node.  A message to one
 #: takes about half of it.
 PAUSE_S: Seconds = 0.0002
 
@@ -21,7 +21,7 @@ class Wakeups:
     def __init__(self) -> None:
         #: in the order in which they came: a set of them would be woken in any order
         self._events: dict[NodeID, dict[asyncio.Event, None]] = {}
-        self._for_all = Bell()
+        self._for_all, self._urgent = Bell(), Bell()
 
     @contextmanager
     def event(self, node_id: NodeID) -> Iterator[asyncio.Event]:
@@ -40,10 +40,12 @@ class Wakeups:
         for event in self._events.get(node_id, ()):
             event.set()
 
-    def wake_all(self) -> None:
+    def wake_all(self, *, can_wait: bool = False) -> None:
         """Wake all streams.  If there are many, `run` does it; the calls until then count as one."""
         if len(self._events) > TOGETHER:
             self._for_all.ring()
+            if not can_wait:
+                self._urgent.ring()
         else:
             self.wake_all_at_once()
 
@@ -55,8 +57,8 @@ class Wakeups:
     async def run(self) -> None:
         """Serve `wake_all` until cancelled, and let heartbeats and requests through meanwhile.
 
-        What changes during a pause reaches each node in one message.  So many changes in a row, such
-        as joins, cost the leader no more messages a second than a few do.
+        A pause follows each round, until there is news that cannot wait.  So many joins in a row
+        cost the leader no more messages a second than a few do.
         """
         while True:
             await self._for_all.wait()
@@ -64,4 +66,4 @@ class Wakeups:
                 self.wake(node_id)
                 if number % TOGETHER == 0:
                     await asyncio.sleep(0)
-            await asyncio.sleep(PAUSE_S * len(self._events))
+            await self._urgent.wait(PAUSE_S * len(self._events))

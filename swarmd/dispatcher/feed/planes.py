@@ -36,6 +36,7 @@ from swarmd.dispatcher.feed.build import (
 from swarmd.model.dataplane import PlaneNode
 from swarmd.model.dataplane_delta import (
     BackendPart,
+    EndpointPart,
     NetworkPart,
     NodePart,
     Part,
@@ -59,6 +60,8 @@ T = TypeVar("T")
 
 #: Changes kept for slow sessions; one that lags further gets the whole plane again.
 KEPT_CHANGES = 20_000
+#: The same for their encodings: a node chooses how long the names of its containers are.
+KEPT_BYTES = 64 << 20
 #: Parts of one message of a whole plane: about two milliseconds.
 PORTION_PARTS = 500
 
@@ -95,7 +98,8 @@ class PlaneLog:
     def __init__(self) -> None:
         #: position of the next change
         self.end = 0
-        self._changes: deque[_Change] = deque(maxlen=KEPT_CHANGES)
+        self._changes: deque[_Change] = deque()
+        self._kept_bytes = 0
         self._nodes: dict[NodeID, PlaneNode | None] = {}
         #: node → its addresses by network, and whether it is down
         self._standing: dict[NodeID, tuple[Mapping[NetworkID, str], bool]] = {}
@@ -171,8 +175,12 @@ class PlaneLog:
         return self.end > before
 
     def _add(self, part: Part) -> None:
-        self._changes.append(_Change(part, place_of(part), msgspec.Raw(pack(part))))
+        encoded = msgspec.Raw(pack(part))
+        self._changes.append(_Change(part, place_of(part), encoded))
+        self._kept_bytes += len(encoded)
         self.end += 1
+        while len(self._changes) > KEPT_CHANGES or self._kept_bytes > KEPT_BYTES:
+            self._kept_bytes -= len(self._changes.popleft().encoded)
 
     def _cluster(self, view: View) -> None:
         port = view.cluster.data_path_port if view.cluster else VXLAN_PORT
@@ -183,6 +191,7 @@ class PlaneLog:
     def forget(self) -> None:
         """Drop the recorded changes, so that every session is sent the whole plane again."""
         self._changes.clear()
+        self._kept_bytes = 0
         self._wholes.clear()
         self.end += 1
 
@@ -311,6 +320,11 @@ class PlaneLog:
     def reaches(self, position: int) -> bool:
         """Whether all changes since `position` are kept."""
         return self.end - position <= len(self._changes)
+
+    def is_only_nodes_since(self, position: int) -> bool:
+        """Whether nothing has changed since `position` but nodes and their own endpoints."""
+        changes = self.since(position)
+        return changes is not None and all(map(_is_of_node, changes))
 
     def encoded_since(self, position: int, places: Container[str]) -> list[msgspec.Raw]:
         """The changes since `position` in some networks, or in the `_NODES`."""
@@ -443,6 +457,10 @@ def _missed(log: PlaneLog, whole: _Whole) -> list[Part]:
     changes = log.since(whole.position)
     assert changes is not None
     return [p for p in changes if place_of(p) == whole.place and not isinstance(p, NetworkPart)]
+
+
+def _is_of_node(part: Part) -> bool:
+    return isinstance(part, NodePart) or (isinstance(part, EndpointPart) and not part.task_id)
 
 
 def _networks_of(view: View, node_id: NodeID) -> _Held:

@@ -36,14 +36,28 @@ async def test_news_during_a_round_reaches_the_streams_that_were_woken_before_it
 
 
 @in_virtual_time
-async def test_however_much_changes_the_leader_wakes_a_bounded_number_of_streams_a_second():
+async def test_news_that_can_wait_wakes_a_bounded_number_of_streams_a_second():
     wakeups, count, woken = Wakeups(), 5 * TOGETHER, 0
     with ExitStack() as streams:
         first, *_ = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(count)]
         async with beside(wakeups.run()):
             for _ in range(1000):
-                wakeups.wake_all()
+                wakeups.wake_all(can_wait=True)
                 await asyncio.sleep(0.001)
                 woken += first.is_set()
                 first.clear()
     assert woken == pytest.approx(1 / (PAUSE_S * count), abs=1)
+
+
+@in_virtual_time
+async def test_news_that_cannot_wait_ends_the_pause():
+    wakeups, woken = Wakeups(), []
+    with ExitStack() as streams:
+        *_, last = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(5 * TOGETHER)]
+        async with beside(wakeups.run()):
+            for can_wait in (True, True, False):
+                wakeups.wake_all(can_wait=can_wait)
+                await asyncio.sleep(0.001)
+                woken.append(last.is_set())
+                last.clear()
+    assert woken == [True, False, True]

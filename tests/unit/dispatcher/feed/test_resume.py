@@ -125,3 +125,28 @@ async def test_a_node_resumes_unless_its_leader_is_too_old_for_that(resumes, mon
     assert first == methods.DATA_PLANE
     assert last == (methods.RESUME_PLANE if resumes else methods.DATA_PLANE)
     assert parts < 10 if resumes else parts > 60
+
+
+def test_a_join_can_wait_for_the_leaders_pause_and_a_change_of_a_task_cannot() -> None:
+    cluster = with_web()
+    log = Follower(cluster, N1).log
+    before = log.end
+    cluster.add_node("n4")
+    cluster.settle()
+    assert log.end > before
+    assert log.is_only_nodes_since(before)
+    cluster.set_status(cluster.tasks()[0], TaskState.FAILED)
+    assert not log.is_only_nodes_since(before)
+
+
+def test_a_node_that_lags_by_too_many_bytes_gets_its_whole_plane(monkeypatch) -> None:
+    monkeypatch.setattr("swarmd.dispatcher.feed.planes.KEPT_BYTES", 1000)
+    cluster = with_web()
+    follower = Follower(cluster, N1)
+    follower.next()
+    before = follower.log.end
+    cluster.deploy(spec(20, networks=attached("a")))
+    cluster.settle()
+    assert follower.log.since(before) is None
+    assert follower.log.since(follower.log.end - 1)
+    assert follower.next() == plane_of(cluster)
