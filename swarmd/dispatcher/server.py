@@ -102,9 +102,9 @@ class Dispatcher:
         self._clones = Clones()
         #: called when a node is no longer silent
         self.on_heard: Callable[[], None] = lambda: None
-        self.logs = LogBroker(self._wake_everybody)
         #: the streams of the data plane, which tasks anywhere may change, and all others
         self._plane_streams, self._streams = Wakeups(), Wakeups()
+        self.logs = LogBroker(self._streams.wake_all)
         self._planes = PlaneLog()
         #: as last announced to all sessions
         self._managers: tuple[ManagerAddress, ...] = ()

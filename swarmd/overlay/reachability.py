@@ -31,6 +31,8 @@ SOON_S: Seconds = 0.3
 SPACING_S: Seconds = 0.05
 #: The same for the first probes of new nodes, which wait for traffic.
 FIRST_SPACING_S: Seconds = 0.005
+#: For each node of a large swarm, the others may learn of a new one that much later (`dispatcher.wakeups`).
+KNOWN_AFTER_S: Seconds = 0.0005
 _OWED = 3
 
 
@@ -73,7 +75,8 @@ class Reachability:
         """Probe these nodes as well, or at other addresses."""
         if self._has_begun:
             self.closed = self.closed.edited((), (i for i in addresses if i not in self._ways))
-        ask_at = now + SOON_S  # forwarding entries are written meanwhile
+        # Forwarding entries are written meanwhile, here and there.
+        ask_at = now + max(SOON_S, 0 if self._has_begun else KNOWN_AFTER_S * len(addresses))
         for node_id, address in addresses.items():
             known = self._ways.get(node_id)
             if known is None:

@@ -119,7 +119,7 @@ class Store:
         return self._view
 
     def glance(self) -> View:
-        """The live committed records; do not keep them across an await.
+        """The live committed records; keep no record and no iterator of them across an await.
 
         It costs nothing, where a view copies the outer tables after each entry.
         """

@@ -390,7 +390,7 @@ class PlaneFeed:
         """The networks that a digest of the plane is to cover; None if the node lags behind."""
         if self._position != self._log.end:
             return None
-        self._is_marked = True
+        self._is_marked, self._digest = True, 0  # an unsent digest is of the mark before
         return self._held
 
     def confirm(self, digest: int) -> None:

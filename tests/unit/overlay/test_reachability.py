@@ -6,6 +6,7 @@ from collections.abc import Collection
 import pytest
 from msgspec.structs import replace
 
+from swarmd.dispatcher.wakeups import PAUSE_S
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.ids import NodeID
 from swarmd.overlay.prober import Prober
@@ -174,3 +175,11 @@ def test_a_node_that_left_and_came_back_is_probed_once() -> None:
     assert ways.due(1.9) == []
     assert ways.due(60.0) == [("n1", "10.0.0.2")]
     assert ways.due(120.0) == []
+
+
+def test_a_new_node_of_a_large_swarm_probes_only_when_the_others_know_it() -> None:
+    """The leader's pause and the round of messages after it take less than two pauses."""
+    ways, count = Reachability(), 20_000
+    ways.follow({NodeID(f"n{number}"): "10.0.0.2" for number in range(count)}, 0.0)
+    assert ways.next_at() > 2 * PAUSE_S * count
+    assert not ways.closed

@@ -94,3 +94,13 @@ def test_no_session_is_woken_for_a_digest_that_it_has() -> None:
         assert not digests.is_due(cluster.tables)
         cluster.down("n2")
         assert digests.is_due(cluster.tables)
+
+
+def test_a_digest_that_was_not_sent_yet_is_not_taken_for_that_of_the_next_mark() -> None:
+    follower = Follower(with_web(), N1)
+    follower.next()
+    follower.feed.mark()
+    follower.feed.confirm(12345)
+    follower.feed.mark()
+    follower.next()
+    assert (follower.digests, follower.is_wrong) == (0, False)
