@@ -53,7 +53,7 @@ from swarmd.wire.swarm import InitRequest, JoinRequest
 MANAGERS = 3
 #: Joins at once; the port admits 256 peers without a certificate.
 JOINING = 200
-#: Virtual seconds of a join.  Without them, all joins would fall into one pause of the leader's messages.
+#: Virtual seconds of a join.  Without them, all joins would fall into one round of the leader's messages.
 JOIN_S = 1.0
 #: Virtual seconds: of a quiet phase, and the longest of any other.
 QUIET_S, LONGEST_S = 60.0, 300.0

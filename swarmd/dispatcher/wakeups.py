@@ -10,8 +10,7 @@ from swarmd.ports import Seconds
 
 #: Nodes whose streams run in one turn of the loop.
 TOGETHER = 200
-#: After all streams were woken, news that can wait does so for that long per node.  A message to one
-#: takes about half of it.
+#: For news that can wait, the leader pauses that long per node.  A message takes about half of it.
 PAUSE_S: Seconds = 0.0002
 
 
@@ -21,7 +20,7 @@ class Wakeups:
     def __init__(self) -> None:
         #: in the order in which they came: a set of them would be woken in any order
         self._events: dict[NodeID, dict[asyncio.Event, None]] = {}
-        self._for_all, self._urgent = Bell(), Bell()
+        self._urgent, self._leisurely = Bell(), Bell()
 
     @contextmanager
     def event(self, node_id: NodeID) -> Iterator[asyncio.Event]:
@@ -43,9 +42,7 @@ class Wakeups:
     def wake_all(self, *, can_wait: bool = False) -> None:
         """Wake all streams.  If there are many, `run` does it; the calls until then count as one."""
         if len(self._events) > TOGETHER:
-            self._for_all.ring()
-            if not can_wait:
-                self._urgent.ring()
+            (self._leisurely if can_wait else self._urgent).ring()
         else:
             self.wake_all_at_once()
 
@@ -57,13 +54,17 @@ class Wakeups:
     async def run(self) -> None:
         """Serve `wake_all` until cancelled, and let heartbeats and requests through meanwhile.
 
-        A pause follows each round, until there is news that cannot wait.  So many joins in a row
-        cost the leader no more messages a second than a few do.
+        News that can wait goes round slowly.  So many joins in a row reach a node in one message,
+        and cost the leader no more messages a second than a few do.
         """
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._serve(self._urgent, 0))
+            group.create_task(self._serve(self._leisurely, PAUSE_S * TOGETHER))
+
+    async def _serve(self, bell: Bell, pause_s: Seconds) -> None:
         while True:
-            await self._for_all.wait()
+            await bell.wait()
             for number, node_id in enumerate(list(self._events), 1):
                 self.wake(node_id)
                 if number % TOGETHER == 0:
-                    await asyncio.sleep(0)
-            await self._urgent.wait(PAUSE_S * len(self._events))
+                    await asyncio.sleep(pause_s)

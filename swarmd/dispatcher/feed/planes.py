@@ -62,7 +62,7 @@ T = TypeVar("T")
 KEPT_CHANGES = 20_000
 #: The same for their encodings: a node chooses how long the names of its containers are.
 KEPT_BYTES = 64 << 20
-#: Parts of one message of a whole plane: about two milliseconds.
+#: Parts of one message: about two milliseconds.
 PORTION_PARTS = 500
 
 _Held = frozenset[NetworkID]
@@ -130,7 +130,7 @@ class PlaneLog:
         """
         self._cluster(view)
         self._networks = {n.id: network_part(n) for n in view.networks().values()}
-        for node_ids in _portions(view.nodes()):
+        for node_ids in _portions(list(view.nodes())):
             for node_id in node_ids:
                 self._node(view, node_id)
             yield
@@ -141,7 +141,7 @@ class PlaneLog:
             self._note_shares(view, service.id)
             yield
         for service_id in list(view.services_with_tasks()):
-            for portion in _portions(view.tasks_of(service_id)):
+            for portion in _portions(list(view.tasks_of(service_id))):
                 for task_id in portion:
                     self._task(view, task_id)
                 yield
@@ -425,7 +425,11 @@ class PlaneFeed:
             yield pack(mark)
         if wholes:
             yield from _lacking(head, wholes, request.shards if request else ())
-        if wholes or parts:
+        if len(parts) > PORTION_PARTS:
+            # The last message is empty, because a waiting stream keeps it in memory.
+            yield from _in_portions(parts)
+            yield _message(())
+        elif wholes or parts:
             yield _message(parts)
 
 
@@ -439,9 +443,11 @@ def _lacking(head: PlaneChange, wholes: Sequence[_Whole], had: Sequence[int]) ->
     for name in had:
         shards.pop(name, None)
     yield pack(msgspec.structs.replace(head, stale=stale))
-    encoded = itertools.chain.from_iterable(shards.values())
-    while portion := tuple(itertools.islice(encoded, PORTION_PARTS)):
-        yield _message(portion, has_more=True)
+    yield from _in_portions(itertools.chain.from_iterable(shards.values()))
+
+
+def _in_portions(parts: Iterable[Part | msgspec.Raw]) -> Iterator[bytes]:
+    return (_message(portion, has_more=True) for portion in _portions(parts))
 
 
 def _message(parts: Iterable[Part | msgspec.Raw], *, has_more: bool = False) -> bytes:
@@ -481,6 +487,6 @@ def _differing(old: tuple[NetworkID, ...], new: tuple[NetworkID, ...]) -> list[N
 
 
 def _portions(records: Iterable[T]) -> Iterator[Sequence[T]]:
-    ids = iter(list(records))
-    while portion := list(itertools.islice(ids, PORTION_PARTS)):
+    rest = iter(records)
+    while portion := tuple(itertools.islice(rest, PORTION_PARTS)):
         yield portion

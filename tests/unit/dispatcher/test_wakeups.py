@@ -50,7 +50,7 @@ async def test_news_that_can_wait_wakes_a_bounded_number_of_streams_a_second():
 
 
 @in_virtual_time
-async def test_news_that_cannot_wait_ends_the_pause():
+async def test_news_that_cannot_wait_overtakes_a_slow_round():
     wakeups, woken = Wakeups(), []
     with ExitStack() as streams:
         *_, last = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(5 * TOGETHER)]
@@ -60,4 +60,4 @@ async def test_news_that_cannot_wait_ends_the_pause():
                 await asyncio.sleep(0.001)
                 woken.append(last.is_set())
                 last.clear()
-    assert woken == [True, False, True]
+    assert woken == [False, False, True]

@@ -178,7 +178,7 @@ def test_a_node_that_left_and_came_back_is_probed_once() -> None:
 
 
 def test_a_new_node_of_a_large_swarm_probes_only_when_the_others_know_it() -> None:
-    """The leader's pause and the round of messages after it take less than two pauses."""
+    """The leader's round takes its pauses, and less than as long again for the messages."""
     ways, count = Reachability(), 20_000
     ways.follow({NodeID(f"n{number}"): "10.0.0.2" for number in range(count)}, 0.0)
     assert ways.next_at() > 2 * PAUSE_S * count

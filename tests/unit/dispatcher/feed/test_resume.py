@@ -150,3 +150,15 @@ def test_a_node_that_lags_by_too_many_bytes_gets_its_whole_plane(monkeypatch) ->
     assert follower.log.since(before) is None
     assert follower.log.since(follower.log.end - 1)
     assert follower.next() == plane_of(cluster)
+
+
+def test_many_changes_come_in_portions_and_count_together(monkeypatch) -> None:
+    monkeypatch.setattr("swarmd.dispatcher.feed.planes.PORTION_PARTS", 10)
+    cluster = with_web()
+    follower = Follower(cluster, N1)
+    follower.next()
+    cluster.deploy(spec(20, networks=attached("a")))
+    cluster.settle()
+    messages = list(follower.messages())
+    assert [len(unpack(one, PlaneChange).parts) for one in messages] == [10, 10, 10, 4, 0]
+    assert list(map(follower.take, messages)) == [None] * 4 + [plane_of(cluster)]
