@@ -123,7 +123,21 @@ class Dispatcher:
 
     async def run(self) -> None:
         """Track sessions and mark dead nodes down, until cancelled."""
-        view = self._store.view()
+        self._take_over(self._store.view())
+        unwatch = self._store.watch(self._on_change)
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._expire())
+                group.create_task(self._learn())
+                wake = partial(self._plane_streams.wake_all, can_wait=True)
+                group.create_task(self._digests.run(self._has_learned, wake))
+                group.create_task(self._streams.run())
+                group.create_task(self._plane_streams.run())
+                group.create_task(self._checks.run())
+        finally:
+            unwatch()
+
+    def _take_over(self, view: View) -> None:
         alive = [n.id for n in view.nodes().values() if n.status.state is not NodeState.DOWN]
         self._sessions.takeover(alive, self._clock.monotonic())
         self._sessions.expected = held_lost(view.cluster, self._store.now())
@@ -132,19 +146,6 @@ class Dispatcher:
             self.forewarn(manager.node_id)
         for node_id in self._witness.dead():
             self.suspect(node_id)
-        unwatch = self._store.watch(self._on_change)
-        try:
-            async with asyncio.TaskGroup() as group:
-                group.create_task(self._expire())
-                group.create_task(self._learn())
-                group.create_task(
-                    self._digests.run(self._has_learned, self._plane_streams.wake_all)
-                )
-                group.create_task(self._streams.run())
-                group.create_task(self._plane_streams.run())
-                group.create_task(self._checks.run())
-        finally:
-            unwatch()
 
     def end(self) -> None:
         """The term is over: every stream ends with NoLeaderError."""
@@ -281,12 +282,16 @@ class Dispatcher:
             )
         told: SessionMessage | None = None
         async for _ in self._changes(node_id, session_id):
-            view = self._store.view()
-            message = session_message(view, peer, session_id, self._term, self._managers_in(view))
+            message = self._session_message(peer, session_id)
             if message is not None and (message != told or node_id in self._probed):
                 self._probed.discard(node_id)
                 told = message
                 yield pack(message)
+
+    def _session_message(self, peer: Peer, session_id: str) -> SessionMessage | None:
+        """Apart from `session`, which would keep the view while it waits: one for each node."""
+        view = self._store.view()
+        return session_message(view, peer, session_id, self._term, self._managers_in(view))
 
     async def heartbeat(self, peer: Peer, payload: bytes) -> bytes:
         """Extend a session: Heartbeat → empty.  After NotPermittedError, register again."""

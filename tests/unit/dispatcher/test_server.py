@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager
 
@@ -26,6 +27,7 @@ from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNetwork, Put
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.wire.packed import pack, unpack
+from tests.beside import beside
 from tests.unit.dispatcher.cluster import Cluster
 from tests.virtual import LoopClock, in_virtual_time, told
 
@@ -340,3 +342,23 @@ async def test_what_changes_while_a_new_leader_learns_the_plane_is_told_when_it_
         assert part.node.addresses == (node.status.addr,)
         await plane.aclose()
         await stream.aclose()
+
+
+@in_virtual_time
+async def test_the_waiting_streams_of_a_node_keep_no_old_state_in_memory():
+    """Each would keep another copy of the table of nodes."""
+    async with leading(clock=LoopClock()) as scene:
+        stream, session_id = await scene.session(N1)
+        plane = await scene.planes(N1, session_id)
+        assignments = scene.dispatcher.assignments(_peer(N1), session_id.encode())
+        await anext(assignments)
+        old = weakref.ref(scene.store.view())
+        async with beside(_read(stream)), beside(_read(assignments)), beside(_read(plane)):
+            await scene.write(Delete(kind=Kind.NODE, id=N2))
+            await asyncio.sleep(0.3)
+            assert old() is None
+
+
+async def _read(stream):
+    async for _ in stream:
+        pass
