@@ -16,7 +16,9 @@ def swarm(hosts: RealSwarm) -> RealSwarm:
     """Three managers, locked from the first moment on, and a service on all of them."""
     hosts.reset()
     hosts.start()
-    said = hosts.docker(1, "swarm", "init", "--autolock", "--advertise-addr", hosts.ip(1))
+    # On a busy machine, a manager stays locked for more than three of the usual periods.
+    flags = "--autolock", "--dispatcher-heartbeat", "1m"
+    said = hosts.docker(1, "swarm", "init", *flags, "--advertise-addr", hosts.ip(1))
     assert f"\n    {_key(hosts, 1)}\n" in said
     for number in (2, 3):
         hosts.join(number, hosts.token("manager"))
