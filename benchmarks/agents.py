@@ -76,7 +76,9 @@ class Agent:
         self.has_session, self.has_plane = asyncio.Event(), asyncio.Event()
         self.plane_bytes = 0
 
-    async def run(self, leader: str, shards: tuple[int, ...] = ()) -> None:
+    async def run(
+        self, leader: str, shards: tuple[int, ...] = (), *, wants_plane: bool = True
+    ) -> None:
         """Until the session with the manager at this address ends.  It has these of its data plane."""
         self._client = RpcDispatcher(self._links, leader)
         self.has_session.clear()
@@ -90,8 +92,11 @@ class Agent:
                     beat = Heartbeat(session_id=message.session_id, engine_reachable=True)
                     group.create_task(self._beat(beat))
                     group.create_task(self._follow(message.session_id))
-                    request = PlaneRequest(session_id=message.session_id, shards=shards)
-                    group.create_task(self._follow_plane(request))
+                    if wants_plane:
+                        request = PlaneRequest(session_id=message.session_id, shards=shards)
+                        group.create_task(self._follow_plane(request))
+                    else:
+                        self.has_plane.set()
             raise ConnectionError("the manager ended the session")
 
     def _describe(self) -> NodeDescription:

@@ -1,11 +1,13 @@
 """30,000 nodes and 250,000 tasks in the simulator: what each phase costs the managers.
 
     python -m benchmarks.largest_swarm [--nodes 30000] [--services 250] [--tasks 1000] [--published 100]
+        [--planes 30000]
 
 Three managers run the whole daemon, with Raft, store and sessions.  The workers are the agents of
-`benchmarks.agents`: they join, send heartbeats, follow their assignments and report.  They receive
-their data planes, but do not apply them, and have no engine, gossip or open port.  Virtual time waits
-for the processor, so a phase whose CPU time exceeds its virtual time would overload a real leader.
+`benchmarks.agents`: they join, send heartbeats, follow their assignments and report.  They have no
+engine, gossip or open port.  The first `--planes` of them receive their data plane, without applying it;
+that takes most of the run's time.  Virtual time waits for the processor, so a phase whose CPU time exceeds
+its virtual time would overload a real leader.
 
 The first workers run `--published` services with a port each.  So each manager, as a node, also writes
 entries and rules for every worker that joins.  `benchmarks.largest` measures single decisions at this size.
@@ -120,8 +122,8 @@ class TimedWorld(World):
 class Swarm:
     """The managers, the agents, and the phases that are measured."""
 
-    def __init__(self, loop: TimedLoop) -> None:
-        self._loop = loop
+    def __init__(self, loop: TimedLoop, planes: int) -> None:
+        self._loop, self._planes = loop, planes
         self._world = TimedWorld(loop, 0, MANAGERS)
         self._world.fabric.trace = lambda *_: None  # it would hash every message
         self._client = Client(self._world)
@@ -246,14 +248,14 @@ class Swarm:
             )
             agent = Agent(await join(joining, ports), number, self._came, ports)
             self._agents.append(agent)
-            process.spawn(self._keep(agent))
+            process.spawn(self._keep(agent, wants_plane=number < self._planes))
             await agent.has_plane.wait()
             await asyncio.sleep(self._world.chance.uniform(0, 2 * JOIN_S))
 
-    async def _keep(self, agent: Agent) -> None:
+    async def _keep(self, agent: Agent, *, wants_plane: bool) -> None:
         while True:
             try:
-                await agent.run(self._door(), self._shards)
+                await agent.run(self._door(), self._shards, wants_plane=wants_plane)
             except* (SwarmError, OSError, LookupError):
                 self._lost += agent.has_session.is_set()
                 agent.has_session.clear()
@@ -296,7 +298,9 @@ class Swarm:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, nodes=30_000, services=250, tasks=1_000, published=100)
+    options = arguments(
+        __doc__, nodes=30_000, services=250, tasks=1_000, planes=30_000, published=100
+    )
     calm_collector()
     # The simulated kernel keeps its rules as one text.  `benchmarks.node_speed` has the real one.
     setattr(kernel, "applied", lambda known, _text: known)  # noqa: B010 - a function
@@ -306,7 +310,7 @@ def main() -> None:
     heads = "virtual", "leader", "follower", "longest", "collector", "MiB sent", "resident"
     print(f"{'seconds':44} {' '.join(f'{head:>9}' for head in heads)}")
     with contextlib.closing(TimedLoop()) as loop:
-        swarm = Swarm(loop)
+        swarm = Swarm(loop, options.planes)
         size = options.nodes, options.services, options.tasks
         loop.run_until_complete(swarm.run(*size, options.published))
         for error in loop.unhandled:
