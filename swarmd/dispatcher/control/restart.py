@@ -224,7 +224,9 @@ def replacement(
     if not old.slot and is_lost(view, old):
         return []  # a global service's slot ends with its node
     delay = _delay(view, service, policy, old)
-    waits = not is_first and may_run(view, old)
+    # `old` may be lost with its node while its own predecessor is still stopping.
+    before = view.task(awaited(view, old)) or old
+    waits = not is_first and may_run(view, old if before.is_wanted else before)
     task = new_task(
         view,
         service,
@@ -236,7 +238,7 @@ def replacement(
     task = msgspec.structs.replace(
         in_version(view, task, version),
         not_before=now + delay,
-        replaces=awaited(view, old) if waits else None,
+        replaces=before.id if waits else None,
     )
     # The first task of a version restarts none of it: an update watches it as one of its own.
     is_restart = old.spec_version == version
