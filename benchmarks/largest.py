@@ -15,7 +15,8 @@ from benchmarks.peers import arguments
 from benchmarks.plane_speed import TOGETHER, Turns
 from swarmd.daemon.main import calm_collector
 from swarmd.dispatcher.control.passes import control
-from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
+from swarmd.dispatcher.feed.plane_log import PlaneLog
+from swarmd.dispatcher.feed.planes import PlaneFeed
 from swarmd.model.ids import NodeID
 from swarmd.model.spec import EndpointSpec, PortConfig
 from swarmd.model.task import TaskState, TaskStatus

@@ -32,7 +32,7 @@ from swarmd.ca.tokens import join_token
 from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.lifecycle.join import Joining, join
 from swarmd.daemon.main import calm_collector
-from swarmd.dispatcher.feed.planes import PlaneLog
+from swarmd.dispatcher.feed.plane_log import PlaneLog
 from swarmd.dispatcher.wakeups import PAUSE_S
 from swarmd.errors import SwarmError
 from swarmd.lib.repairs import Pace

@@ -13,7 +13,8 @@ import msgspec
 
 from benchmarks.peers import arguments
 from swarmd.daemon.main import calm_collector
-from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
+from swarmd.dispatcher.feed.plane_log import PlaneLog
+from swarmd.dispatcher.feed.planes import PlaneFeed
 from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.node import NodeState

@@ -251,6 +251,8 @@ OLD_NAMES = {
     "dispatcher.history": "explain.history",
     "dispatcher.plain": "dispatcher.standalone",
     "dispatcher.plane": "dispatcher.feed.planes",
+    "dispatcher.plane:KEPT_CHANGES": "dispatcher.feed.plane_log:KEPT_CHANGES",
+    "dispatcher.plane:PORTION_PARTS": "dispatcher.feed.plane_log:PORTION_PARTS",
     "dispatcher.planedigest": "dispatcher.feed.digests",
     "dispatcher.planeparts": "dispatcher.feed.build",
     "dispatcher.planeparts:PlainPart": "dispatcher.feed.build:StandalonePart",

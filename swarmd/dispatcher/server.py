@@ -16,7 +16,8 @@ from swarmd.dispatcher.assignments import AssignmentFeed
 from swarmd.dispatcher.clones import Clones
 from swarmd.dispatcher.down_checks import DownChecks, Report, Witness
 from swarmd.dispatcher.feed.digest_loop import DigestLoop
-from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
+from swarmd.dispatcher.feed.plane_log import PlaneLog
+from swarmd.dispatcher.feed.planes import PlaneFeed
 from swarmd.dispatcher.logs import LogBroker, SubscriptionFeed
 from swarmd.dispatcher.nodes import (
     ENGINE_AWAY,

@@ -1,7 +1,8 @@
 """The leader's side of the data plane: from the committed state to each node's stream.
 
 build        builds the parts of a data plane from the state (pure)
-planes       tracks their changes, and which of them concern each node (pure)
+plane_log    tracks their changes (pure)
+planes       picks those that concern one node, for its session (pure)
 digests      computes the expected digest of each node's data plane (pure)
 digest_loop  sends these digests
 """

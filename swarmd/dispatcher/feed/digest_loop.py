@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 from swarmd.dispatcher.feed.digests import PlaneDigests
-from swarmd.dispatcher.feed.planes import PlaneLog
+from swarmd.dispatcher.feed.plane_log import PlaneLog
 from swarmd.lib.repairs import Pace
 from swarmd.ports import Clock, Seconds
 from swarmd.store.store import Store

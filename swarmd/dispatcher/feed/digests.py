@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from swarmd.dispatcher.feed.build import all_parts
-from swarmd.dispatcher.feed.planes import PORTION_PARTS, PlaneFeed, PlaneLog
+from swarmd.dispatcher.feed.plane_log import PORTION_PARTS, PlaneLog
+from swarmd.dispatcher.feed.planes import PlaneFeed
 from swarmd.model.dataplane_delta import (
     DIGESTS,
     digest_of,

@@ -327,7 +327,7 @@ async def test_a_node_with_a_lease_beats_as_often_in_a_large_swarm(monkeypatch):
 async def test_what_changes_while_a_new_leader_learns_the_plane_is_told_when_it_changes_back(
     monkeypatch, turns
 ):
-    monkeypatch.setattr("swarmd.dispatcher.feed.planes.PORTION_PARTS", 1)
+    monkeypatch.setattr("swarmd.dispatcher.feed.plane_log.PORTION_PARTS", 1)
     async with leading(clock=LoopClock()) as scene:
         node = scene.store.view().node("n3")
         moved = msgspec.structs.replace(node.status, addr="10.77.0.33")

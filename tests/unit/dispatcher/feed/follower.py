@@ -4,7 +4,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 
 from swarmd.dispatcher.feed.digests import PlaneDigests
-from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
+from swarmd.dispatcher.feed.plane_log import PlaneLog
+from swarmd.dispatcher.feed.planes import PlaneFeed
 from swarmd.model.dataplane import DataPlane
 from swarmd.model.dataplane_delta import Part, PlaneChange, PlaneMirror, digest_of, place_of
 from swarmd.model.ids import NodeID

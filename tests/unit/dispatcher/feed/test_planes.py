@@ -415,7 +415,7 @@ def test_one_task_that_starts_is_told_in_two_parts_whatever_else_there_is() -> N
 def test_a_large_plane_is_sent_in_portions_that_sessions_share(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("swarmd.dispatcher.feed.planes.PORTION_PARTS", 10)
+    monkeypatch.setattr("swarmd.dispatcher.feed.plane_log.PORTION_PARTS", 10)
     cluster = with_web(nodes=2, replicas=60)
     first, second = Follower(cluster, N1), Follower(cluster, N2)
     second.log = first.log
@@ -436,7 +436,7 @@ def test_a_session_that_begins_reads_what_changed_since_the_portions_were_made()
 def test_a_session_that_read_nothing_for_too_long_begins_anew(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("swarmd.dispatcher.feed.planes.KEPT_CHANGES", 5)
+    monkeypatch.setattr("swarmd.dispatcher.feed.plane_log.KEPT_CHANGES", 5)
     cluster = with_web(nodes=2, replicas=3)
     follower = Follower(cluster, N1)
     follower.next()

@@ -7,7 +7,8 @@ from hypothesis import given, settings
 from msgspec.structs import replace
 
 from swarmd.dataplane.stream import PlaneStream
-from swarmd.dispatcher.feed.planes import PlaneFeed, PlaneLog
+from swarmd.dispatcher.feed.plane_log import PlaneLog
+from swarmd.dispatcher.feed.planes import PlaneFeed
 from swarmd.errors import NoLeaderError
 from swarmd.lib.repairs import Repairs
 from swarmd.model.dataplane_delta import NetworkPart, PlaneChange
@@ -140,7 +141,7 @@ def test_a_join_can_wait_for_the_leaders_pause_and_a_change_of_a_task_cannot() -
 
 
 def test_a_node_that_lags_by_too_many_bytes_gets_its_whole_plane(monkeypatch) -> None:
-    monkeypatch.setattr("swarmd.dispatcher.feed.planes.KEPT_BYTES", 1000)
+    monkeypatch.setattr("swarmd.dispatcher.feed.plane_log.KEPT_BYTES", 1000)
     cluster = with_web()
     follower = Follower(cluster, N1)
     follower.next()
@@ -153,7 +154,7 @@ def test_a_node_that_lags_by_too_many_bytes_gets_its_whole_plane(monkeypatch) ->
 
 
 def test_many_changes_come_in_portions_and_count_together(monkeypatch) -> None:
-    monkeypatch.setattr("swarmd.dispatcher.feed.planes.PORTION_PARTS", 10)
+    monkeypatch.setattr("swarmd.dispatcher.feed.plane_log.PORTION_PARTS", 10)
     cluster = with_web()
     follower = Follower(cluster, N1)
     follower.next()
