@@ -224,21 +224,19 @@ def replacement(
     if not old.slot and is_lost(view, old):
         return []  # a global service's slot ends with its node
     delay = _delay(view, service, policy, old)
-    # `old` may be lost with its node while its own predecessor is still stopping.
-    before = view.task(awaited(view, old)) or old
-    waits = not is_first and may_run(view, old if before.is_wanted else before)
+    before = None if is_first else blocker(view, old)
     task = new_task(
         view,
         service,
         now,
         slot=old.slot,
         node_id=NO_NODE if old.slot else old.node_id,
-        is_held=bool(delay) or waits,
+        is_held=bool(delay or before),
     )
     task = msgspec.structs.replace(
         in_version(view, task, version),
         not_before=now + delay,
-        replaces=before.id if waits else None,
+        replaces=before,
     )
     # The first task of a version restarts none of it: an update watches it as one of its own.
     is_restart = old.spec_version == version
@@ -283,13 +281,17 @@ def _with_attempts(view: View, policy: RestartPolicy, old: Task, task: Task) -> 
     return msgspec.structs.replace(task, restarts=restarts, tried_since=since if is_stored else 0)
 
 
-def awaited(view: View, old: Task) -> TaskID:
-    """The id of the task that must stop before the replacement of `old` starts.
+def blocker(view: View, old: Task) -> TaskID | None:
+    """The id of the task that must stop before the replacement of `old` starts; None if none may run."""
+    task = view.task(awaited(view, old)) or old
+    return task.id if may_run(view, old if task.is_wanted else task) else None
 
-    That is `old`, or its predecessor if `old` is itself still waiting for that one.
-    """
+
+def awaited(view: View, old: Task) -> TaskID:
+    """The id of `old`, or of its predecessor if that is still stopping and `old` has not started."""
     before = view.task(old.replaces or "")
-    if old.state.rank < TaskState.STARTING.rank and before is not None and may_run(view, before):
+    has_started = old.running_at if old.is_terminal else old.state.rank >= TaskState.STARTING.rank
+    if not has_started and before is not None and may_run(view, before):
         return before.id
     return old.id
 

@@ -24,7 +24,7 @@ from swarmd.dispatcher.control.monitor import Monitor, has_run
 from swarmd.dispatcher.control.outdated import Work, work_of
 from swarmd.dispatcher.control.prove import evidence
 from swarmd.dispatcher.control.reasons import because
-from swarmd.dispatcher.control.restart import awaited, may_run
+from swarmd.dispatcher.control.restart import blocker, may_run
 from swarmd.dispatcher.control.rollback import obstacle, rolled_back
 from swarmd.dispatcher.control.slots import (
     Cleanliness,
@@ -455,16 +455,16 @@ class _Update:
     def _begin(self, slot: Slot, now: Timestamp, *, is_first: bool) -> list[Change]:
         old = slot.wanted[0] if slot.wanted else slot.newest
         start_first = is_first and not all(map(is_shut_out, slot.wanted))
-        is_held = not start_first and may_run(self._view, old)
+        before = None if start_first else blocker(self._view, old)
         task = new_task(
             self._view,
             self._service,
             now,
             slot=slot.number,
             node_id=NO_NODE if slot.number else old.node_id,
-            is_held=is_held,
+            is_held=before is not None,
         )
-        task = msgspec.structs.replace(task, replaces=awaited(self._view, old) if is_held else None)
+        task = msgspec.structs.replace(task, replaces=before)
         return [PutTask(record=task), *_stop(() if start_first else slot.wanted)]
 
 

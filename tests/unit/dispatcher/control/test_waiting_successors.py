@@ -1,22 +1,64 @@
 """A task that waits for its predecessor hands that wait on."""
 
-from swarmd.model.node import Availability
+import pytest
+
+from swarmd.model.node import Availability, NodeState
 from swarmd.model.spec import ContainerSpec
 from swarmd.model.task import TaskState
-from tests.unit.dispatcher.cluster import Cluster, spec
+from tests.unit.dispatcher.cluster import Cluster, constraints, spec
 
 
-def test_the_successor_of_a_lost_task_waits_for_the_one_that_still_stops() -> None:
-    cluster = Cluster(nodes=3)
-    cluster.deploy(spec(1))
-    cluster.settle()
+def deploy(cluster, image, **more):
+    cluster.deploy(spec(1, container_spec=ContainerSpec(image=image), **more))
+
+
+def wanted(cluster):
+    cluster.think()
+    [task] = [task for task in cluster.tasks() if task.is_wanted]
+    return task
+
+
+def lose_and_deploy(cluster, task):
+    cluster.change_node(task.node_id, state=NodeState.DOWN)
+    deploy(cluster, "third")
+
+
+ENDS = {
+    "its node goes down": lambda cluster, task: cluster.down(task.node_id),
+    "its node rejects it": lambda cluster, task: cluster.set_status(task, TaskState.REJECTED),
+    "its engine restarts": lambda cluster, task: cluster.set_status(
+        task, TaskState.FAILED, is_interrupted=True
+    ),
+    "another version is deployed": lambda cluster, _: deploy(cluster, "third"),
+    "its node goes down as another version is deployed": lose_and_deploy,
+}
+
+
+@pytest.fixture
+def cluster():
+    made = Cluster(nodes=3)
+    deploy(made, "first")
+    made.settle()
+    return made
+
+
+@pytest.mark.parametrize("end", ENDS.values(), ids=ENDS)
+def test_the_successor_of_a_waiting_task_waits_for_the_one_that_still_stops(cluster, end) -> None:
     [first] = cluster.running()
     cluster.change_node(first.node_id, availability=Availability.PAUSE)
-    cluster.deploy(spec(1, container_spec=ContainerSpec(image="newer")))
-    cluster.think()
-    [second] = [task for task in cluster.tasks() if task.is_wanted]
+    deploy(cluster, "second")
+    second = wanted(cluster)
     assert second.replaces == first.id
-    cluster.down(second.node_id)
-    cluster.think()
-    [third] = [task for task in cluster.tasks() if task.is_wanted]
+    end(cluster, second)
+    third = wanted(cluster)
+    assert third.id != second.id
+    assert (third.replaces, third.desired_state) == (first.id, TaskState.READY)
+
+
+def test_the_same_after_a_version_that_found_no_node(cluster) -> None:
+    [first] = cluster.running()
+    deploy(cluster, "second", placement=constraints("node.labels.typo==1"))
+    assert not wanted(cluster).node_id
+    deploy(cluster, "third")
+    third = wanted(cluster)
     assert (third.replaces, third.desired_state) == (first.id, TaskState.READY)
