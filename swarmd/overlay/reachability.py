@@ -6,8 +6,8 @@ probed separately.
 
 The cost per node is bounded: with more than `PERIOD_S` / `SPACING_S` peers, each is probed less
 often.  One failed probe (three queries, `dns.probe`) closes a path, and `_OWED` answers in a row
-reopen it.  A node that appears later gets no traffic before its first answer.  Nodes known at the
-start are trusted until a probe fails.
+reopen it.  Closed paths do not queue behind the open ones.  A node that appears later gets no traffic
+before its first answer.  Nodes known at the start are trusted until a probe fails.
 """
 
 import heapq
@@ -27,7 +27,7 @@ PERIOD_S: Seconds = 5.0
 #: Pauses before a closed path is probed again: after a failure, and after an answer.
 AGAIN_S: Seconds = 1.0
 SOON_S: Seconds = 0.3
-#: Average time between probes of all paths together, at least.
+#: Average time between probes of all open paths together, at least; the same for all closed ones.
 SPACING_S: Seconds = 0.05
 #: The same for the first probes of new nodes, which wait for traffic.
 FIRST_SPACING_S: Seconds = 0.005
@@ -120,7 +120,8 @@ class Reachability:
         self.closed = _having(self.closed, node_id, is_in=way.owed > 0)
         if not way.owed:
             self.silent = _having(self.silent, node_id, is_in=False)
-        self._plan(node_id, now + max(pause_s, len(self._ways) * SPACING_S))
+        alike = self.closed if way.owed else self._ways
+        self._plan(node_id, now + max(pause_s, len(alike) * SPACING_S))
 
     def _plan(self, node_id: NodeID, ask_at: Seconds) -> None:
         self._ways[node_id].ask_at = ask_at

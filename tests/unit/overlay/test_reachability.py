@@ -183,3 +183,15 @@ def test_a_new_node_of_a_large_swarm_probes_only_when_the_others_know_it() -> No
     ways.follow({NodeID(f"n{number}"): "10.0.0.2" for number in range(count)}, 0.0)
     assert ways.next_at() > 2 * PAUSE_S * count
     assert not ways.closed
+
+
+def test_a_silent_node_returns_as_quickly_among_thousands() -> None:
+    ways, now = Reachability(), 100.0
+    ways.follow({NodeID(f"w{n}"): "10.0.0.2" for n in range(5000)}, 0)
+    (node_id, _), *_ = ways.due(now)
+    ways.heard(node_id, now, is_answered=False)
+    while node_id in ways.closed:
+        now = ways.next_at()
+        assert ways.due(now) == [(node_id, "10.0.0.2")]
+        ways.heard(node_id, now, is_answered=True)
+    assert now == pytest.approx(101.6)
