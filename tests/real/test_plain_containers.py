@@ -19,8 +19,8 @@ NET, SUBNET = "back", "10.91.0.0/24"
 PAGE = ("busybox", "sh", "-c", WEB)
 #: Asks again and again, and says how often nobody answered once it is asked to end.
 _ASKS = (
-    "until timeout 5 wget -qO- http://$1/ >/dev/null; do :; done; "
-    "n=0; bad=0; trap 'echo $n $bad; exit' TERM; "
+    "until [ -e /go ]; do sleep 0.1; done; "
+    "n=0; bad=0; trap 'echo $n $bad; exit' TERM; touch /counting; "
     "while :; do timeout 5 wget -qO- http://$1/ >/dev/null || bad=$((bad+1)); n=$((n+1)); done"
 )
 
@@ -310,10 +310,15 @@ def test_no_request_of_a_container_is_lost_while_swarmd_restarts(net: RealSwarm)
     shown = net.docker(1, "service", "inspect", "-f", "{{json .Endpoint.VirtualIPs}}", "web")
     [vip] = json.loads(shown)
     host = vip["Addr"].partition("/")[0]
-    run(net, 3, "shell")
-    reaches(net, 3, "shell", host)
     run(net, 3, "client", image=("busybox", "sh", "-c", _ASKS, "sh", host))
-    time.sleep(1)
+    # By name, which waits for the container's rules.  A connection before them would leave an
+    # untranslated conntrack entry, and a later one from the same port would fail.
+    pages = set()
+    net.eventually(
+        "both tasks answer", lambda: pages.add(fetched(net, 3, "client", "web")) or len(pages) == 2
+    )
+    net.docker(3, "exec", "client", "touch", "/go")
+    net.awaited("it counts", lambda: net.docker(3, "exec", "client", "ls", "/counting"))
     net.daemons[3].end()
     time.sleep(1)
     net.start(3)
