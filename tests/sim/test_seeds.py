@@ -10,6 +10,15 @@ import pytest
 from swarmd.sim.outcome import Mix, Outcome
 from swarmd.sim.run import run
 
+
+def as_if_large(seed, mix):
+    """News reaches the nodes one after the other, and slowly if it can wait."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("swarmd.dispatcher.wakeups.TOGETHER", 1)
+        patch.setattr("swarmd.dispatcher.wakeups.PAUSE_S", 0.2)
+        return run(seed, mix=mix)
+
+
 #: Nobody else is elected meanwhile: what the one manager judges by is what it has read.
 ALONE = Mix(managers=1, workers=4, faults=("stall",))
 APPLICATION = Mix(application=True, workers=0)
@@ -22,6 +31,8 @@ RUNS = {
     "logins 0": partial(run, 0, mix=Mix(tenant=True, logins=True)),
     **{f"canaries {seed}": partial(run, seed, mix=Mix(canaries=True)) for seed in range(2)},
     **{f"verdicts {n}": partial(run, n, mix=Mix(canaries=True, routes=True)) for n in range(2)},
+    **{f"as if large {seed}": partial(as_if_large, seed, Mix()) for seed in range(2)},
+    "an application as if large": partial(as_if_large, 0, APPLICATION),
     **{f"alone {seed}": partial(run, seed, mix=ALONE) for seed in range(3)},
     **{f"managers {seed}": partial(run, seed, mix=Mix(only_managers=True)) for seed in range(60)},
 }
