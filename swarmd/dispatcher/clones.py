@@ -30,3 +30,7 @@ class Clones:
         are_two = len(changes) >= CHANGES
         self._hosts[node_id] = (host, () if are_two else changes)
         return before if are_two else ""
+
+    def forget(self, node_id: NodeID) -> None:
+        """The node's session has expired."""
+        self._hosts.pop(node_id, None)

@@ -176,6 +176,9 @@ class Dispatcher:
             await asyncio.sleep(0)
             await asyncio.sleep(0)
             expired = self._sessions.expire(self._clock.monotonic())
+            for one in expired:
+                self._clones.forget(one.node_id)
+                self._probed.discard(one.node_id)
             if self._sessions.is_in_doubt and not was_in_doubt:
                 log.warning(
                     "many nodes went silent at once, so this manager's own network may be at fault: waiting before they are marked down"

@@ -118,11 +118,17 @@ def _is_free(view: View, identity: str) -> bool:
 
 
 def _check_size(containers: Iterable[StandaloneContainer]) -> None:
-    if len(msgspec.msgpack.encode(list(containers))) > MOST_BYTES_OF_NODE:
+    # The data plane repeats a container's names in each of its networks.
+    sizes = (_size(one) + _size(one.names) * (len(one.attachments) - 1) for one in containers)
+    if sum(sizes) > MOST_BYTES_OF_NODE:
         raise InvalidArgumentError(
             "the records of this node's standalone containers exceed "
             f"{MOST_BYTES_OF_NODE >> 20} MiB: remove some containers or aliases"
         )
+
+
+def _size(value: object) -> int:
+    return len(msgspec.msgpack.encode(value))
 
 
 def check_attachable(network: Network, request: AttachRequest) -> None:

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from swarmd.errors import UnavailableError
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
@@ -12,6 +13,8 @@ from swarmd.ports import Seconds
 TOGETHER = 200
 #: For news that can wait, the leader pauses that long per node.  A message takes about half of it.
 PAUSE_S: Seconds = 0.0002
+#: Of one node.  A stream that is not read keeps a message and a view.  An agent has up to three in a connection.
+MOST_STREAMS = 64
 
 
 class Wakeups:
@@ -24,7 +27,9 @@ class Wakeups:
 
     @contextmanager
     def event(self, node_id: NodeID) -> Iterator[asyncio.Event]:
-        """An event that is set whenever the node's streams are woken."""
+        """An event that is set whenever the node's streams are woken.  Raises UnavailableError."""
+        if len(self._events.get(node_id, ())) >= MOST_STREAMS:
+            raise UnavailableError(f"node {node_id} has {MOST_STREAMS} open streams: end one first")
         event = asyncio.Event()
         self._events.setdefault(node_id, {})[event] = None
         try:

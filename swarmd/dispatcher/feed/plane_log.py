@@ -95,7 +95,7 @@ class PlaneLog:
         self.end = 0
         self._changes: deque[_Change] = deque()
         self._kept_bytes = 0
-        self._nodes: dict[NodeID, PlaneNode | None] = {}
+        self._nodes: dict[NodeID, PlaneNode] = {}
         #: node → its addresses by network, and whether it is down
         self._standing: dict[NodeID, tuple[Mapping[NetworkID, str], bool]] = {}
         self._networks: dict[NetworkID, NetworkPart] = {}
@@ -207,9 +207,10 @@ class PlaneLog:
     def _node(self, view: View, node_id: NodeID) -> None:
         node = view.node(node_id)
         shown = plane_node(node) if node else None
-        if shown != self._nodes.get(node_id):
-            self._nodes[node_id] = shown
+        if shown != self._nodes.pop(node_id, None):
             self._add(NodePart(id=node_id, node=shown))
+        if shown is not None:
+            self._nodes[node_id] = shown
         holds = {a.network_id: a.address for a in node.addresses} if node else {}
         is_down = node is None or node.status.state is NodeState.DOWN
         held, was_down = self._standing.pop(node_id, ({}, is_down))
@@ -317,7 +318,7 @@ class PlaneLog:
         return self.end - position <= len(self._changes)
 
     def is_only_nodes_since(self, position: int) -> bool:
-        """Whether nothing has changed since `position` but nodes and their own endpoints."""
+        """Whether nothing has changed since `position` but remaining nodes and their own endpoints."""
         changes = self.since(position)
         return changes is not None and all(map(_is_of_node, changes))
 
@@ -366,7 +367,9 @@ class Whole:
 
 
 def _is_of_node(part: Part) -> bool:
-    return isinstance(part, NodePart) or (isinstance(part, EndpointPart) and not part.task_id)
+    if isinstance(part, NodePart):
+        return part.node is not None  # the others must stop trusting a removed node at once
+    return isinstance(part, EndpointPart) and not part.task_id
 
 
 def _stacks(parts: Mapping[NetworkID, ServicePart]) -> dict[NetworkID, str]:

@@ -18,6 +18,9 @@ from swarmd.store.view import View
 from swarmd.wire.packed import pack
 from swarmd.wire.plane_shards import PlaneRequest
 
+#: A larger portion is sent part by part: users choose the size of a part, and a message has a limit.
+PORTION_BYTES = 1 << 20
+
 _Held = frozenset[NetworkID]
 
 
@@ -58,14 +61,14 @@ class PlaneFeed:
         is_first = position is None or not log.reaches(position)
         known: _Held = frozenset() if is_first else self._held
         held = _networks_of(view, self._node_id)
-        parts: list[Part | msgspec.Raw] = [NetworkPart(id=one) for one in sorted(known - held)]
+        parts = [msgspec.Raw(pack(NetworkPart(id=one))) for one in sorted(known - held)]
         if position is not None and not is_first:
             parts += log.encoded_since(position, {NODES, *known & held})
         self._held, self._position = held, end
         headers = _headers(view, held - known)
         wholes = [log.whole(view, NODES)] if is_first else []
         wholes += [log.whole(view, header.id) for header in headers]
-        parts.extend(part for whole in wholes for part in _missed(log, whole))
+        parts.extend(msgspec.Raw(pack(part)) for whole in wholes for part in _missed(log, whole))
         head = log.head(self._node_id) if is_first else PlaneChange(has_more=True)
         head = msgspec.structs.replace(head, parts=headers, is_complete=is_first and not request)
         if self._is_marked or self._digest:
@@ -76,7 +79,7 @@ class PlaneFeed:
             yield pack(mark)
         if wholes:
             yield from _lacking(head, wholes, request.shards if request else ())
-        if len(list(portions(parts))) > 1:
+        if len(list(_fitting(parts))) > 1:
             # The last message is empty, because a waiting stream keeps it in memory.
             yield from _in_portions(parts)
             yield _message(())
@@ -97,11 +100,19 @@ def _lacking(head: PlaneChange, wholes: Sequence[Whole], had: Sequence[int]) -> 
     yield from _in_portions(itertools.chain.from_iterable(shards.values()))
 
 
-def _in_portions(parts: Iterable[Part | msgspec.Raw]) -> Iterator[bytes]:
-    return (_message(portion, has_more=True) for portion in portions(parts))
+def _in_portions(parts: Iterable[msgspec.Raw]) -> Iterator[bytes]:
+    return (_message(portion, has_more=True) for portion in _fitting(parts))
 
 
-def _message(parts: Iterable[Part | msgspec.Raw], *, has_more: bool = False) -> bytes:
+def _fitting(parts: Iterable[msgspec.Raw]) -> Iterator[Sequence[msgspec.Raw]]:
+    for portion in portions(parts):
+        if sum(map(len, portion)) <= PORTION_BYTES:
+            yield portion
+        else:
+            yield from ([part] for part in portion)
+
+
+def _message(parts: Iterable[msgspec.Raw], *, has_more: bool = False) -> bytes:
     return pack(PlaneChange(parts=cast("tuple[Part, ...]", tuple(parts)), has_more=has_more))
 
 

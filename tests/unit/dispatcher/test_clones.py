@@ -21,3 +21,11 @@ def test_a_host_that_opens_sessions_or_moves_is_one() -> None:
         assert not twins.came(NODE, "10.0.0.1", 0.5 * number)
     for number in range(20):
         assert not twins.came(NODE, f"10.0.0.{number}", 50 + number * WITHIN_S / 2)
+
+
+def test_changes_before_an_expired_session_do_not_count() -> None:
+    twins = Clones()
+    for host in ("10.0.0.1", "10.0.0.9") * 2:
+        twins.came(NODE, host, 0)
+    twins.forget(NODE)
+    assert not twins.came(NODE, "10.0.0.1", 0)

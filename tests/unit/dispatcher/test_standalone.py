@@ -344,6 +344,15 @@ def test_the_records_of_a_node_are_limited_over_all_its_calls(cluster: Cluster) 
     assert len(cluster.tables.containers()) == 2
 
 
+def test_the_names_of_a_container_count_in_each_of_its_networks(cluster: Cluster) -> None:
+    add(cluster, "other", "10.8.0.0/24")
+    other, names = NetworkID("other"), ("x" * (1 << 20),)
+    cluster.think()
+    tell(cluster, seen("c", (NET, "10.9.0.9"), names=names))
+    with pytest.raises(InvalidArgumentError, match="exceed 2 MiB"):
+        tell(cluster, seen("c", (NET, "10.9.0.9"), (other, "10.8.0.9"), names=names))
+
+
 def test_one_report_gives_no_address_twice(cluster: Cluster) -> None:
     """After one of the two had gone, the other's address would count as free."""
     first, second = seen("c", (NET, "10.9.0.7")), seen("d", (NET, "10.9.0.7"))

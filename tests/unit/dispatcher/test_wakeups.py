@@ -5,7 +5,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from swarmd.dispatcher.wakeups import PAUSE_S, TOGETHER, Wakeups
+from swarmd.dispatcher.wakeups import MOST_STREAMS, PAUSE_S, TOGETHER, Wakeups
+from swarmd.errors import UnavailableError
 from tests.beside import beside
 from tests.virtual import in_virtual_time
 
@@ -61,3 +62,16 @@ async def test_news_that_cannot_wait_overtakes_a_slow_round():
                 woken.append(last.is_set())
                 last.clear()
     assert woken == [False, False, True]
+
+
+def test_a_node_keeps_only_so_many_streams_open():
+    wakeups = Wakeups()
+    with ExitStack() as streams:
+        for _ in range(MOST_STREAMS):
+            streams.enter_context(wakeups.event("n1"))
+        with pytest.raises(UnavailableError, match="n1 has 64 open streams"):
+            streams.enter_context(wakeups.event("n1"))
+        streams.enter_context(wakeups.event("n2"))
+    with wakeups.event("n1") as event:
+        wakeups.wake("n1")
+        assert event.is_set()

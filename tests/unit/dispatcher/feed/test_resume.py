@@ -14,7 +14,7 @@ from swarmd.lib.repairs import Repairs
 from swarmd.model.dataplane_delta import NetworkPart, PlaneChange
 from swarmd.model.task import TaskState
 from swarmd.peers import methods
-from swarmd.store.entry import PutNode
+from swarmd.store.entry import Delete, Kind, PutNode
 from swarmd.wire.packed import unpack
 from swarmd.wire.plane_shards import PlaneRequest
 from tests.beside import beside
@@ -163,3 +163,26 @@ def test_many_changes_come_in_portions_and_count_together(monkeypatch) -> None:
     messages = list(follower.messages())
     assert [len(unpack(one, PlaneChange).parts) for one in messages] == [10, 10, 10, 4, 0]
     assert list(map(follower.take, messages)) == [None] * 4 + [plane_of(cluster)]
+
+
+def test_large_parts_come_one_by_one(monkeypatch) -> None:
+    monkeypatch.setattr("swarmd.dispatcher.feed.planes.PORTION_BYTES", 1000)
+    cluster = with_web()
+    lagging = Follower(cluster, N1)
+    lagging.next()
+    cluster.deploy(spec(20, networks=attached("a")))
+    cluster.settle()
+    for follower in (lagging, Follower(cluster, N1, lagging.log), Follower(cluster, N1)):
+        messages = list(follower.messages())
+        assert max(map(len, messages)) < 1100
+        assert list(map(follower.take, messages))[-1] == plane_of(cluster)
+
+
+def test_the_removal_of_a_node_cannot_wait() -> None:
+    cluster = with_web()
+    log = Follower(cluster, N1).log
+    cluster.add_node("n4")
+    cluster.settle()
+    before = log.end
+    cluster.commit(Delete(kind=Kind.NODE, id="n4"))
+    assert not log.is_only_nodes_since(before)
