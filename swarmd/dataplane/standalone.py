@@ -16,7 +16,13 @@ import msgspec
 
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.dispatcher.standalone import TOO_OLD
-from swarmd.errors import NotPermittedError, PreconditionError, SwarmError, UnavailableError
+from swarmd.errors import (
+    InvalidArgumentError,
+    NotPermittedError,
+    PreconditionError,
+    SwarmError,
+    UnavailableError,
+)
 from swarmd.lib.bell import Bell
 from swarmd.linux.table_writer import TableWriter
 from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
@@ -154,6 +160,12 @@ class StandaloneLoop:
                 await self._look_and_tell()
                 for container_id, network_id in self._misplaced:
                     await self._move(container_id, network_id)
+            except InvalidArgumentError as error:
+                log.warning(
+                    "the leader refuses this node's standalone containers, so their names are out of date",
+                    extra={"reason": str(error)},
+                )
+                pause_s = PERIOD_S
             except (SwarmError, ConnectionError, OSError) as error:
                 log.info(
                     "could not tell the leader about containers in the swarm's networks, trying again",

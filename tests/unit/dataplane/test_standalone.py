@@ -9,7 +9,13 @@ import pytest
 
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.dataplane.standalone import StandaloneLoop, StandalonePorts
-from swarmd.errors import NoLeaderError, NotPermittedError, PreconditionError, UnavailableError
+from swarmd.errors import (
+    InvalidArgumentError,
+    NoLeaderError,
+    NotPermittedError,
+    PreconditionError,
+    UnavailableError,
+)
 from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork
 from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.standalone import Attached, AttachRequest, Misplaced, StandaloneContainers
@@ -150,6 +156,17 @@ async def test_a_new_session_is_told_everything() -> None:
         node.loop.on_session(("leader", "s2"))
         await until(lambda: node.told[-1].session_id == "s2")
         assert node.names() == ["c"]
+
+
+@in_virtual_time
+async def test_a_refused_report_is_a_warning(caplog) -> None:
+    node = Node()
+    async with node.running():
+        node.refusals = [InvalidArgumentError("exceed 2 MiB")]
+        node.run_container("c", "10.9.0.5")
+        await until(lambda: not node.refusals)
+    warnings = [one.reason for one in caplog.records if one.levelname == "WARNING"]
+    assert warnings == ["exceed 2 MiB"]
 
 
 @in_virtual_time
