@@ -69,7 +69,7 @@ class PeerListener:
         """
         while True:
             await asyncio.sleep(JUDGE_S)
-            for number, (connection, since) in enumerate(list(self._connections.items()), 1):
+            for number, (connection, since) in enumerate(self._connections.copy().items(), 1):
                 if number % JUDGED_TOGETHER == 0:
                     await asyncio.sleep(JUDGE_S)
                 now, peer = self._ports.clock.monotonic(), connection.peer
