@@ -12,7 +12,10 @@ from swarmd.sim.run import run
 
 
 def as_if_large(seed, mix):
-    """News reaches the nodes one after the other, and slowly if it can wait."""
+    """News reaches the nodes one after the other, and slowly if it can wait.
+
+    The command in the report lacks these settings: run the test again to see a failure.
+    """
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("swarmd.dispatcher.wakeups.TOGETHER", 1)
         patch.setattr("swarmd.dispatcher.wakeups.PAUSE_S", 0.2)
