@@ -41,13 +41,13 @@ from swarmd.model.ids import NetworkID
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.task import TaskState
 from swarmd.ports import Address
-from swarmd.sim import kernel
-from swarmd.sim.chance import SimClock, SimRandom
-from swarmd.sim.client import Client
-from swarmd.sim.crypto import SimCrypto
+from swarmd.sim.fakes import kernel
+from swarmd.sim.fakes.chance import SimClock, SimRandom
+from swarmd.sim.fakes.crypto import SimCrypto
+from swarmd.sim.fakes.net import SimNetwork
 from swarmd.sim.host import Host, Process
 from swarmd.sim.loop import SimLoop
-from swarmd.sim.net import SimNetwork
+from swarmd.sim.workloads.client import Client
 from swarmd.sim.world import Machine, World
 from swarmd.store.view import View
 from swarmd.wire.swarm import InitRequest, JoinRequest

@@ -22,9 +22,9 @@ from swarmd.importing.output import stack_file
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
 from swarmd.model.autoscale import policy_of
-from swarmd.model.pitfalls import pitfalls
 from swarmd.model.settings import PREFER
 from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.model.validation.pitfalls import pitfalls
 from swarmd.wire.service import decode_spec
 from tests.unit.api.fake_cluster import NEWEST_API
 from tests.unit.compose.test_budget import MULTIPLYING, load

@@ -41,7 +41,8 @@ from swarmd.lib.repairs import Pace
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.kernel import LinuxKernel
 from swarmd.linux.nft_sockets import inside
-from swarmd.model.dataplane import (
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.networking.dataplane import (
     Backend,
     Endpoint,
     PlaneNetwork,
@@ -49,7 +50,7 @@ from swarmd.model.dataplane import (
     PlanePort,
     ServiceNetwork,
 )
-from swarmd.model.dataplane_delta import (
+from swarmd.model.networking.dataplane_delta import (
     BackendPart,
     EndpointPart,
     NetworkPart,
@@ -58,7 +59,6 @@ from swarmd.model.dataplane_delta import (
     PlaneChange,
     ServicePart,
 )
-from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.ports import EngineNetwork
 from swarmd.wire.bridge import BRIDGE_OPTION
 from swarmd.wire.packed import pack

@@ -7,7 +7,8 @@ from msgspec.structs import replace
 from swarmd.ingress.ipv6_relay.rules import RelayRules
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
 from swarmd.ingress.rules import HostRules
-from swarmd.model.dataplane import (
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.networking.dataplane import (
     Backend,
     DataPlane,
     Endpoint,
@@ -17,7 +18,6 @@ from swarmd.model.dataplane import (
     PlaneService,
     ServiceNetwork,
 )
-from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 
 INGRESS, STACK = NetworkID("ingress0"), NetworkID("stacknet")
 NODES = [NodeID(f"node{index}") for index in (1, 2, 3)]

@@ -19,9 +19,9 @@ from swarmd.errors import (
 )
 from swarmd.model.assignment import PayloadData
 from swarmd.model.ids import TaskID
-from swarmd.model.needed_level import has_secret_variables
 from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.task import Task
+from swarmd.model.validation.needed_level import has_secret_variables
 from swarmd.ports import EngineInfo, MemoryFile, MemoryFiles
 from swarmd.wire.container import ContainerHost, template_fields
 from swarmd.wire.payload_files import PayloadFile, contents, payload_files

@@ -6,8 +6,8 @@ from functools import partial
 
 from swarmd.agent.state import load_homes, write_homes
 from swarmd.lib.bell import Bell
-from swarmd.model.homes import NO_CHANGES, HomeChanges, merged
 from swarmd.model.ids import ClusterID
+from swarmd.model.storage.homes import NO_CHANGES, HomeChanges, merged
 from swarmd.ports import Disk
 
 log = logging.getLogger(__name__)

@@ -11,9 +11,9 @@ from swarmd.agent.state import load_leases, write_leases
 from swarmd.agent.task import fenced
 from swarmd.agent.worker import Worker
 from swarmd.lib.bell import Bell
-from swarmd.model.homes import NO_LEASES, Leases
 from swarmd.model.ids import ClusterID
 from swarmd.model.settings import home_label
+from swarmd.model.storage.homes import NO_LEASES, Leases
 from swarmd.ports import Disk, Timestamp
 
 log = logging.getLogger(__name__)

@@ -11,9 +11,9 @@ import msgspec
 
 from swarmd.errors import EngineError, PreconditionError
 from swarmd.lib.bell import Bell
-from swarmd.model.dataplane import PlaneNetwork
-from swarmd.model.devices import NETWORK_LABEL, NODE_LOCAL_LABEL
 from swarmd.model.ids import NetworkID
+from swarmd.model.networking.dataplane import PlaneNetwork
+from swarmd.model.networking.devices import NETWORK_LABEL, NODE_LOCAL_LABEL
 from swarmd.ports import Engine, EngineNetwork, Seconds
 from swarmd.wire.node_local import Configuration, NodeLocal, local_request
 

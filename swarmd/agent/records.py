@@ -9,9 +9,9 @@ need some.
 
 from swarmd.agent.local import Memory
 from swarmd.model.base import Record
-from swarmd.model.homes import HomeChanges, Leases
 from swarmd.model.ids import ClusterID, ServiceID
 from swarmd.model.service import StoredSpec
+from swarmd.model.storage.homes import HomeChanges, Leases
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 

@@ -21,8 +21,8 @@ from swarmd.agent.records import (
     SavedMemories,
 )
 from swarmd.errors import StateError
-from swarmd.model.homes import NO_CHANGES, NO_LEASES, HomeChanges, Leases
 from swarmd.model.ids import ClusterID
+from swarmd.model.storage.homes import NO_CHANGES, NO_LEASES, HomeChanges, Leases
 from swarmd.ports import Disk, Timestamp
 
 log = logging.getLogger(__name__)

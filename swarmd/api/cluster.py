@@ -20,9 +20,9 @@ from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
 from swarmd.lib.golang import nanoseconds
 from swarmd.model.assignment import LogBatch, LogOptions
-from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.ids import NodeID, RequestID, Version
+from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.model.stack import AtomicState
 from swarmd.model.task import Task
 from swarmd.model.user import Rights

@@ -10,9 +10,9 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.dataplane_diff import changed_services
 from swarmd.model.ids import ServiceID
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.dataplane_diff import changed_services
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds

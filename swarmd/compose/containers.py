@@ -8,7 +8,7 @@ from swarmd.compose.relations import container_labels
 from swarmd.lib.golang import nanoseconds
 from swarmd.model.capabilities import effective_capabilities
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.per_slot import PER
+from swarmd.model.storage.per_slot import PER
 
 #: (type, option groups that it takes, whether its source must be given, may be, or must not)
 _MOUNT_TYPES: Mapping[str, tuple[tuple[str, ...], bool | None]] = {

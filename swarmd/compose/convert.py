@@ -27,9 +27,9 @@ from swarmd.defaults import UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nano_cpus, nanoseconds
 from swarmd.model.names import MAX_DNS_NAME, NAMESPACE_LABEL, dns_name_problem, is_image
-from swarmd.model.per_slot import expand_per_slot
-from swarmd.model.port_addresses import HOST_IP, to_label
+from swarmd.model.networking.port_addresses import HOST_IP, to_label
 from swarmd.model.settings import PUBLISH_ON
+from swarmd.model.storage.per_slot import expand_per_slot
 
 IMAGE_LABEL = "com.docker.stack.image"
 

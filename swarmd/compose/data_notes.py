@@ -7,7 +7,7 @@ from swarmd.compose.convert import StackSpecs
 from swarmd.compose.notes import Note, Severity
 from swarmd.model.container_options import PARTNER_LABELS
 from swarmd.model.settings import STICKY, is_sticky
-from swarmd.model.volumes import Spec, two_writers, volumes
+from swarmd.model.storage.volumes import Spec, two_writers, volumes
 
 #: A node's label may name one node or many; the file's author knows.
 _PIN = re.compile(

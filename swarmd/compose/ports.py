@@ -1,6 +1,6 @@
 """Converts `ports` from `[[address:]published[-last]:]target[-last][/protocol]` to long syntax.
 
-The address may be a prefix (`model.port_addresses`).
+The address may be a prefix (`model.networking.port_addresses`).
 No published port asks the swarm to choose one.  `8000-8002:80` publishes three ports to one
 target; two ranges go pairwise.
 """
@@ -12,7 +12,7 @@ from swarmd.compose.document import Json, Place
 from swarmd.compose.notes import Severity
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import PROTOCOLS
-from swarmd.model.port_addresses import normal_address, split_short
+from swarmd.model.networking.port_addresses import normal_address, split_short
 
 _SHORT = re.compile(
     r"(?:(?P<published>\[[^\]]*\]|[^:]*):)?(?P<target>[^:/]*)(?:/(?P<protocol>[^/]*))?"

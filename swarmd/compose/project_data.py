@@ -17,7 +17,7 @@ from swarmd.compose.errors import ComposeError
 from swarmd.compose.project_mounts import is_within
 from swarmd.model.container_options import PARTNER_LABELS
 from swarmd.model.settings import BACKUP, MOVE_AFTER, STICKY, home_label, home_service, is_sticky
-from swarmd.model.volumes import SHARED_HOME, Spec, home_slot, old_copy_label, volumes
+from swarmd.model.storage.volumes import SHARED_HOME, Spec, home_slot, old_copy_label, volumes
 
 #: Paths that each host has its own of, and that hold no service's data.
 _SYSTEM_TREES = """/dev /proc /sys /lib/modules /var/lib/docker /run/dbus /run/udev /var/run/dbus

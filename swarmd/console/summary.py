@@ -12,7 +12,7 @@ import msgspec
 from swarmd.console.client import Json
 from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.port_addresses import bracketed
+from swarmd.model.networking.port_addresses import bracketed
 from swarmd.model.task import NOT_READY, TaskState
 
 #: table → id → row

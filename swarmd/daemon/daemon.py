@@ -37,8 +37,8 @@ from swarmd.manager.hooks import ApiHooks
 from swarmd.manager.leader_loops import LeaderLoops
 from swarmd.manager.manager import Manager
 from swarmd.model.assignment import LogBatch, LogOptions
-from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.ids import NodeID, TaskID, Version, id_of
+from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.model.node import NodeState, Role
 from swarmd.node.node import Node
 from swarmd.node.settings import NodeSettings

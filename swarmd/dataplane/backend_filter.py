@@ -13,9 +13,9 @@ from collections.abc import Collection, Iterable, Set
 
 from swarmd.dataplane.filtered_plane import Fault, FilteredPlane
 from swarmd.lib.layered import Members
-from swarmd.model.dataplane import Backend, DataPlane, Endpoint
-from swarmd.model.dataplane_diff import differing
 from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID
+from swarmd.model.networking.dataplane import Backend, DataPlane, Endpoint
+from swarmd.model.networking.dataplane_diff import differing
 
 #: A node may withdraw a task before a plane names it.  So many of those are kept for each node.
 _MOST_UNKNOWN = 4096

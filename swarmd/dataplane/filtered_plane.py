@@ -10,9 +10,9 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from swarmd.model.dataplane import Backend, DataPlane, PlaneService, ServiceNetwork
-from swarmd.model.dataplane_diff import changed_memberships, differing
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.networking.dataplane import Backend, DataPlane, PlaneService, ServiceNetwork
+from swarmd.model.networking.dataplane_diff import changed_memberships, differing
 
 _ID, _TASK_ID = attrgetter("id"), attrgetter("task_id")
 #: An estimate of how many backends can be read in the time of a search for one.

@@ -33,10 +33,10 @@ from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
 from swarmd.ingress.virtual_ips.loop import VipLoop
 from swarmd.lib.repairs import Kept, Repairs
 from swarmd.model.assignment import SessionMessage
-from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork, PlaneNode
-from swarmd.model.devices import BRIDGE_PREFIX, VXLAN_PREFIX
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
-from swarmd.model.segments import split
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork, PlaneNode
+from swarmd.model.networking.devices import BRIDGE_PREFIX, VXLAN_PREFIX
+from swarmd.model.networking.segments import split
 from swarmd.model.spec import ContainerSpec
 from swarmd.model.task import Task
 from swarmd.overlay.apply import leave as leave_overlay

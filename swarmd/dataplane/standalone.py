@@ -25,12 +25,12 @@ from swarmd.errors import (
 )
 from swarmd.lib.bell import Bell
 from swarmd.linux.table_writer import TableWriter
-from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
-from swarmd.model.devices import engine_name
 from swarmd.model.ids import NetworkID, TaskID, id_of
 from swarmd.model.labels import TASK_ID_LABEL
-from swarmd.model.segments import engine_names, split, without_segment
-from swarmd.model.standalone import (
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.networking.devices import engine_name
+from swarmd.model.networking.segments import engine_names, split, without_segment
+from swarmd.model.networking.standalone import (
     Attached,
     AttachRequest,
     Misplaced,

@@ -14,8 +14,14 @@ from typing import Protocol
 from swarmd.errors import SwarmError
 from swarmd.lib.backoff import Backoff
 from swarmd.lib.repairs import Repairs
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.dataplane_delta import Part, PlaneChange, PlaneMirror, digest_of, place_of
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.dataplane_delta import (
+    Part,
+    PlaneChange,
+    PlaneMirror,
+    digest_of,
+    place_of,
+)
 from swarmd.peers import methods
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.plane_shards import MOST_SHARDS, PlaneRequest, Shards, with_removals

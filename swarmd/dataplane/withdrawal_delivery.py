@@ -17,8 +17,8 @@ from swarmd.errors import SwarmError, UnavailableError
 from swarmd.gossip.messages import GossipMember
 from swarmd.lib.bell import Bell
 from swarmd.model.base import Record
-from swarmd.model.dataplane import PlaneNode
 from swarmd.model.ids import NodeID
+from swarmd.model.networking.dataplane import PlaneNode
 from swarmd.net.addresses import ip_in
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool

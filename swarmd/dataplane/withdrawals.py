@@ -16,8 +16,8 @@ from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import expire
 from swarmd.model.base import Record
-from swarmd.model.dataplane import NO_TASK, DataPlane, PlaneNode
 from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.networking.dataplane import NO_TASK, DataPlane, PlaneNode
 from swarmd.ports import Seconds
 
 log = logging.getLogger(__name__)

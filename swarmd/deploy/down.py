@@ -16,7 +16,7 @@ from swarmd.deploy.up import relabel
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service
-from swarmd.model.volumes import old_copy_label
+from swarmd.model.storage.volumes import old_copy_label
 
 #: A node removes the containers of a removed service a little later.
 _TRIES, _PAUSE_S = 60, 0.5

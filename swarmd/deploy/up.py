@@ -16,7 +16,7 @@ from swarmd.compose.selection import only
 from swarmd.deploy.project import Project, local_files
 from swarmd.errors import PreconditionError
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name
-from swarmd.model.port_addresses import HOST_IP, bracketed, from_label, key_of
+from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.settings import home_label
 from swarmd.ship.docker import check_sources

@@ -12,8 +12,8 @@ from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.lib.redact import redacted
 from swarmd.model.assignment import Assignments
-from swarmd.model.cluster import Login
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version
+from swarmd.model.login import Login
 from swarmd.model.names import registry_of
 from swarmd.model.service import StoredSpec
 from swarmd.model.task import Task, TaskState

@@ -65,8 +65,8 @@ from swarmd.model.assignment import (
     StatusReport,
 )
 from swarmd.model.ids import NodeID, RequestID, id_of
+from swarmd.model.networking.standalone import Attached, AttachRequest, StandaloneContainers
 from swarmd.model.node import NodeDescription, NodeState
-from swarmd.model.standalone import Attached, AttachRequest, StandaloneContainers
 from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind

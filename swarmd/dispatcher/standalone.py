@@ -33,7 +33,7 @@ from swarmd.model.features import (
 )
 from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID, id_from
 from swarmd.model.network import Network
-from swarmd.model.standalone import (
+from swarmd.model.networking.standalone import (
     AttachRequest,
     Misplaced,
     StandaloneContainer,

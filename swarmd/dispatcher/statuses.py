@@ -16,7 +16,6 @@ import msgspec
 from swarmd.errors import NotPermittedError
 from swarmd.lib.golang import int64_or_zero
 from swarmd.model.assignment import FoundImage, StatusUpdate
-from swarmd.model.devices import engine_name
 from swarmd.model.features import (
     DIGESTS_LEVEL,
     GOOD_VERSIONS_LEVEL,
@@ -28,6 +27,7 @@ from swarmd.model.features import (
 )
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.names import PROTOCOLS
+from swarmd.model.networking.devices import engine_name
 from swarmd.model.service import StoredSpec
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState, TaskStatus

@@ -11,7 +11,7 @@ import msgspec
 
 from swarmd.errors import BadRequestError
 from swarmd.lib.decoding import UNREADABLE
-from swarmd.model.cluster import Login
+from swarmd.model.login import Login
 from swarmd.model.names import familiar_image, is_image, registry_of
 from swarmd.model.payload import NONCE
 from swarmd.ports import Crypto

@@ -9,9 +9,9 @@ Source: moby libnetwork/network.go, agent.go (which names an endpoint has).
 
 from collections.abc import Iterable, Iterator
 
-from swarmd.model.dataplane import NO_TASK, Backend, PlaneNetwork
-from swarmd.model.dataplane_diff import Membership, differing
 from swarmd.model.ids import ServiceID, TaskID
+from swarmd.model.networking.dataplane import NO_TASK, Backend, PlaneNetwork
+from swarmd.model.networking.dataplane_diff import Membership, differing
 
 #: A service's task, or with `NO_TASK` the service → its addresses, and their name.
 _Owners = dict[tuple[ServiceID, TaskID], tuple[tuple[str, ...], str]]

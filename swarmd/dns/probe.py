@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 
 from swarmd.dns.packets import ARE_YOU_THERE
-from swarmd.model.devices import RESOLVER_PORT
+from swarmd.model.networking.devices import RESOLVER_PORT
 from swarmd.ports import Seconds
 
 #: A datagram may be lost, and a busy daemon answers late.

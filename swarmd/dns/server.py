@@ -27,10 +27,10 @@ from swarmd.dns.sockets import listen
 from swarmd.dns.zone import NO_ZONE, Found, Zones, resolve, reverse, turned
 from swarmd.lib.bell import Bell
 from swarmd.model.base import Record
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.devices import RESOLVER_PORT
 from swarmd.model.ids import TaskID
-from swarmd.model.segments import gateways
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.devices import RESOLVER_PORT
+from swarmd.model.networking.segments import gateways
 from swarmd.ports import Seconds
 from swarmd.ports.resolver import Listen, Listening, Send
 

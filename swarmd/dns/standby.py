@@ -19,7 +19,7 @@ import uvloop
 from swarmd.dns.server import Known, Resolver, own_addresses
 from swarmd.dns.sockets import Pair, bound_pair, serve
 from swarmd.linux.background import detach, start_apart
-from swarmd.model.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT
+from swarmd.model.networking.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT
 from swarmd.ports import Kernel
 from swarmd.ports.resolver import Answer, Listening
 from swarmd.wire.packed import unpack

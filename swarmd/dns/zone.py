@@ -19,14 +19,14 @@ import msgspec
 
 from swarmd.dns.names import NetworkNames
 from swarmd.dns.packets import NOERROR, NOTHING, REFUSED, Answer
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.dataplane_diff import (
+from swarmd.model.ids import NetworkID, TaskID
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.dataplane_diff import (
     TasksHere,
     changed_memberships,
     has_same_networks,
     tasks_here,
 )
-from swarmd.model.ids import NetworkID, TaskID
 
 #: Where names of IPv4 addresses are asked for (RFC 1035, §3.5).
 _REVERSE = ".in-addr.arpa"

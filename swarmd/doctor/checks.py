@@ -14,7 +14,7 @@ from swarmd.doctor.facts import Answered, Asked, Examined, HostFacts, Reach, Way
 from swarmd.engine.client import DockerEngine
 from swarmd.errors import SwarmError
 from swarmd.linux.kernel import LinuxKernel
-from swarmd.model.devices import RESOLVER_PORT
+from swarmd.model.networking.devices import RESOLVER_PORT
 from swarmd.model.node import Node, NodeState
 from swarmd.net.addresses import join_address, split_address
 from swarmd.peers import methods

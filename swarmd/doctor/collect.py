@@ -23,7 +23,7 @@ from swarmd.doctor.nftables import read_drops
 from swarmd.errors import EngineError
 from swarmd.linux.memory_files import proxy_root_for
 from swarmd.model.cluster import DEFAULT_ADDR_POOL
-from swarmd.model.devices import BRIDGE_PREFIX, TUNNEL
+from swarmd.model.networking.devices import BRIDGE_PREFIX, TUNNEL
 from swarmd.overlay.apply import look_at_host
 from swarmd.overlay.host_ranges import host_subnets
 from swarmd.ports import Engine, EngineInfo, Kernel, Seconds

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
-from swarmd.model.devices import BRIDGE_PREFIX
+from swarmd.model.networking.devices import BRIDGE_PREFIX
 
 _ENDS = {"ACCEPT": True, "DROP": False, "REJECT": False}
 _DEEPEST = 20

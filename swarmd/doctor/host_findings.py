@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from swarmd.defaults import NODE_PORT, VXLAN_PORT
 from swarmd.doctor.facts import Finding, HostFacts, Limit, Limits, Severity
 from swarmd.doctor.firewall import closed, closed_by_firewalld, drops_outgoing
-from swarmd.model.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT, TUNNEL
+from swarmd.model.networking.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT, TUNNEL
 from swarmd.model.routes import HTTP_PORT, HTTPS_PORT
 from swarmd.ports import Seconds
 

@@ -14,7 +14,7 @@ import msgspec
 
 from swarmd.doctor.facts import Drops
 from swarmd.doctor.firewall import INWARD
-from swarmd.model.devices import BRIDGE_PREFIX, RESOLVER_PORT, TUNNEL
+from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT, TUNNEL
 
 Json: TypeAlias = Any
 #: Family, table and chain, as `nft` takes them.

@@ -7,8 +7,8 @@ from collections.abc import Set as AbstractSet
 import msgspec
 
 from swarmd.doctor.facts import Answered, Finding, Reach, Severity
-from swarmd.model.devices import BRIDGE_PREFIX, RESOLVER_PORT
 from swarmd.model.network import MTU_OPTION
+from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT
 
 #: Certificates and logs suffer from more.
 _APART_S = 5.0

@@ -21,8 +21,8 @@ from swarmd.model.payload import Payload
 from swarmd.model.service import Service
 from swarmd.model.settings import is_sticky
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.volumes import Volume, volumes
 from swarmd.model.task import Task, TaskState
-from swarmd.model.volumes import Volume, volumes
 from swarmd.store.usage import reservations
 from swarmd.store.view import View
 

@@ -23,9 +23,9 @@ from swarmd.model.history import (
     Summary,
     TaskSummary,
 )
-from swarmd.model.operation import Phase
 from swarmd.model.payload import payload_references
 from swarmd.model.reason import Cause, Reason
+from swarmd.model.storage.operation import Phase
 from swarmd.model.task import NOT_READY, TaskState
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339

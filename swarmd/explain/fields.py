@@ -15,9 +15,9 @@ from typing import Any, TypeAlias
 from swarmd.lib.golang import duration_text, number_text, size_text
 from swarmd.model.history import NetworkSummary, NodeSummary, PayloadSummary
 from swarmd.model.network import Network
+from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label
 from swarmd.model.node import Node
 from swarmd.model.payload import Payload
-from swarmd.model.port_addresses import HOST_IP, bracketed, from_label
 from swarmd.model.spec import (
     ContainerSpec,
     EndpointSpec,

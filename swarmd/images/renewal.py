@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from swarmd.dispatcher.swarm_logins import account_of, sealed, server_of
 from swarmd.errors import ProgramError
 from swarmd.lib.bell import Bell
-from swarmd.model.cluster import Login
 from swarmd.model.ids import RequestID, id_of
+from swarmd.model.login import Login
 from swarmd.model.payload import KEY_BYTES
 from swarmd.model.reason import Cause, Reason
 from swarmd.ports import Seconds, Timestamp

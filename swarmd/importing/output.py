@@ -12,7 +12,7 @@ from swarmd.engine.version import NEWEST_API
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.importing.fields import Outcome
 from swarmd.importing.stack import EMPTY, ShellVariable, Stack
-from swarmd.model.validate import check_service, normalised
+from swarmd.model.validation.validate import check_service, normalised
 from swarmd.wire.container import check_templates
 from swarmd.wire.service import decode_spec
 

@@ -7,7 +7,7 @@ from swarmd.importing.storage import mounts_only_files, translate_mounts
 from swarmd.importing.variables import ContainerVariables
 from swarmd.model.container_options import LIVE, READY
 from swarmd.model.settings import PRIORITY, TOLERATE
-from swarmd.model.validate import MIN_MEMORY
+from swarmd.model.validation.validate import MIN_MEMORY
 
 #: Kubernetes never restarts a pod that is slow to get ready.  This is its default progress deadline.
 _READINESS_START_S = 600

@@ -13,7 +13,7 @@ from swarmd.importing.listed import check_lists
 from swarmd.importing.stack import Section, Stack, cores, inert, size, slug
 from swarmd.lib.golang import duration_text
 from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
-from swarmd.model.port_addresses import HOST_IP, from_label
+from swarmd.model.networking.port_addresses import HOST_IP, from_label
 from swarmd.model.settings import PUBLISH_ON
 
 #: The lists that an import reads from the API.

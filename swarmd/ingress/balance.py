@@ -17,8 +17,8 @@ import msgspec
 
 from swarmd.lib.layered import Members, edited
 from swarmd.linux.ruleset import Chain, Set
-from swarmd.model.dataplane import Backend
-from swarmd.model.dataplane_diff import differing
+from swarmd.model.networking.dataplane import Backend
+from swarmd.model.networking.dataplane_diff import differing
 
 #: From this many backends on, they have slots.  They keep them down to half as many, so that an
 #: update does not create and delete the map at each step.

@@ -12,8 +12,8 @@ import re
 from collections.abc import Iterator, Sequence
 
 from swarmd.ingress.marks import MARK, MARK_MASK, TABLE
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.devices import ACCEPT_ROUTED, BRIDGE_PREFIX, RESOLVER_PORT, bridge_name
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.devices import ACCEPT_ROUTED, BRIDGE_PREFIX, RESOLVER_PORT, bridge_name
 
 #: Waits for whoever holds the lock of iptables.
 IPTABLES = ("iptables", "-w", "5")

@@ -13,15 +13,15 @@ from swarmd.ingress.balance import IPV4, IPV6, Family, ipv4
 from swarmd.ingress.marks import FROM_NODE, TABLE
 from swarmd.ingress.node_sets import NodeSets, node_sets
 from swarmd.linux.ruleset import Chain, Set, Table, hook
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.devices import (
+from swarmd.model.network import VNIS
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.devices import (
     BRIDGE_PREFIX,
     RESOLVER_PORT,
     TUNNEL,
     VXLAN_PREFIX,
     bridge_name,
 )
-from swarmd.model.network import VNIS
 
 _OVERLAY = f'"{BRIDGE_PREFIX}*"'
 #: The bridges of containers, unless an administrator has named them.

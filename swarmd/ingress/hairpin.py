@@ -10,8 +10,8 @@ from collections.abc import Mapping
 
 import msgspec
 
-from swarmd.model.dataplane import PlaneNetwork
-from swarmd.model.devices import vxlan_name
+from swarmd.model.networking.dataplane import PlaneNetwork
+from swarmd.model.networking.devices import vxlan_name
 
 
 class BridgePorts(msgspec.Struct, frozen=True):

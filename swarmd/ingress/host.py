@@ -32,9 +32,9 @@ from swarmd.ingress.udp_flows import (
 from swarmd.lib.layered import changed_keys
 from swarmd.linux.ruleset import Table, read_table
 from swarmd.linux.table_writer import TableWriter, list_table
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.devices import BRIDGE_PREFIX, bridge_name
 from swarmd.model.network import VNIS
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.devices import BRIDGE_PREFIX, bridge_name
 from swarmd.ports import Kernel, Link, Seconds
 
 log = logging.getLogger(__name__)

@@ -18,9 +18,9 @@ from swarmd.ingress.published import sources
 from swarmd.lib.bell import Bell
 from swarmd.lib.repairs import Pace, Repairs
 from swarmd.lib.settled import Settled
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.dataplane_diff import changed_services
 from swarmd.model.ids import NetworkID, ServiceID
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.dataplane_diff import changed_services
 from swarmd.ports import Kernel, Seconds
 
 log = logging.getLogger(__name__)

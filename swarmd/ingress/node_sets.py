@@ -12,9 +12,9 @@ import msgspec
 from swarmd.ingress.balance import IPV4, IPV6, ipv4
 from swarmd.ingress.marks import node_mark, node_zone
 from swarmd.lib.layered import Members
-from swarmd.model.dataplane import NO_TASK, DataPlane
-from swarmd.model.dataplane_diff import narrowed
-from swarmd.model.devices import mac_of
+from swarmd.model.networking.dataplane import NO_TASK, DataPlane
+from swarmd.model.networking.dataplane_diff import narrowed
+from swarmd.model.networking.devices import mac_of
 
 _NONE: Members[str] = Members()
 

@@ -20,9 +20,9 @@ from collections.abc import Mapping, Sequence
 
 from swarmd.ingress.published import Port, Published, Taken
 from swarmd.lib.layered import changed_keys
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.devices import RESOLVER_PORT
-from swarmd.model.port_addresses import Addresses, matches, of_family
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.devices import RESOLVER_PORT
+from swarmd.model.networking.port_addresses import Addresses, matches, of_family
 from swarmd.ports import HeldPort, Kernel, PortUser
 
 log = logging.getLogger(__name__)

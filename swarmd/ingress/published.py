@@ -6,10 +6,10 @@ import msgspec
 
 from swarmd.ingress.balance import IPV4, NO_TARGETS, Targets
 from swarmd.lib.layered import Members, changed_keys, edited
-from swarmd.model.dataplane import Backend, DataPlane, PlanePort
-from swarmd.model.dataplane_diff import Derived
 from swarmd.model.ids import ServiceID
-from swarmd.model.port_addresses import Addresses
+from swarmd.model.networking.dataplane import Backend, DataPlane, PlanePort
+from swarmd.model.networking.dataplane_diff import Derived
+from swarmd.model.networking.port_addresses import Addresses
 
 #: ("tcp", 8080)
 Port = tuple[str, int]

@@ -18,9 +18,9 @@ from swarmd.ingress.marks import (
     ROUTE_TABLE,
     RULE_PREFERENCE,
 )
-from swarmd.model.dataplane import NO_TASK, DataPlane
-from swarmd.model.dataplane_diff import narrowed
-from swarmd.model.devices import BRIDGE_PREFIX, bridge_name, vxlan_name
+from swarmd.model.networking.dataplane import NO_TASK, DataPlane
+from swarmd.model.networking.dataplane_diff import narrowed
+from swarmd.model.networking.devices import BRIDGE_PREFIX, bridge_name, vxlan_name
 from swarmd.ports import MAIN_TABLE, Route, RoutingRule
 
 _RULE = f"pref {RULE_PREFERENCE} fwmark {MARK:#x}/{MARK_MASK:#x} lookup {ROUTE_TABLE}"

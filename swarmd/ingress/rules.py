@@ -45,16 +45,16 @@ from swarmd.ingress.published import (
 )
 from swarmd.lib.layered import Members, changed_keys, edited
 from swarmd.linux.ruleset import Chain, Counter, Part, Set, Table, hook
-from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork, PlanePort
-from swarmd.model.dataplane_diff import TasksHere, is_same_but_tasks, tasks_here
-from swarmd.model.devices import (
+from swarmd.model.ids import ServiceID
+from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork, PlanePort
+from swarmd.model.networking.dataplane_diff import TasksHere, is_same_but_tasks, tasks_here
+from swarmd.model.networking.devices import (
     BRIDGE_PREFIX,
     RESOLVER_PORT,
     bridge_name,
     vxlan_name,
 )
-from swarmd.model.ids import ServiceID
-from swarmd.model.port_addresses import of_family
+from swarmd.model.networking.port_addresses import of_family
 
 
 class _Led(msgspec.Struct, frozen=True):

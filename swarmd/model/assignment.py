@@ -13,11 +13,11 @@ from collections.abc import Mapping
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
 from swarmd.model.cluster import Demoted
-from swarmd.model.homes import NO_CHANGES, NO_LEASES, HomeChanges, Leases
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import Availability, NodeDescription, Role
-from swarmd.model.operation import Operation
 from swarmd.model.service import StoredSpec
+from swarmd.model.storage.homes import NO_CHANGES, NO_LEASES, HomeChanges, Leases
+from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task, TaskStatus
 from swarmd.ports import Timestamp
 

@@ -1,7 +1,6 @@
 """The cluster itself: its settings, its root of trust, its keys.  One record, named "default"."""
 
 from collections.abc import Mapping
-from enum import StrEnum
 
 import msgspec
 
@@ -159,130 +158,6 @@ class RouteCA(Record, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         return redacted(self, "key")
-
-
-class Certificate(Record, frozen=True, kw_only=True):
-    """A host's certificate from an ACME directory, and how its next order stands.
-
-    The record without a host is the swarm's account there.  Keys are sealed like a secret's data.
-    """
-
-    #: new with each `key`, which is stored under it
-    id: str = ""
-    host: str
-    sealed: bytes = b""
-    key: bytes = b""
-    #: that has issued the certificate, or has the account
-    directory: str = ""
-    #: of the account
-    email: str = ""
-    #: the key id of the account's external binding
-    binding_id: str = ""
-    #: of the order under way, or of the account
-    url: str = ""
-    #: of the account's key; for a host, of the account that has made the order
-    thumbprint: str = ""
-    issuer: str = ""
-    issued_at: Timestamp = 0
-    #: 0 = it has no certificate yet
-    expires_at: Timestamp = 0
-    renew_at: Timestamp = 0
-    #: why the last attempt has failed, how many have, and when the next may begin
-    problem: str = ""
-    failures: int = 0
-    retry_at: Timestamp = 0
-    #: a digest of the swarm's settings at that failure
-    settings: str = ""
-    #: since when no route has needed it
-    unused_since: Timestamp = 0
-
-    def __repr__(self) -> str:
-        return f"Certificate({self.id}, {self.host})"
-
-
-class Login(Record, frozen=True, kw_only=True):
-    """The swarm's login at a registry.  Its account is sealed like a secret's data."""
-
-    #: new with each `key`, which is stored under it
-    id: str
-    #: the registry's host, perhaps with the path below which its images are
-    scope: str
-    username: str = ""
-    #: the name of the credential program that renews it
-    program: str = ""
-    sealed: bytes = b""
-    key: bytes = b""
-    #: when it got its password or token
-    updated_at: Timestamp = 0
-    #: why the program has last failed; empty once it has answered again
-    problem: str = ""
-
-    def __repr__(self) -> str:
-        return f"Login({self.id}, {self.scope})"
-
-
-class Severity(StrEnum):
-    """How bad a problem is."""
-
-    WARNING = "warning"
-    CRITICAL = "critical"
-
-
-class Incident(Record, frozen=True, kw_only=True):
-    """A problem of which a receiver was told, and which has had no all-clear."""
-
-    title: str
-    since: Timestamp
-    #: see `problems.problem.Problem`
-    occasion: int = 0
-    severity: Severity = Severity.WARNING
-    stack: str = ""
-    service_id: str = ""
-    node_id: str = ""
-
-
-class Notice(Record, frozen=True, kw_only=True):
-    """The start or the end of an incident, until a receiver has got it.  It has no log lines."""
-
-    #: of the problem
-    key: str
-    #: None for an all-clear
-    severity: Severity | None
-    title: str
-    lines: tuple[str, ...] = ()
-    #: whose last log lines belong to it
-    task_id: str = ""
-
-
-class Receiver(Record, frozen=True, kw_only=True):
-    """Somebody who is told of problems.  The address is sealed like a secret's data."""
-
-    #: new with each `key`, which is stored under it
-    id: str
-    name: str
-    #: what the address leads to, such as "ntfy"
-    service: str = ""
-    sealed: bytes = b""
-    key: bytes = b""
-    #: the least that it is told of
-    severity: Severity = Severity.WARNING
-    #: empty for the whole swarm
-    stacks: tuple[str, ...] = ()
-    log_lines: int = 0
-    #: of each title; it tells swarms apart
-    prefix: str = ""
-    #: nanoseconds between two heartbeats; such a receiver gets nothing else
-    heartbeat: int = 0
-    muted_until: Timestamp = 0
-    #: by the problem's key
-    incidents: Mapping[str, Incident] = {}
-    #: oldest first
-    outbox: tuple[Notice, ...] = ()
-    #: why the last message has not arrived; empty once one has
-    problem: str = ""
-
-    def __repr__(self) -> str:
-        return f"Receiver({self.id}, {self.name})"
 
 
 class Cluster(Record, frozen=True, kw_only=True):

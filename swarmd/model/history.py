@@ -9,11 +9,11 @@ import msgspec
 from swarmd.model.cluster import ClusterSpec, Quota
 from swarmd.model.network import NetworkSpec
 from swarmd.model.node import NodeSpec, NodeState
-from swarmd.model.operation import Phase
 from swarmd.model.payload import PayloadSpec
 from swarmd.model.reason import Reason
 from swarmd.model.service import Scaling, UpdateState
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.operation import Phase
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
 

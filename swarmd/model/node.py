@@ -5,10 +5,10 @@ from enum import StrEnum
 
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.features import FIRST_LEVEL
-from swarmd.model.homes import NO_CHANGES, HomeChanges
 from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.meta import Meta
 from swarmd.model.spec import GenericResource, Platform
+from swarmd.model.storage.homes import NO_CHANGES, HomeChanges
 from swarmd.ports import CertificateFacts, Timestamp
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model import features, routes, volumes
+from swarmd.model import features, routes
 from swarmd.model.setting_types import (
     COMMA_LIST,
     COMMAND,
@@ -30,6 +30,7 @@ from swarmd.model.setting_types import (
     number,
     one_of,
 )
+from swarmd.model.storage import volumes
 
 #: By label.  `routes` and `volumes` have rows of their own.
 SETTINGS: dict[str, Setting] = {**routes.SETTINGS, **volumes.SETTINGS}

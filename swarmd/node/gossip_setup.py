@@ -5,7 +5,7 @@ from collections.abc import Callable
 from swarmd.gossip.keyring import keyring
 from swarmd.gossip.loop import Gossip, GossipPorts
 from swarmd.gossip.messages import GossipMember
-from swarmd.model.devices import GOSSIP_PORT
+from swarmd.model.networking.devices import GOSSIP_PORT
 from swarmd.net.addresses import join_address, split_address
 from swarmd.node.settings import NodeSettings
 from swarmd.peers.addresses import gossip_address

@@ -29,9 +29,9 @@ from swarmd.manager.manager import Manager
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement, following
 from swarmd.manager.role_watcher import RoleWatcher
 from swarmd.model.assignment import ManagerAddress, SessionMessage
-from swarmd.model.dataplane import PlaneNode
-from swarmd.model.devices import GOSSIP_PORT
 from swarmd.model.ids import NodeID
+from swarmd.model.networking.dataplane import PlaneNode
+from swarmd.model.networking.devices import GOSSIP_PORT
 from swarmd.model.node import Node as NodeRecord
 from swarmd.net.addresses import join_address
 from swarmd.net.serve import Handler, serve

@@ -6,8 +6,8 @@ from urllib.parse import unquote
 from msgspec.structs import replace
 
 from swarmd.errors import UnavailableError
-from swarmd.model.cluster import Receiver
 from swarmd.model.payload import NONCE
+from swarmd.model.receiver import Receiver
 from swarmd.ports import Crypto
 
 #: Shorter parts would match ordinary words and numbers.

@@ -10,7 +10,7 @@ from collections.abc import Set as AbstractSet
 
 from msgspec.structs import replace
 
-from swarmd.model.cluster import Incident, Notice, Receiver, Severity
+from swarmd.model.receiver import Incident, Notice, Receiver, Severity
 from swarmd.notify.messages import alert, all_clear
 from swarmd.ports import Timestamp
 from swarmd.problems.find import Found

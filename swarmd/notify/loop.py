@@ -14,8 +14,8 @@ from msgspec.structs import replace
 
 from swarmd.errors import PartlyDeliveredError, SwarmError, UnavailableError
 from swarmd.model.assignment import LogBatch, LogOptions
-from swarmd.model.cluster import Notice, Receiver
 from swarmd.model.ids import RequestID, id_of
+from swarmd.model.receiver import Notice, Receiver
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Task
 from swarmd.notify import messages

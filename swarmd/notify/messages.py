@@ -10,7 +10,7 @@ from itertools import accumulate
 
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
-from swarmd.model.cluster import Incident, Notice, Receiver, Severity
+from swarmd.model.receiver import Incident, Notice, Receiver, Severity
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.ports.notifier import Message, MessageKind

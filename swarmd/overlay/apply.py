@@ -12,10 +12,10 @@ from itertools import chain
 import msgspec
 
 from swarmd.errors import EngineError
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.devices import NETWORK_LABEL, NODE_LOCAL_LABEL
 from swarmd.model.ids import NetworkID
 from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.devices import NETWORK_LABEL, NODE_LOCAL_LABEL
 from swarmd.overlay.host_ranges import Host
 from swarmd.overlay.observed import Observed, snapshot
 from swarmd.overlay.plan import NetworkWork, Removal, Work, plan

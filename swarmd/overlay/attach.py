@@ -3,10 +3,10 @@
 from collections.abc import Container
 from itertools import islice
 
-from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork
-from swarmd.model.devices import engine_name, mac_of
 from swarmd.model.ids import NetworkID, TaskID
-from swarmd.model.segments import without_segment
+from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork
+from swarmd.model.networking.devices import engine_name, mac_of
+from swarmd.model.networking.segments import without_segment
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 
 #: Answers to clients of a published port leave by the default route: best by the way they came.

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork
-from swarmd.model.dataplane_diff import is_same_but_tasks, narrowed
-from swarmd.model.devices import mac_of, vxlan_name
+from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork
+from swarmd.model.networking.dataplane_diff import is_same_but_tasks, narrowed
+from swarmd.model.networking.devices import mac_of, vxlan_name
 
 
 def forwarding_lines(

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from swarmd.model.devices import BRIDGE_PREFIX
+from swarmd.model.networking.devices import BRIDGE_PREFIX
 from swarmd.model.node import MOST_OTHER_ADDRESSES
 from swarmd.overlay.subnet_conflicts import link_networks
 from swarmd.ports import Link, Route

@@ -15,9 +15,9 @@ import msgspec
 from swarmd.errors import EngineError
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.repairs import Pace, Repairs
-from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
 from swarmd.model.ids import NetworkID, TaskID
-from swarmd.model.segments import by_segment, without_segment
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.networking.segments import by_segment, without_segment
 from swarmd.overlay.apply import Outcome, carry_out, look_at_host, observe
 from swarmd.overlay.attach import task_endpoint, task_networks
 from swarmd.overlay.entries import moved

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
-from swarmd.model.devices import VXLAN_PREFIX
+from swarmd.model.networking.devices import VXLAN_PREFIX
 from swarmd.ports import EngineNetwork, Entry, Link
 
 #: Ethernet's.

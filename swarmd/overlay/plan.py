@@ -15,8 +15,10 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 import msgspec
 
 from swarmd.model.base import Labels
-from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
-from swarmd.model.devices import (
+from swarmd.model.ids import NetworkID
+from swarmd.model.network import MTU_OPTION
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.networking.devices import (
     NETWORK_LABEL,
     TUNNEL,
     TUNNEL_REMEDY,
@@ -27,8 +29,6 @@ from swarmd.model.devices import (
     tunnel_address,
     vxlan_name,
 )
-from swarmd.model.ids import NetworkID
-from swarmd.model.network import MTU_OPTION
 from swarmd.overlay.entries import forwarding_lines, neighbour_lines
 from swarmd.overlay.observed import REBUILT_ALIAS, Observed, way_mtu
 from swarmd.overlay.quirks import COMMON, Quirks

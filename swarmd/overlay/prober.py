@@ -7,9 +7,9 @@ from collections.abc import Callable, Set
 
 from swarmd.lib.bell import Bell
 from swarmd.lib.layered import Members
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.dataplane_diff import is_same_but_tasks, narrowed
 from swarmd.model.ids import NodeID
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.dataplane_diff import is_same_but_tasks, narrowed
 from swarmd.overlay.reachability import Reachability, addresses_of
 from swarmd.ports.resolver import Probe
 

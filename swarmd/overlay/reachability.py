@@ -18,8 +18,8 @@ from collections.abc import Mapping
 import msgspec
 
 from swarmd.lib.layered import Members
-from swarmd.model.dataplane import NO_TASK, DataPlane
 from swarmd.model.ids import NodeID
+from swarmd.model.networking.dataplane import NO_TASK, DataPlane
 from swarmd.ports import Seconds
 
 #: Probe interval of an open path.

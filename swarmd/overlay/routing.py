@@ -1,4 +1,4 @@
-"""Routes traffic between the segments of an overlay (`model.segments`).
+"""Routes traffic between the segments of an overlay (`model.networking.segments`).
 
 The sender's host routes a packet to the receiver's segment, so requests and replies take different
 paths.  They are therefore not tracked, which also keeps the engine from masquerading them.  A mark
@@ -15,11 +15,11 @@ from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.repairs import Pace
 from swarmd.linux.ruleset import Chain, Table, hook
 from swarmd.linux.table_writer import TableWriter
-from swarmd.model.dataplane import DataPlane, LocalTask, PlaneNetwork
-from swarmd.model.devices import ACCEPT_ROUTED, NETWORK_LABEL, ROUTED_MARK, bridge_name
 from swarmd.model.ids import TaskID
 from swarmd.model.network import Segment, segment_index
-from swarmd.model.segments import gateways, without_segment
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.networking.devices import ACCEPT_ROUTED, NETWORK_LABEL, ROUTED_MARK, bridge_name
+from swarmd.model.networking.segments import gateways, without_segment
 from swarmd.overlay.observed import Observed
 from swarmd.overlay.subnet_conflicts import clash
 from swarmd.ports import MAIN_TABLE, Kernel, Route, Seconds

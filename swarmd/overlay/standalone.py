@@ -7,11 +7,11 @@ across restarts.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from swarmd.linux.ruleset import Chain, Set, Table, hook
-from swarmd.model.dataplane import NO_TASK, DataPlane, LocalTask
-from swarmd.model.devices import VXLAN_PREFIX, mac_of
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
-from swarmd.model.segments import engine_names, gateways
-from swarmd.model.standalone import StandaloneContainer
+from swarmd.model.networking.dataplane import NO_TASK, DataPlane, LocalTask
+from swarmd.model.networking.devices import VXLAN_PREFIX, mac_of
+from swarmd.model.networking.segments import engine_names, gateways
+from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.task import Attachment
 from swarmd.ports import Container, ContainerEnd
 from swarmd.wire.standalone import OWN_SERVERS_LABEL

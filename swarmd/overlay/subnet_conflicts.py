@@ -8,8 +8,8 @@ refused before the engine is called, with advice on what to do.
 import ipaddress
 from collections.abc import Iterator
 
-from swarmd.model.dataplane import DataPlane, PlaneNetwork
-from swarmd.model.devices import BRIDGE_PREFIX
+from swarmd.model.networking.dataplane import DataPlane, PlaneNetwork
+from swarmd.model.networking.devices import BRIDGE_PREFIX
 from swarmd.overlay.observed import Observed
 from swarmd.ports import Link
 

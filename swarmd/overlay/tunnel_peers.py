@@ -9,8 +9,8 @@ from collections.abc import Iterable
 
 import msgspec
 
-from swarmd.model.dataplane import PlaneNode
-from swarmd.model.devices import tunnel_address
+from swarmd.model.networking.dataplane import PlaneNode
+from swarmd.model.networking.devices import tunnel_address
 from swarmd.ports import Seconds
 
 #: Routers forget an idle UDP flow after as little as 30 seconds.

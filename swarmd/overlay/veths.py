@@ -7,9 +7,9 @@ and reports its peer's index.
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from swarmd.model.dataplane import LocalTask, PlaneNetwork
-from swarmd.model.devices import bridge_name, mac_of
 from swarmd.model.ids import NetworkID
+from swarmd.model.networking.dataplane import LocalTask, PlaneNetwork
+from swarmd.model.networking.devices import bridge_name, mac_of
 from swarmd.overlay.observed import REBUILT_ALIAS
 from swarmd.ports import Link
 

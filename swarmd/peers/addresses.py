@@ -13,7 +13,7 @@ import msgspec
 
 from swarmd.defaults import LISTEN_ADDRESS, NODE_PORT
 from swarmd.errors import BadRequestError, InvalidArgumentError
-from swarmd.model.devices import GOSSIP_PORT
+from swarmd.model.networking.devices import GOSSIP_PORT
 from swarmd.model.node import Node
 from swarmd.net.addresses import join_address, split_address
 from swarmd.ports import Address, Link, Network

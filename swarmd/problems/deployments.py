@@ -6,7 +6,7 @@ One that was taken back leaves a working service, so it is a problem for a day, 
 import shlex
 from collections.abc import Iterator
 
-from swarmd.model.cluster import Severity
+from swarmd.model.receiver import Severity
 from swarmd.model.service import ABORTED, Service
 from swarmd.model.stack import AtomicState
 from swarmd.ports import Timestamp

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from swarmd.model.cluster import Severity
 from swarmd.model.dependencies import awaited_names
+from swarmd.model.receiver import Severity
 from swarmd.ports import Crypto, Timestamp
 from swarmd.problems import deployments, hosts, jobs, upkeep
 from swarmd.problems.problem import PLANNED, SLOW, Facts, Finding, Problem, Topic, of_service

@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.nodes import ENGINE_AWAY
 from swarmd.lib.golang import size_text
-from swarmd.model.cluster import Severity
 from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.receiver import Severity
 from swarmd.problems.problem import PLANNED, Facts, Finding, Problem, Topic, Undecided
 from swarmd.store.view import View
 

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.control.jobs import LATE
 from swarmd.dispatcher.control.slots import current_tasks, key_of
-from swarmd.model.cluster import Severity
+from swarmd.model.receiver import Severity
 from swarmd.model.schedule import schedule_of
 from swarmd.model.service import Service
 from swarmd.model.task import Task, TaskState, ending

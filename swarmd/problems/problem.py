@@ -6,9 +6,10 @@ from enum import StrEnum
 
 import msgspec
 
-from swarmd.model.cluster import HOUR, Severity
+from swarmd.model.cluster import HOUR
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Task

@@ -13,8 +13,8 @@ from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.explain.service import refusing_nodes
-from swarmd.model.cluster import Severity
 from swarmd.model.node import Node, NodeState
+from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.task import UNPLACED_STATES, Task, TaskState, ending
 from swarmd.problems.hosts import node_key

@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Iterator
 
-from swarmd.model.cluster import Severity
-from swarmd.model.operation import Action
+from swarmd.model.receiver import Severity
+from swarmd.model.storage.operation import Action
 from swarmd.ports import Crypto, Timestamp
 from swarmd.problems.hosts import node_key
 from swarmd.problems.problem import CERTAIN, DAY, SLOW, Problem, Topic, of_service

@@ -11,7 +11,8 @@ from msgspec.structs import replace
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.sites import is_host
 from swarmd.model import routes
-from swarmd.model.cluster import HOUR, Certificate
+from swarmd.model.certificate import Certificate
+from swarmd.model.cluster import HOUR
 from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.payload import NONCE, seal
 from swarmd.model.routes import option

@@ -15,9 +15,9 @@ from swarmd import __version__
 from swarmd.errors import ProgramError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.settled import Settled
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.dataplane_diff import changed_services
 from swarmd.model.ids import ServiceID
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.dataplane_diff import changed_services
 from swarmd.model.routes import HTTP_PORT, HTTPS_PORT
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool

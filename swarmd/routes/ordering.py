@@ -13,7 +13,8 @@ from msgspec.structs import replace
 
 from swarmd.errors import InvalidArgumentError, SequenceError, UnavailableError
 from swarmd.lib.bell import Bell
-from swarmd.model.cluster import HOUR, Certificate
+from swarmd.model.certificate import Certificate
+from swarmd.model.cluster import HOUR
 from swarmd.model.ids import RequestID
 from swarmd.model.node import NodeState
 from swarmd.model.reason import Cause, Reason

@@ -8,11 +8,11 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from swarmd.sim.chance import SimClock
-from swarmd.sim.disk import DiskState
-from swarmd.sim.kernel import KernelState
-from swarmd.sim.memory_files import MemoryState
-from swarmd.sim.proxy import ProxyState
+from swarmd.sim.fakes.chance import SimClock
+from swarmd.sim.fakes.disk import DiskState
+from swarmd.sim.fakes.kernel import KernelState
+from swarmd.sim.fakes.memory_files import MemoryState
+from swarmd.sim.fakes.proxy import ProxyState
 
 
 class Host:

@@ -4,11 +4,11 @@ import re
 
 import msgspec
 
-from swarmd.sim.application import SERVICES
-from swarmd.sim.fleet import FLEET
-from swarmd.sim.rivals import CONTESTED
-from swarmd.sim.tenant import TENANT
-from swarmd.sim.workload import NAMES
+from swarmd.sim.workloads.application import SERVICES
+from swarmd.sim.workloads.fleet import FLEET
+from swarmd.sim.workloads.rivals import CONTESTED
+from swarmd.sim.workloads.tenant import TENANT
+from swarmd.sim.workloads.workload import NAMES
 
 
 class Mix(msgspec.Struct, frozen=True, kw_only=True):

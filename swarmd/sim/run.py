@@ -10,25 +10,25 @@ import msgspec
 from swarmd.ca.tokens import join_token
 from swarmd.model.cluster import ClusterSpec, RaftSettings
 from swarmd.model.node import Role
-from swarmd.sim.application import APPLICATION_S, Application
-from swarmd.sim.application_checks import ApplicationChecks
-from swarmd.sim.checkers import Checkers
-from swarmd.sim.client import Client
-from swarmd.sim.council import Council
-from swarmd.sim.ending import unwell
+from swarmd.sim.checks.application_checks import ApplicationChecks
+from swarmd.sim.checks.checkers import Checkers
+from swarmd.sim.checks.ending import unwell
+from swarmd.sim.checks.fleet_checks import FleetChecks
+from swarmd.sim.checks.reaching import uncertified
 from swarmd.sim.faults import Faults
-from swarmd.sim.fleet import FLEET_S, Fleet
-from swarmd.sim.fleet_checks import FleetChecks
 from swarmd.sim.loop import SimLoop
-from swarmd.sim.operators import Operator
+from swarmd.sim.managers.council import Council
+from swarmd.sim.managers.sitting import Sitting
 from swarmd.sim.outcome import MIX, Mix, Outcome
-from swarmd.sim.reaching import uncertified
-from swarmd.sim.releases import Canaries, CanaryChecks
-from swarmd.sim.rivals import Rivals
-from swarmd.sim.sitting import Sitting
-from swarmd.sim.tenant import Tenant, TenantChecks
-from swarmd.sim.wishes import NodeWish, Wishes
-from swarmd.sim.workload import ACME, Workload
+from swarmd.sim.workloads.application import APPLICATION_S, Application
+from swarmd.sim.workloads.client import Client
+from swarmd.sim.workloads.fleet import FLEET_S, Fleet
+from swarmd.sim.workloads.operators import Operator
+from swarmd.sim.workloads.releases import Canaries, CanaryChecks
+from swarmd.sim.workloads.rivals import Rivals
+from swarmd.sim.workloads.tenant import Tenant, TenantChecks
+from swarmd.sim.workloads.wishes import NodeWish, Wishes
+from swarmd.sim.workloads.workload import ACME, Workload
 from swarmd.sim.world import World
 from swarmd.wire.swarm import InitRequest, JoinRequest
 

@@ -18,23 +18,25 @@ from swarmd.node.settings import NodeSettings
 from swarmd.ports import Container
 from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import RaftConfig
-from swarmd.sim.chance import SimClock, SimRandom
-from swarmd.sim.crypto import SimCrypto
-from swarmd.sim.disk import SimDisk, SimLogFiles
-from swarmd.sim.engine import SimEngine
-from swarmd.sim.engine_state import EngineState, Registry
+from swarmd.sim.fakes.chance import SimClock, SimRandom
+from swarmd.sim.fakes.crypto import SimCrypto
+from swarmd.sim.fakes.disk import SimDisk, SimLogFiles
+from swarmd.sim.fakes.engine import SimEngine
+from swarmd.sim.fakes.engine_state import EngineState, Registry
+from swarmd.sim.fakes.kernel import SimKernel
+from swarmd.sim.fakes.memory_files import SimMemoryFiles
+from swarmd.sim.fakes.meters import IdleMeters
+from swarmd.sim.fakes.net import Fabric, SimNetwork
+from swarmd.sim.fakes.notifier import SimNotifier
+from swarmd.sim.fakes.probes import Probes
+from swarmd.sim.fakes.prometheus import SimPrometheus
+from swarmd.sim.fakes.proxy import SimProxy
+from swarmd.sim.fakes.signers import SimAcme, SimSigners
+from swarmd.sim.fakes.task_probes import Servers, SimTaskProbes
+from swarmd.sim.fakes.volumes import SimArchive, SimVolumeFiles, Storage
 from swarmd.sim.host import Host, Process
-from swarmd.sim.kernel import SimKernel
 from swarmd.sim.loop import SimLoop
-from swarmd.sim.memory_files import SimMemoryFiles
-from swarmd.sim.meters import IdleMeters, SimNotifier, SimPrometheus
-from swarmd.sim.net import Fabric, SimNetwork
-from swarmd.sim.probes import Probes
-from swarmd.sim.proxy import SimProxy
-from swarmd.sim.signers import SimAcme, SimSigners
-from swarmd.sim.task_probes import Servers, SimTaskProbes
 from swarmd.sim.trace import Trace
-from swarmd.sim.volumes import SimArchive, SimVolumeFiles, Storage
 from swarmd.store.apply import Touched
 from swarmd.store.view import View
 

@@ -14,16 +14,19 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.errors import WireError
-from swarmd.model.cluster import Certificate, Cluster, Login, Receiver
+from swarmd.model.certificate import Certificate
+from swarmd.model.cluster import Cluster
 from swarmd.model.ids import RequestID, TaskID, Version
+from swarmd.model.login import Login
 from swarmd.model.network import Network
+from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.node import Node
-from swarmd.model.operation import Operation
 from swarmd.model.payload import Config, Secret
 from swarmd.model.reason import Reason
+from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
-from swarmd.model.standalone import StandaloneContainer
+from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys

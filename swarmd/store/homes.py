@@ -6,9 +6,9 @@ from typing import NamedTuple
 import msgspec
 
 from swarmd.model.features import HOME_CHANGES_LEVEL
-from swarmd.model.homes import NO_CHANGES, HomeChange, HomeChanges, merged, newer
 from swarmd.model.node import Node
 from swarmd.model.settings import home_service
+from swarmd.model.storage.homes import NO_CHANGES, HomeChange, HomeChanges, merged, newer
 from swarmd.ports import Timestamp
 from swarmd.store.entry import level_of
 from swarmd.store.marks import REMEMBERING

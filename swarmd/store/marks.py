@@ -1,8 +1,8 @@
 """The marks by which nodes are indexed, so that finding a few nodes costs no look at all."""
 
-from swarmd.model.homes import NO_CHANGES
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.settings import home_service
+from swarmd.model.storage.homes import NO_CHANGES
 
 #: A node that is a manager, is to become one, or has not quite ceased to be one.
 MANAGING = "managing"

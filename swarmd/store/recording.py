@@ -26,9 +26,9 @@ from swarmd.model.history import (
     TaskSummary,
 )
 from swarmd.model.node import Node
-from swarmd.model.operation import Action, Operation, Phase
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
+from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.model.task import Task, TaskState
 from swarmd.store.entry import (
     Change,

@@ -10,7 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.lib.layered import fork
-from swarmd.model.cluster import Certificate, Login, Receiver
+from swarmd.model.certificate import Certificate
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -21,14 +21,16 @@ from swarmd.model.ids import (
     TaskID,
     Version,
 )
+from swarmd.model.login import Login
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import Network
+from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.node import Node
-from swarmd.model.operation import Operation
 from swarmd.model.payload import Config, Payload, Secret, payload_ids
+from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision, stack_in
-from swarmd.model.standalone import StandaloneContainer
+from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task
 from swarmd.store.marks import marks_of
 from swarmd.store.stacks import with_content

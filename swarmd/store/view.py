@@ -12,7 +12,8 @@ from operator import attrgetter
 from typing import NamedTuple, TypeVar, cast
 
 from swarmd.model.autoscale import scaled
-from swarmd.model.cluster import Certificate, Cluster, Login, Receiver
+from swarmd.model.certificate import Certificate
+from swarmd.model.cluster import Cluster
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -23,14 +24,16 @@ from swarmd.model.ids import (
     TaskID,
     Version,
 )
+from swarmd.model.login import Login
 from swarmd.model.network import Network
+from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.node import Node
-from swarmd.model.operation import Operation
 from swarmd.model.payload import Config, Payload, Secret
+from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
-from swarmd.model.standalone import StandaloneContainer
+from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.history import NO_OBJECT_HISTORY, NO_TASK_HISTORY

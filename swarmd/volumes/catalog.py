@@ -6,9 +6,9 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.model.names import dns_name_problem
-from swarmd.model.operation import Backup
 from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
+from swarmd.model.storage.operation import Backup
 from swarmd.ports.bundle import Ports
 from swarmd.store.view import View
 from swarmd.volumes.repository import (

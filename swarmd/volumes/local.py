@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
-from swarmd.model.operation import OPERATION_LABEL, Operation
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.operation import OPERATION_LABEL, Operation
 from swarmd.ports import Volume
 from swarmd.ports.bundle import Ports
 

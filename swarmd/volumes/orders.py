@@ -14,8 +14,8 @@ from swarmd.lib.printable import one_line
 from swarmd.model.base import Record
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Role
-from swarmd.model.operation import Action, Backup, Operation, Phase
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_KEEP, RESTORE_COMMAND, value
+from swarmd.model.storage.operation import Action, Backup, Operation, Phase
 from swarmd.peers.pool import address_of
 from swarmd.ports import Crypto, Timestamp
 from swarmd.ports.volumes import Repository

@@ -23,12 +23,12 @@ from swarmd.lib.golang import duration_text
 from swarmd.model.cluster import HOUR
 from swarmd.model.ids import NodeID
 from swarmd.model.node import NodeState, Role
-from swarmd.model.operation import Action, Mode, Operation, Phase
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, min_running
+from swarmd.model.storage.operation import Action, Mode, Operation, Phase
+from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.task import Task, TaskState, ending
-from swarmd.model.volumes import old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutNode, PutOperation, PutTask
 from swarmd.store.homes import relabelled

@@ -9,9 +9,9 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.model.operation import Backup, Mode, Operation
 from swarmd.model.payload import Secret, unseal
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, value
+from swarmd.model.storage.operation import Backup, Mode, Operation
 from swarmd.ports import Crypto
 from swarmd.ports.volumes import Repository, Snapshot
 from swarmd.store.entry import Kind

@@ -9,10 +9,10 @@ from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState
-from swarmd.model.operation import Action, Backup, Mode, Operation, SlotVolume, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, value
-from swarmd.model.volumes import SHARED_HOME
+from swarmd.model.storage.operation import Action, Backup, Mode, Operation, SlotVolume, operation_id
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.find import find_node
 from swarmd.store.view import View

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from swarmd.errors import EngineError, NotPermittedError, SwarmError, UnavailableError
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import NodeID
-from swarmd.model.operation import Action, Operation, Phase
+from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds

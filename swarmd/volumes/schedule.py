@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from swarmd.model.cluster import HOUR
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
-from swarmd.model.operation import Action, Operation, Phase, operation_id
 from swarmd.model.schedule import backup_schedule
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, BACKUP_TRIAL
+from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutOperation, level_of
 from swarmd.store.view import View

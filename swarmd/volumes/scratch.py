@@ -12,7 +12,6 @@ from swarmd.dispatcher.control.versions import untried
 from swarmd.model.container_options import DEVICES, PARTNER_LABELS, POST_START, PRE_STOP, PRIVILEGED
 from swarmd.model.ids import ServiceID, Version, id_from
 from swarmd.model.node import Availability, Node
-from swarmd.model.operation import OPERATION_LABEL, Operation
 from swarmd.model.service import Service
 from swarmd.model.settings import SHARE_IMAGE, TOLERATE
 from swarmd.model.spec import (
@@ -26,6 +25,7 @@ from swarmd.model.spec import (
     ServiceMode,
     ServiceSpec,
 )
+from swarmd.model.storage.operation import OPERATION_LABEL, Operation
 from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.view import View
 from swarmd.volumes.slots import expanded, name_of

@@ -13,12 +13,12 @@ from swarmd.model.container_options import options_of
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import TaskID
 from swarmd.model.node import Node, NodeState
-from swarmd.model.operation import SlotVolume
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.model.storage.operation import SlotVolume
+from swarmd.model.storage.volumes import SHARED_HOME, Volume, home_slot
 from swarmd.model.task import Task, TaskState, TaskStatus
-from swarmd.model.volumes import SHARED_HOME, Volume, home_slot
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 from swarmd.wire.container import volume_name

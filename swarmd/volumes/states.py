@@ -10,10 +10,10 @@ import msgspec
 from swarmd.explain.differences import volumes_of
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Node
-from swarmd.model.operation import Action, Mode, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
-from swarmd.model.volumes import home_slot, old_copy_label
+from swarmd.model.storage.operation import Action, Mode, operation_id
+from swarmd.model.storage.volumes import home_slot, old_copy_label
 from swarmd.ports import Volume
 from swarmd.store.homes import claims
 from swarmd.store.view import View

@@ -7,9 +7,9 @@ import msgspec
 from swarmd.lib.golang import duration_text, size_text
 from swarmd.model.base import docker_name
 from swarmd.model.cluster import HOUR
-from swarmd.model.operation import Action, Backup, Mode, Operation, Phase
 from swarmd.model.settings import BACKUP
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.repository import last_good, location_of

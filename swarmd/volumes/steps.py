@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 import msgspec
 
 from swarmd.errors import PreconditionError
-from swarmd.model.operation import Action, Backup, Mode, Operation, Phase
+from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Command, Content, Progress, Repository

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 
 from swarmd.errors import NotPermittedError, PreconditionError, SwarmError, UnavailableError
 from swarmd.model.base import Record
-from swarmd.model.operation import Action, Operation
+from swarmd.model.storage.operation import Action, Operation
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Connection, Seconds, Timestamp

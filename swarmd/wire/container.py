@@ -28,8 +28,8 @@ from swarmd.model.labels import (
     TASK_ID_LABEL,
     TASK_NAME_LABEL,
 )
+from swarmd.model.networking.port_addresses import Key, host_bindings, on_host
 from swarmd.model.node import Node, NodeDescription
-from swarmd.model.port_addresses import Key, host_bindings, on_host
 from swarmd.model.spec import (
     SECOND,
     ContainerSpec,

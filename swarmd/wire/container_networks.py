@@ -7,9 +7,9 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.base import Labels
-from swarmd.model.devices import engine_name
 from swarmd.model.ids import NetworkID
 from swarmd.model.names import PREDEFINED_NETWORKS
+from swarmd.model.networking.devices import engine_name
 from swarmd.model.spec import (
     NetworkAttachmentConfig,
     ServiceSpec,

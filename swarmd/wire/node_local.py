@@ -12,9 +12,9 @@ from collections.abc import Mapping
 import msgspec
 
 from swarmd.model.base import Labels
-from swarmd.model.devices import NETWORK_LABEL, NODE_LOCAL_LABEL, engine_name
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import NetworkSpec
+from swarmd.model.networking.devices import NETWORK_LABEL, NODE_LOCAL_LABEL, engine_name
 from swarmd.model.spec import ServiceSpec
 
 

@@ -12,7 +12,7 @@ from msgspec import Meta
 from msgspec.structs import replace
 
 from swarmd.model.base import Record
-from swarmd.model.dataplane_delta import DIGESTS, Part, PlaneChange, gone
+from swarmd.model.networking.dataplane_delta import DIGESTS, Part, PlaneChange, gone
 
 T = TypeVar("T")
 

@@ -15,7 +15,7 @@ from swarmd.lib.memo import Memo
 from swarmd.model.container_options import MEMORY_SWAP
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import Network
-from swarmd.model.port_addresses import Addresses, addresses_of, port_addresses
+from swarmd.model.networking.port_addresses import Addresses, addresses_of, port_addresses
 from swarmd.model.service import JobStatus, Service, UpdateStatus
 from swarmd.model.settings import PUBLISH_ON, has_ipv6_vip
 from swarmd.model.spec import (

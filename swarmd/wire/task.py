@@ -12,7 +12,7 @@ import msgspec
 
 from swarmd.model.ids import NetworkID, ServiceID, Version
 from swarmd.model.network import Network
-from swarmd.model.port_addresses import Addresses, addresses_of, port_addresses
+from swarmd.model.networking.port_addresses import Addresses, addresses_of, port_addresses
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Attachment, HostPort, Task, TaskStatus
 from swarmd.wire.codec import encoded

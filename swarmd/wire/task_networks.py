@@ -10,7 +10,7 @@ class TaskEndpoint(Record, frozen=True, kw_only=True):
     network: str
     #: without prefix length, one per family; empty = the engine chooses
     addresses: tuple[str, ...] = ()
-    #: see `model.devices.mac_of`; empty = the engine chooses
+    #: see `model.networking.devices.mac_of`; empty = the engine chooses
     mac: str = ""
     #: the endpoint with the highest one gets the default route (API 1.48)
     gateway_priority: int = 0

@@ -20,10 +20,11 @@ from swarmd.kept_logs.query import Batch, Query
 from swarmd.manager.ca_server import Issued, JoinCall, RenewCall
 from swarmd.manager.raft_join import EnlistCall
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement
-from swarmd.model import assignment, standalone
+from swarmd.model import assignment
 from swarmd.model.cluster import Lock
-from swarmd.model.dataplane_delta import PlaneChange
 from swarmd.model.history import Event
+from swarmd.model.networking import standalone
+from swarmd.model.networking.dataplane_delta import PlaneChange
 from swarmd.model.node import NodeDescription
 from swarmd.model.usage import Current, Series
 from swarmd.net import rpc

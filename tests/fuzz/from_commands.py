@@ -14,7 +14,7 @@ from swarmd.errors import EngineError
 from swarmd.ingress.firewall import changes
 from swarmd.linux import netlink
 from swarmd.linux.ruleset import read_table
-from swarmd.model.dataplane import DataPlane
+from swarmd.model.networking.dataplane import DataPlane
 from swarmd.overlay.tunnel_peers import Peers
 from tests.fuzz.damage import damaged, json
 from tests.fuzz.decoder import Decoder

@@ -91,11 +91,10 @@ IO = {
     "raft": "links member snapshotter waiting",
     "routes": "feed loop ordering",
     "ship": "archives docker steps",
-    "sim": (
-        "application chance client council data disk engine engine_state faults fleet host jobs "
-        "kernel loop many members memory_files meters net operators payloads probes proxy releases "
-        "rivals run signers sitting task_probes tenant volumes workload world writers"
-    ),
+    "sim": "faults host loop many run world",
+    "sim.fakes": "chance disk engine engine_state kernel memory_files net notifier probes proxy signers task_probes volumes",
+    "sim.managers": "council members sitting writers",
+    "sim.workloads": "application client data fleet jobs operators payloads releases rivals tenant workload",
     "store": "store",
     "usage": "collector",
     "volumes": "catalog local loop report runner transfer",

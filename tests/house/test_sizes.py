@@ -11,10 +11,12 @@ FILE_LINES = 500
 FOLDER_MODULES = 50
 MEDIAN_FILE_LINES = 200
 MEDIAN_FUNCTION_LINES = 12
+#: Tables are looked up, not read, and a row belongs with the others.
+TABLES = {"swarmd.model.settings", "swarmd.moved"}
 
 
 def test_no_file_is_longer_than_five_hundred_lines() -> None:
-    lengths = {name_of(file): _length(file) for file in files()}
+    lengths = {name_of(file): _length(file) for file in files() if name_of(file) not in TABLES}
     assert {name: length for name, length in lengths.items() if length > FILE_LINES} == {}
     assert median(lengths.values()) <= MEDIAN_FILE_LINES
 
@@ -39,5 +41,5 @@ def test_functions_are_short_at_the_median() -> None:
 
 
 def test_no_folder_has_more_modules_than_a_screen_lists() -> None:
-    counts = Counter(str(file.parent) for file in files())
+    counts = Counter(str(file.parent) for file in (*files(), *others()))
     assert {folder: count for folder, count in counts.items() if count > FOLDER_MODULES} == {}

@@ -11,8 +11,8 @@ from typing import NamedTuple
 import msgspec
 
 from swarmd.engine.client import DockerEngine
-from swarmd.model.dataplane import DataPlane, LocalTask, PlanePort
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, ServiceID, TaskID, Version
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlanePort
 from swarmd.model.spec import ContainerSpec, ServiceMode, ServiceSpec, TaskSpec
 from swarmd.model.task import Task
 from swarmd.ports import Container

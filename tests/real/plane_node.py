@@ -16,8 +16,8 @@ from swarmd.ingress import loop as mesh_loop
 from swarmd.ingress.loop import MeshLoop
 from swarmd.ingress.virtual_ips.loop import VipLoop
 from swarmd.linux.kernel import LinuxKernel
-from swarmd.model.dataplane import DataPlane, LocalTask
 from swarmd.model.ids import NetworkID, TaskID
+from swarmd.model.networking.dataplane import DataPlane, LocalTask
 from swarmd.overlay import apply
 from swarmd.overlay.loop import OverlayLoop
 from swarmd.wire.task_networks import TaskNetworks

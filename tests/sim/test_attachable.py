@@ -12,10 +12,10 @@ from swarmd.errors import SwarmError
 from swarmd.model.network import Network
 from swarmd.model.node import Role
 from swarmd.ports import Container, ContainerEnd
-from swarmd.sim.client import Client
+from swarmd.sim.checks.reaching import unreached
+from swarmd.sim.fakes.packets import Wire, ask, virtual
 from swarmd.sim.faults import Faults
-from swarmd.sim.packets import Wire, ask, virtual
-from swarmd.sim.reaching import unreached
+from swarmd.sim.workloads.client import Client
 from swarmd.sim.world import Machine
 from swarmd.store.find import find_network
 from swarmd.store.view import View

@@ -16,10 +16,10 @@ from swarmd.model.names import NAMESPACE_LABEL, built_name
 from swarmd.model.node import Role
 from swarmd.model.task import Task
 from swarmd.ports import DiskSpace
-from swarmd.sim.client import API, Client, answer
-from swarmd.sim.engine import SimEngine
-from swarmd.sim.engine_state import archive_of
-from swarmd.sim.meters import IdleMeters
+from swarmd.sim.fakes.engine import SimEngine
+from swarmd.sim.fakes.engine_state import archive_of
+from swarmd.sim.fakes.meters import IdleMeters
+from swarmd.sim.workloads.client import API, Client, answer
 from swarmd.sim.world import Machine
 from tests.sim.test_succession import post
 from tests.unit.api.access.parts import caller

@@ -6,9 +6,9 @@ from contextlib import closing
 
 import pytest
 
-from swarmd.sim.council import Council
 from swarmd.sim.loop import SimLoop
-from swarmd.sim.members import Members
+from swarmd.sim.managers.council import Council
+from swarmd.sim.managers.members import Members
 from swarmd.sim.world import RESTART_S
 
 

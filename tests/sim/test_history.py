@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from swarmd.sim.history import ABSENT, NEVER, Asked, unexplained
+from swarmd.sim.checks.history import ABSENT, NEVER, Asked, unexplained
 
 
 def read(called: float, answered: float, mark: str) -> Asked:

@@ -17,9 +17,9 @@ from swarmd.model.task import Task
 from swarmd.peers import methods
 from swarmd.ports import DiskSpace
 from swarmd.ports.engine import EngineImage, EngineInfo
-from swarmd.sim.client import Client
-from swarmd.sim.engine import SimEngine
-from swarmd.sim.meters import IdleMeters
+from swarmd.sim.fakes.engine import SimEngine
+from swarmd.sim.fakes.meters import IdleMeters
+from swarmd.sim.workloads.client import Client
 from swarmd.wire.packed import pack
 from tests.sim.test_succession import post
 from tests.unit.daemon.swarm import Swarm

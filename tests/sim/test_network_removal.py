@@ -10,8 +10,8 @@ from swarmd.errors import PreconditionError
 from swarmd.model.node import Role
 from swarmd.model.task import Task
 from swarmd.ports import Container
-from swarmd.sim.client import Client
-from swarmd.sim.reaching import unreached
+from swarmd.sim.checks.reaching import unreached
+from swarmd.sim.workloads.client import Client
 from swarmd.store.view import View
 from swarmd.wire.bridge import BRIDGE_OPTION
 from tests.unit.daemon.swarm import WITHIN_S, Swarm

@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.explain.task import explain_task
 from swarmd.ports import Reading
-from swarmd.sim.meters import IdleMeters
+from swarmd.sim.fakes.meters import IdleMeters
 from tests.sim.test_succession import post
 from tests.unit.daemon.swarm import Swarm
 

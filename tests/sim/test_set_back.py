@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from swarmd.model.node import Role
-from swarmd.sim.disk import DiskState
+from swarmd.sim.fakes.disk import DiskState
 from swarmd.sim.world import Machine
 from tests.sim.test_way_back import FORCE, REPLICAS, WITHIN_S, create, running
 from tests.unit.daemon.swarm import Swarm

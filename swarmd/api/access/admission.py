@@ -29,8 +29,8 @@ from swarmd.model.spec import (
     ServiceSpec,
     VolumeOptions,
 )
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.user import Rights
-from swarmd.model.volumes import SHARED_HOME
 from swarmd.routes.secrets import find_secret, named_secrets
 from swarmd.stacks.content import live
 from swarmd.store.entry import Kind

@@ -11,7 +11,7 @@ from swarmd.api.access.grants import covers
 from swarmd.api.access.ownership import stack_of
 from swarmd.dispatcher.swarm_logins import PUBLIC, is_in_scope, login_of, repository_of
 from swarmd.errors import ConflictError
-from swarmd.model.cluster import Login
+from swarmd.model.login import Login
 from swarmd.model.names import familiar_image, registry_of
 from swarmd.model.user import Rights, UserRole
 from swarmd.store.view import View

@@ -27,12 +27,12 @@ from swarmd.errors import NotPermittedError
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.network import Network
 from swarmd.model.node import Node, Role
-from swarmd.model.operation import Action, Operation
 from swarmd.model.payload import Payload, payload_ids, with_ids
 from swarmd.model.sameness import in_one_order
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, home_service
 from swarmd.model.spec import EndpointSpec, Replicated, ServiceMode, ServiceSpec
+from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.task import Task
 from swarmd.model.user import Caller, UserRole
 from swarmd.ports import Timestamp

@@ -17,8 +17,8 @@ from swarmd.api.read import read_json
 from swarmd.api.writes import network as decide_network
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.errors import NotManagerError
-from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.network import ENCRYPTED, IPAMConfig, Network, NetworkSpec
+from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.wire.network import decode_create, encode, encode_predefined
 
 

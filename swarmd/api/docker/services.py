@@ -23,17 +23,17 @@ from swarmd.errors import InvalidArgumentError, NotPermittedError, UnclassifiedE
 from swarmd.lib.memo import Memo
 from swarmd.model.autoscale import policy_of
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
+from swarmd.model.networking.port_addresses import opened
 from swarmd.model.node import NodeState
-from swarmd.model.pitfalls import pitfalls
-from swarmd.model.port_addresses import opened
 from swarmd.model.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, autoscaled_hint
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.spec_size import body_problem, size_problem
 from swarmd.model.task import TaskState
 from swarmd.model.task_api import socket_warning
-from swarmd.model.validate import check_service, normalised
+from swarmd.model.validation.pitfalls import pitfalls
+from swarmd.model.validation.spec_size import body_problem, size_problem
+from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.find import find_service
 from swarmd.store.view import View
 from swarmd.volumes.repository import NO_REPOSITORY, location_of

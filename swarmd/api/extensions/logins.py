@@ -21,10 +21,10 @@ from swarmd.errors import (
     PreconditionError,
     ProgramError,
 )
-from swarmd.model.cluster import Login
 from swarmd.model.features import LOGINS_LEVEL
 from swarmd.model.grants import allow_flags, is_program_name, program_grant
 from swarmd.model.ids import id_from
+from swarmd.model.login import Login
 from swarmd.model.node import Role
 from swarmd.model.payload import KEY_BYTES
 from swarmd.model.reason import Cause, Reason

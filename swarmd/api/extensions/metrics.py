@@ -9,10 +9,10 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 import swarmd
 from swarmd.api.docker.services import counted
-from swarmd.model.cluster import Severity
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import NodeState
-from swarmd.model.operation import Action, Phase
+from swarmd.model.receiver import Severity
+from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import TaskState
 from swarmd.ports import Crypto, Timestamp
 from swarmd.problems.find import Found

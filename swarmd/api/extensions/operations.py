@@ -14,7 +14,7 @@ from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, NotFoundError, PreconditionError
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
-from swarmd.model.operation import Action, Mode, Operation
+from swarmd.model.storage.operation import Action, Mode, Operation
 from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Kind, PutOperation

@@ -16,11 +16,12 @@ from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError, UnavailableError
 from swarmd.lib.golang import duration_text
 from swarmd.lib.redact import redacted
-from swarmd.model.cluster import HOUR, Receiver, Severity
+from swarmd.model.cluster import HOUR
 from swarmd.model.features import RECEIVERS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.payload import KEY_BYTES
 from swarmd.model.reason import Cause, Reason
+from swarmd.model.receiver import Receiver, Severity
 from swarmd.model.spec import SECOND
 from swarmd.notify.addresses import address_of, sealed
 from swarmd.notify.messages import trial

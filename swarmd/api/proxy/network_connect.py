@@ -18,13 +18,13 @@ from swarmd.api.proxy.documents import answered
 from swarmd.api.proxy.network_views import Listed, is_bridge, listed, resolve
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.errors import InvalidArgumentError, LockedError, NotFoundError, NotPermittedError
-from swarmd.model.dataplane import PlaneNetwork
-from swarmd.model.devices import engine_name
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import PREDEFINED_NETWORKS
-from swarmd.model.segments import clear_text_problem, without_segment
-from swarmd.model.standalone import Attached
+from swarmd.model.networking.dataplane import PlaneNetwork
+from swarmd.model.networking.devices import engine_name
+from swarmd.model.networking.segments import clear_text_problem, without_segment
+from swarmd.model.networking.standalone import Attached
 from swarmd.wire.standalone import (
     ConnectWishes,
     connect_body,

@@ -10,11 +10,11 @@ import msgspec
 
 from swarmd.api.proxy.documents import Document, merged, read
 from swarmd.api.read import Filters
-from swarmd.model.dataplane import NO_TASK, PlaneNetwork
-from swarmd.model.devices import engine_name, mac_of
 from swarmd.model.ids import NetworkID
 from swarmd.model.labels import TASK_ID_LABEL
-from swarmd.model.segments import engine_names
+from swarmd.model.networking.dataplane import NO_TASK, PlaneNetwork
+from swarmd.model.networking.devices import engine_name, mac_of
+from swarmd.model.networking.segments import engine_names
 from swarmd.wire.container_networks import NOBODY
 from swarmd.wire.standalone import OWN_SERVERS_LABEL
 

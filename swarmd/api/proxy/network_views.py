@@ -12,10 +12,10 @@ import msgspec
 from swarmd.api.read import Filters
 from swarmd.errors import AmbiguousError, BadRequestError
 from swarmd.lib.golang import moment_ns
-from swarmd.model.devices import NETWORK_LABEL
 from swarmd.model.labels import has_labels
 from swarmd.model.names import PREDEFINED_NETWORKS
-from swarmd.model.segments import without_segment
+from swarmd.model.networking.devices import NETWORK_LABEL
+from swarmd.model.networking.segments import without_segment
 from swarmd.ports import Timestamp
 from swarmd.wire.times import parse_rfc3339
 

@@ -29,9 +29,9 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.linux.clock import SystemClock
-from swarmd.model.devices import NETWORK_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import LAN_DRIVERS
+from swarmd.model.networking.devices import NETWORK_LABEL
 from swarmd.ports import Timestamp
 from swarmd.wire.codec import decode
 

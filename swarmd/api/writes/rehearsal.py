@@ -15,8 +15,8 @@ from swarmd.model.cluster import Cluster, ClusterSpec, JoinSecrets
 from swarmd.model.ids import ClusterID, RequestID
 from swarmd.model.names import PREDEFINED_NETWORKS
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.spec_size import body_problem
-from swarmd.model.validate import check_service, normalised
+from swarmd.model.validation.spec_size import body_problem
+from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import FEATURE_LEVEL, PutCluster
 from swarmd.store.tables import Tables
 from swarmd.wire.container import check_templates

@@ -22,8 +22,8 @@ from swarmd.model.autoscale import policy_of
 from swarmd.model.features import CANARY_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
+from swarmd.model.networking.port_addresses import opened
 from swarmd.model.payload import Payload, PayloadReference, payload_references, with_ids
-from swarmd.model.port_addresses import opened
 from swarmd.model.routes import with_traefik
 from swarmd.model.sameness import is_same_work
 from swarmd.model.schedule import is_scheduled

@@ -1,6 +1,6 @@
 """Writes of services, decided against the cluster's state: pure functions of a view and a time.
 
-What can be told from the spec alone was checked before (`model.validate`).  The allocation of
+What can be told from the spec alone was checked before (`model.validation.validate`).  The allocation of
 addresses and ports, and the end of a removed service's tasks, are the leader's passes.
 
 Source: swarmkit manager/controlapi/service.go, moby daemon/cluster/services.go.
@@ -51,15 +51,15 @@ from swarmd.model.features import (
 )
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
-from swarmd.model.needed_level import has_secret_variables
+from swarmd.model.networking.segments import clear_text_problem
 from swarmd.model.payload import payload_ids
 from swarmd.model.routes import is_in_mesh, routes_of, with_traefik
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.schedule import overlaps_runs
-from swarmd.model.segments import clear_text_problem
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import CANARY, PREFER, PUBLISH_ON, STRATEGY, turned_on
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
+from swarmd.model.validation.needed_level import has_secret_variables
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import check_new, find_network, find_service

@@ -8,8 +8,8 @@ from swarmd.dispatcher.control.addresses import free_addresses
 from swarmd.dispatcher.control.ipv6_pools import SMALL_LENGTH
 from swarmd.errors import BadRequestError, InvalidArgumentError
 from swarmd.ingress.marks import RELAY_NET
-from swarmd.model.devices import TUNNEL_PREFIX
 from swarmd.model.network import LAN_DRIVERS, Network, NetworkSpec
+from swarmd.model.networking.devices import TUNNEL_PREFIX
 
 _RESERVED = {
     "127.0.0.0/8": "loopback",

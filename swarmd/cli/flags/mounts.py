@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from swarmd.cli.flags.parse import csv_fields, is_long_syntax, memory, pair, unsigned
 from swarmd.cli.format.tables import Json
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.per_slot import PER
+from swarmd.model.storage.per_slot import PER
 
 _TRUTHS = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),

@@ -4,7 +4,7 @@ from swarmd.cli.flags.parse import csv_fields, is_long_syntax
 from swarmd.cli.format.tables import Json
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import PROTOCOLS
-from swarmd.model.port_addresses import HOST_IP, normal_address, split_short
+from swarmd.model.networking.port_addresses import HOST_IP, normal_address, split_short
 
 _MODES = ("ingress", "host")
 _MAX_PORT = 65535

@@ -21,7 +21,7 @@ from swarmd.cli.format.tables import (
 )
 from swarmd.client.http import Client, path
 from swarmd.lib.printable import one_line
-from swarmd.model.port_addresses import bracketed
+from swarmd.model.networking.port_addresses import bracketed
 
 _COLUMNS = (
     "{{.ID}}\t{{.Name}}\t{{.Image}}\t{{.Node}}\t{{.DesiredState}}\t{{.CurrentState}}\t{{.Error}}"

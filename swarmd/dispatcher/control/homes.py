@@ -9,16 +9,16 @@ from swarmd.dispatcher.control.slots import in_version, new_task
 from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest, stop_grace
 from swarmd.dispatcher.scheduler.stateful import homes, label_of
 from swarmd.model.cluster import BEGINNING
-from swarmd.model.homes import Lease, Leases
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
-from swarmd.model.operation import Action, operation_id
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky, move_after
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.homes import Lease, Leases
+from swarmd.model.storage.operation import Action, operation_id
+from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.task import Task, TaskState
-from swarmd.model.volumes import old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
 from swarmd.store.homes import homes_of, overruled, relabelled, whereabouts

@@ -4,9 +4,9 @@ import re
 from collections.abc import Collection, Iterator
 
 from swarmd.defaults import VXLAN_PORT
-from swarmd.model.devices import GOSSIP_PORT
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.networking.devices import GOSSIP_PORT
 from swarmd.model.routes import HTTP_PORT, HTTPS_PORT, reads_traefik, routes_of
 from swarmd.model.service import Service
 from swarmd.model.spec import PortConfig, ServiceSpec

@@ -18,7 +18,7 @@ import msgspec
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.constraints import topology_terms
 from swarmd.model.ids import NO_NODE, NodeID, TaskID, Version, task_id
-from swarmd.model.port_addresses import host_bindings
+from swarmd.model.networking.port_addresses import host_bindings
 from swarmd.model.routes import is_in_mesh
 from swarmd.model.sameness import in_one_order
 from swarmd.model.service import Service

@@ -52,7 +52,7 @@ from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.lib.golang import duration_text
 from swarmd.model.features import GOOD_VERSIONS_LEVEL, IMAGES_LEVEL
 from swarmd.model.ids import NO_NODE, TaskID
-from swarmd.model.port_addresses import opened
+from swarmd.model.networking.port_addresses import opened
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import (

@@ -18,7 +18,7 @@ from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import CANARY, value
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task
-from swarmd.model.validate import canary_obstacle
+from swarmd.model.validation.validate import canary_obstacle
 from swarmd.store.entry import Kind, level_of
 from swarmd.store.rows import ROW_OF
 from swarmd.store.view import View

@@ -12,7 +12,10 @@ from swarmd.defaults import TUNNEL_PORT
 from swarmd.dispatcher.assignments import is_assigned
 from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.model.autoscale import policy_of
-from swarmd.model.dataplane import (
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.network import MTU_OPTION, Network
+from swarmd.model.networking.dataplane import (
     Backend,
     Endpoint,
     PlaneNetwork,
@@ -20,7 +23,7 @@ from swarmd.model.dataplane import (
     PlanePort,
     ServiceNetwork,
 )
-from swarmd.model.dataplane_delta import (
+from swarmd.model.networking.dataplane_delta import (
     BackendPart,
     EndpointPart,
     NetworkPart,
@@ -28,15 +31,12 @@ from swarmd.model.dataplane_delta import (
     Part,
     ServicePart,
 )
-from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
-from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.network import MTU_OPTION, Network
+from swarmd.model.networking.port_addresses import addresses_of, port_addresses
+from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.node import Node, NodeDescription, NodeState
-from swarmd.model.port_addresses import addresses_of, port_addresses
 from swarmd.model.routes import is_in_mesh, routes_of
 from swarmd.model.service import Service
 from swarmd.model.settings import EARLY_NAMES, has_ipv6_vip, is_stateful, port_map
-from swarmd.model.standalone import StandaloneContainer
 from swarmd.model.task import Attachment, Task, task_name
 from swarmd.store.view import View
 from swarmd.wire.container import hostname_of

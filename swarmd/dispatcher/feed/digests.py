@@ -14,12 +14,12 @@ from contextlib import contextmanager
 from swarmd.dispatcher.feed.build import all_parts
 from swarmd.dispatcher.feed.plane_log import PORTION_PARTS, PlaneLog
 from swarmd.dispatcher.feed.planes import PlaneFeed
-from swarmd.model.dataplane_delta import (
+from swarmd.model.ids import Version
+from swarmd.model.networking.dataplane_delta import (
     DIGESTS,
     digest_of,
     place_of,
 )
-from swarmd.model.ids import Version
 from swarmd.store.view import View
 
 

@@ -30,8 +30,9 @@ from swarmd.dispatcher.feed.build import (
     stack_of,
     standalone_parts,
 )
-from swarmd.model.dataplane import PlaneNode
-from swarmd.model.dataplane_delta import (
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID, Version
+from swarmd.model.networking.dataplane import PlaneNode
+from swarmd.model.networking.dataplane_delta import (
     BackendPart,
     EndpointPart,
     NetworkPart,
@@ -43,7 +44,6 @@ from swarmd.model.dataplane_delta import (
     gone,
     place_of,
 )
-from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeState
 from swarmd.model.task import Task
 from swarmd.store.apply import Touched

@@ -12,8 +12,8 @@ import msgspec
 
 from swarmd.dispatcher.feed.build import network_part
 from swarmd.dispatcher.feed.plane_log import NODES, PlaneLog, Whole, portions
-from swarmd.model.dataplane_delta import NetworkPart, Part, PlaneChange, form, place_of
 from swarmd.model.ids import NetworkID, NodeID
+from swarmd.model.networking.dataplane_delta import NetworkPart, Part, PlaneChange, form, place_of
 from swarmd.store.view import View
 from swarmd.wire.packed import pack
 from swarmd.wire.plane_shards import PlaneRequest

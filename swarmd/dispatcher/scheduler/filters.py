@@ -22,11 +22,11 @@ from swarmd.model.container_options import options_of
 from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL
 from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
-from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import Node
 from swarmd.model.settings import priority
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
 from swarmd.model.task import Task
+from swarmd.model.validation.needed_level import feature_level_needed
 from swarmd.store.usage import NodeUsage, reservations
 from swarmd.store.view import NO_TASKS, View
 

@@ -12,11 +12,11 @@ from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.refusals import not_ready
 from swarmd.model.ids import TaskID
 from swarmd.model.node import Node, NodeState
-from swarmd.model.operation import Action, operation_id
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_ordered, is_sticky
+from swarmd.model.storage.operation import Action, operation_id
+from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.model.task import Task
-from swarmd.model.volumes import SHARED_HOME, home_slot
 from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.view import View
 

@@ -12,7 +12,7 @@ from swarmd.ingress.marks import RELAY_NET, RELAY_PORT, TABLE, relay_address
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Published, Taken, Way
 from swarmd.lib.layered import Members
 from swarmd.linux.ruleset import Chain, Set, Table, hook
-from swarmd.model.port_addresses import of_family
+from swarmd.model.networking.port_addresses import of_family
 
 IP6TABLES = ("ip6tables", "-w", "5")
 #: The command whose output is read here.

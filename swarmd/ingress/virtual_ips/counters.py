@@ -10,8 +10,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from swarmd.ingress.balance import family_of, ipv4
 from swarmd.ingress.marks import COUNTER_PREFIX, PACKETS_PREFIX, TABLE
 from swarmd.linux.ruleset import Chain, Counter, Part, hook
-from swarmd.model.dataplane import DataPlane, LocalTask, ServiceNetwork
 from swarmd.model.ids import ServiceID
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, ServiceNetwork
 from swarmd.ports import Clock, Kernel, Seconds
 
 #: Readings are reused for this long per container, which bounds their share of the CPU.

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from swarmd.ingress.balance import IPV4, IPV6, Family
-from swarmd.model.dataplane import DataPlane
+from swarmd.model.networking.dataplane import DataPlane
 from swarmd.ports import Kernel
 
 log = logging.getLogger(__name__)

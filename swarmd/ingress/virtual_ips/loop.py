@@ -39,8 +39,8 @@ from swarmd.lib.repairs import Pace, Repairs
 from swarmd.lib.settled import Settled
 from swarmd.linux.ruleset import removal
 from swarmd.linux.table_writer import TableWriter, list_table
-from swarmd.model.dataplane import DataPlane, LocalTask
 from swarmd.model.ids import NetworkID, TaskID
+from swarmd.model.networking.dataplane import DataPlane, LocalTask
 from swarmd.ports import Kernel, Seconds
 
 log = logging.getLogger(__name__)

@@ -30,10 +30,10 @@ from swarmd.ingress.virtual_ips.shared_rules import (
 )
 from swarmd.lib.layered import Members
 from swarmd.linux.ruleset import Chain, Set, Table, hook
-from swarmd.model.dataplane import DataPlane, LocalTask
-from swarmd.model.dataplane_diff import changed_services, has_same_networks, narrowed
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.network import with_ipv6
+from swarmd.model.networking.dataplane import DataPlane, LocalTask
+from swarmd.model.networking.dataplane_diff import changed_services, has_same_networks, narrowed
 
 #: The engine's resolver, as containers know it.
 _ENGINE_S = "127.0.0.11"

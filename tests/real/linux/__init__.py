@@ -1,1 +1,1 @@
-"""Adapters of `swarmd.net` that need root, `ip` or `nft`, but no engine."""
+"""Adapters of `swarmd.linux` that need root, `ip` or `nft`, but no engine."""

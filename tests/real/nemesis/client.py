@@ -19,7 +19,7 @@ import aiohttp
 from swarmd.api.leader import REQUEST_ID_HEADER
 from swarmd.errors import NameInUseError, NotFoundError, SequenceError, SwarmError
 from swarmd.ports import Seconds
-from swarmd.sim.history import UnansweredError
+from swarmd.sim.checks.history import UnansweredError
 
 API = "http://manager/v1.51"
 #: For so long one manager is waited for, and so many are asked.

@@ -12,8 +12,8 @@ import msgspec
 
 from swarmd.errors import NotFoundError
 from swarmd.ports import Seconds
-from swarmd.sim.history import ABSENT, Histories, UnansweredError
-from swarmd.sim.rivals import Marked, marked
+from swarmd.sim.checks.history import ABSENT, Histories, UnansweredError
+from swarmd.sim.workloads.rivals import Marked, marked
 from tests.real.nemesis.availability import Written
 from tests.real.nemesis.client import Client
 

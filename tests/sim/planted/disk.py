@@ -10,7 +10,7 @@ from swarmd.raft.interface import RaftID
 from swarmd.raft.journalfile import JournalFile
 from swarmd.raft.records import Batch, Log
 from swarmd.raft.storage import Storage
-from swarmd.sim.disk import SimDisk, SimFile
+from swarmd.sim.fakes.disk import SimDisk, SimFile
 from tests.sim.planted import stories
 from tests.sim.planted.bug import Seed, breaks
 from tests.sim.planted.store import managers

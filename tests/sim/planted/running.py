@@ -15,10 +15,10 @@ from swarmd.model.assignment import Assignments, PayloadData, PayloadRequest
 from swarmd.model.ids import NodeID
 from swarmd.model.task import Task
 from swarmd.ports import Crypto, MemoryFile
-from swarmd.sim.disk import DiskState, _Content
+from swarmd.sim.fakes.disk import DiskState, _Content
+from swarmd.sim.fakes.memory_files import SimMemoryFiles
 from swarmd.sim.host import Host
-from swarmd.sim.memory_files import SimMemoryFiles
-from swarmd.sim.payloads import data_of
+from swarmd.sim.workloads.payloads import data_of
 from swarmd.store.view import View
 from tests.sim.planted import stories
 from tests.sim.planted.bug import Seed, breaks

@@ -12,15 +12,17 @@ import msgspec
 import pytest
 
 from swarmd.model.node import Availability
-from swarmd.sim import application, jobs, releases, run, task_probes, workload
-from swarmd.sim.application import MIGRATE, WEB
-from swarmd.sim.checkers import QUIET_S
-from swarmd.sim.engine_state import SCRIPT, SICK
+from swarmd.sim import run
+from swarmd.sim.checks.checkers import QUIET_S
+from swarmd.sim.fakes import task_probes
+from swarmd.sim.fakes.engine_state import SCRIPT, SICK
 from swarmd.sim.faults import STALLS_S
-from swarmd.sim.fleet import FILLER, PICKY, URGENT
+from swarmd.sim.managers.sitting import Sitting
 from swarmd.sim.outcome import Mix
-from swarmd.sim.sitting import Sitting
-from swarmd.sim.wishes import JobWish, ServiceWish
+from swarmd.sim.workloads import application, jobs, releases, workload
+from swarmd.sim.workloads.application import MIGRATE, WEB
+from swarmd.sim.workloads.fleet import FILLER, PICKY, URGENT
+from swarmd.sim.workloads.wishes import JobWish, ServiceWish
 
 Acts = Callable[[Any], Awaitable[None]]
 #: Virtual seconds for converging: a story has waited for what takes long.

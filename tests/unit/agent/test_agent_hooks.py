@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from swarmd.errors import EngineError, InvalidArgumentError
 from swarmd.model.container_options import PARSERS, POST_START, PRE_STOP
-from swarmd.model.homes import Lease
 from swarmd.model.ids import TaskID
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.homes import Lease
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.ports.engine import Exec
 from tests.unit.agent.scene import spec, task

@@ -14,7 +14,7 @@ from swarmd.config import AgentConfig
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.task import Task
 from swarmd.ports.task_probes import ProbeRequest
-from swarmd.sim.memory_files import MemoryState, SimMemoryFiles
+from swarmd.sim.fakes.memory_files import MemoryState, SimMemoryFiles
 from swarmd.wire.task_networks import TaskNetworks
 from tests.beside import beside
 from tests.unit.agent.fake_engine import FakeEngine, Machine

@@ -4,8 +4,8 @@ from typing import Any
 
 import msgspec
 
-from swarmd.model.operation import Action, Backup, Mode, Operation, Phase
 from swarmd.model.settings import BACKUP, BACKUP_TO
+from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
 from swarmd.store.entry import PutCluster, PutOperation
 from tests.unit.api.fake_cluster import Api, service
 

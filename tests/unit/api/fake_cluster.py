@@ -32,9 +32,9 @@ from swarmd.errors import (
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.cluster import ClusterSpec, JoinSecrets
-from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, RequestID, TaskID, Version
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
+from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.model.node import (
     Availability,
     EngineDescription,
@@ -52,8 +52,8 @@ from swarmd.model.task import ContainerStatus, TaskState, TaskStatus
 from swarmd.ports import CertificateFacts, Timestamp
 from swarmd.problems.find import Found, find
 from swarmd.problems.problem import Facts
-from swarmd.sim.engine_state import Registry
-from swarmd.sim.meters import SimNotifier
+from swarmd.sim.fakes.engine_state import Registry
+from swarmd.sim.fakes.notifier import SimNotifier
 from swarmd.store.apply import apply
 from swarmd.store.entry import (
     FEATURE_LEVEL,

@@ -28,8 +28,8 @@ from swarmd.api.socket_activation import Inherited
 from swarmd.ca.crypto import X509Crypto
 from swarmd.doctor.facts import Limits
 from swarmd.errors import NotManagerError
-from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.ids import NodeID
+from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.store.view import View
 from swarmd.wire.errors import NOT_IN_SWARM
 

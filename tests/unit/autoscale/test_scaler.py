@@ -23,7 +23,7 @@ from swarmd.model.spec import (
     ResourceRequirements,
 )
 from swarmd.model.usage import Current, Load
-from swarmd.model.validate import check_service, normalised
+from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, Cluster, spec
 

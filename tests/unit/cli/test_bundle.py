@@ -22,7 +22,7 @@ from swarmd.daemon.logs import keeping
 from swarmd.doctor import log_files
 from swarmd.doctor.facts import Answered, Examined, Finding, HostFacts, Severity
 from swarmd.errors import InvalidArgumentError, NoLeaderError
-from swarmd.model.cluster import Receiver
+from swarmd.model.receiver import Receiver
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.store.entry import PatchTask, PutNode, PutReceiver
 from tests.unit.api.fake_cluster import Api, FakeCluster, service, worker

@@ -9,7 +9,7 @@ from swarmd.deploy.project import Project
 from swarmd.deploy.up import plan_data, unbuilt
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.volumes import SHARED_HOME
+from swarmd.model.storage.volumes import SHARED_HOME
 from tests.unit.compose.test_project_data import planned, specs_of, swarm
 
 SERVICES = {

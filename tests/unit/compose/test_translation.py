@@ -14,7 +14,7 @@ from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task
-from swarmd.model.validate import check_service, normalised
+from swarmd.model.validation.validate import check_service, normalised
 from swarmd.wire.container import ContainerHost, container_request
 from swarmd.wire.task_networks import TaskNetworks
 from tests.unit.compose.files import at, container, loaded, read_data, refusal, service, spec, stack

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.operation import Action, Phase
+from swarmd.model.storage.operation import Action, Phase
 from tests.unit.api.backed_up import backed_up, operation
 from tests.unit.api.fake_cluster import service
 from tests.unit.console.parts import Daemon, Page, add_token

@@ -3,7 +3,7 @@ import asyncio
 import pytest
 
 from swarmd.console import volumes
-from swarmd.model.operation import Action, Phase
+from swarmd.model.storage.operation import Action, Phase
 from swarmd.ports import Volume
 from swarmd.store.entry import PutNode
 from tests.unit.api.backed_up import backed_up, operation

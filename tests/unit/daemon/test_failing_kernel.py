@@ -9,7 +9,7 @@ from swarmd.daemon.metrics_server import _Exporter
 from swarmd.doctor import checks
 from swarmd.doctor.facts import HostFacts
 from swarmd.doctor.host_findings import findings
-from swarmd.sim.kernel import SimKernel
+from swarmd.sim.fakes.kernel import SimKernel
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
 
 REFUSAL = "nft: Could not process rule: No such file or directory"

@@ -9,8 +9,8 @@ import pytest
 from swarmd.api.message import Request
 from swarmd.model.node import NodeState, Role
 from swarmd.ports import Volume
-from swarmd.sim.client import at
-from swarmd.sim.engine import SimEngine
+from swarmd.sim.fakes.engine import SimEngine
+from swarmd.sim.workloads.client import at
 from tests.unit.daemon.swarm import API, WITHIN_S, Swarm
 
 

@@ -3,8 +3,8 @@
 from msgspec.structs import replace
 
 from swarmd.dataplane.backend_filter import BackendFilter
-from swarmd.model.dataplane import DataPlane
 from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.networking.dataplane import DataPlane
 from tests.planes import NODES, WEB_1, WEB_2, plane, without_tasks
 
 ONE, TWO, THREE = NODES

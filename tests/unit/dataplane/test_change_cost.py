@@ -13,8 +13,8 @@ from swarmd.dns.zone import Zones
 from swarmd.ingress.routes import moved_work
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.ruleset import changes
-from swarmd.model.dataplane import ServiceNetwork
-from swarmd.model.dataplane_delta import PlaneChange, PlaneMirror
+from swarmd.model.networking.dataplane import ServiceNetwork
+from swarmd.model.networking.dataplane_delta import PlaneChange, PlaneMirror
 from swarmd.overlay.entries import moved
 from swarmd.overlay.prober import Prober
 from tests.planes import HostTables

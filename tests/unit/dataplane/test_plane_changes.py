@@ -15,7 +15,7 @@ from swarmd.ingress.published import Taken
 from swarmd.ingress.routes import moved_work, route_work, wanted_routes
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.ruleset import changes
-from swarmd.model.dataplane import (
+from swarmd.model.networking.dataplane import (
     Backend,
     Endpoint,
     LocalTask,
@@ -24,7 +24,7 @@ from swarmd.model.dataplane import (
     PlanePort,
     ServiceNetwork,
 )
-from swarmd.model.dataplane_delta import (
+from swarmd.model.networking.dataplane_delta import (
     BackendPart,
     EndpointPart,
     NetworkPart,
@@ -33,7 +33,7 @@ from swarmd.model.dataplane_delta import (
     PlaneMirror,
     ServicePart,
 )
-from swarmd.model.dataplane_diff import differing
+from swarmd.model.networking.dataplane_diff import differing
 from swarmd.overlay.entries import (
     forwarding_lines,
     forwarding_of,
@@ -41,7 +41,7 @@ from swarmd.overlay.entries import (
     neighbour_lines,
     neighbours_of,
 )
-from swarmd.sim.kernel import applied
+from swarmd.sim.fakes.kernel import applied
 from tests.planes import HostTables, keeping, without
 from tests.unit.dns.test_zone import answers
 

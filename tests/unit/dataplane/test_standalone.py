@@ -16,9 +16,14 @@ from swarmd.errors import (
     PreconditionError,
     UnavailableError,
 )
-from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork
 from swarmd.model.ids import NetworkID, NodeID, TaskID
-from swarmd.model.standalone import Attached, AttachRequest, Misplaced, StandaloneContainers
+from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork
+from swarmd.model.networking.standalone import (
+    Attached,
+    AttachRequest,
+    Misplaced,
+    StandaloneContainers,
+)
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Container, ContainerEnd, Engine, Kernel, Random

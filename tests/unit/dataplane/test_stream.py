@@ -5,9 +5,9 @@ from collections.abc import AsyncGenerator
 
 from swarmd.dataplane.stream import PlaneStream
 from swarmd.lib.repairs import Repairs
-from swarmd.model.dataplane import DataPlane, PlaneNode
-from swarmd.model.dataplane_delta import NodePart, PlaneChange, digest_of, form
 from swarmd.model.ids import NodeID
+from swarmd.model.networking.dataplane import DataPlane, PlaneNode
+from swarmd.model.networking.dataplane_delta import NodePart, PlaneChange, digest_of, form
 from swarmd.wire.packed import pack
 from tests.beside import beside
 

@@ -18,8 +18,8 @@ from swarmd.dataplane.withdrawal_delivery import (
 from swarmd.dataplane.withdrawals import Withdrawn
 from swarmd.errors import UnavailableError
 from swarmd.gossip.messages import GossipMember
-from swarmd.model.dataplane import PlaneNode
 from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.networking.dataplane import PlaneNode
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Peer

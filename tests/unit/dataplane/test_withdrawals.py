@@ -9,8 +9,8 @@ import pytest
 
 from swarmd.dataplane.withdrawals import DEAD_S, TOLD_S, Withdrawals, Withdrawn, peers_of
 from swarmd.errors import UnavailableError
-from swarmd.model.dataplane import PlaneNode
 from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.networking.dataplane import PlaneNode
 from tests.beside import beside
 from tests.planes import CLIENT_3, NODES, WEB_1, WEB_2, plane
 from tests.virtual import in_virtual_time

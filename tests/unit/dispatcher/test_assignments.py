@@ -7,9 +7,9 @@ from swarmd.dispatcher.assignments import AssignmentFeed
 from swarmd.dispatcher.statuses import MOST_TEXT_CHARS, accepted, first_images
 from swarmd.errors import NotPermittedError
 from swarmd.model.assignment import FoundImage, StatusUpdate
-from swarmd.model.cluster import Login
 from swarmd.model.features import RUN_TIMES_LEVEL
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version
+from swarmd.model.login import Login
 from swarmd.model.spec import EndpointSpec, PortConfig
 from swarmd.model.task import ContainerStatus, HostPort, TaskState, TaskStatus
 from swarmd.store.entry import PatchTask, PutLogin, PutService

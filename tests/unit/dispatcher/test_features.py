@@ -14,7 +14,6 @@ from swarmd.model.features import (
     SECRET_VARIABLES_LEVEL,
     TASK_API_LEVEL,
 )
-from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import (
     ConfigReference,
@@ -23,6 +22,7 @@ from swarmd.model.spec import (
     SecretReference,
     ServiceSpec,
 )
+from swarmd.model.validation.needed_level import feature_level_needed
 from tests.unit.dispatcher.cluster import Cluster, spec
 from tests.unit.dispatcher.scheduler.test_place import reasons
 

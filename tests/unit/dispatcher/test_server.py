@@ -18,10 +18,10 @@ from swarmd.dispatcher.sessions import GRACE_PERIODS
 from swarmd.errors import InvalidArgumentError, NoLeaderError, NotPermittedError
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.model.assignment import Heartbeat, SessionMessage, SessionRequest
-from swarmd.model.dataplane_delta import PlaneChange
-from swarmd.model.homes import Lease
 from swarmd.model.ids import NodeID, RequestID
+from swarmd.model.networking.dataplane_delta import PlaneChange
 from swarmd.model.node import EngineDescription, Node, NodeDescription, NodeState, Role
+from swarmd.model.storage.homes import Lease
 from swarmd.ports import Clock, Peer
 from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNetwork, PutNode
 from swarmd.store.sequencer import Write

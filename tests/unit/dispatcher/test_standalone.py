@@ -24,15 +24,15 @@ from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.features import FIRST_LEVEL
 from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
-from swarmd.model.node import NodeDescription
-from swarmd.model.spec import SECOND
-from swarmd.model.standalone import (
+from swarmd.model.networking.standalone import (
     AttachRequest,
     Misplaced,
     Reserved,
     StandaloneContainer,
     StandaloneContainers,
 )
+from swarmd.model.node import NodeDescription
+from swarmd.model.spec import SECOND
 from swarmd.model.task import Attachment
 from swarmd.store.apply import restore, snapshot
 from swarmd.store.entry import FEATURE_LEVEL, Delete, Kind, PutCluster, PutNetwork

@@ -16,7 +16,8 @@ import pytest
 
 from swarmd.dns.forward import Forward, forward
 from swarmd.dns.server import Resolver
-from swarmd.model.dataplane import (
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.networking.dataplane import (
     NO_TASK,
     Backend,
     DataPlane,
@@ -25,7 +26,6 @@ from swarmd.model.dataplane import (
     PlaneService,
     ServiceNetwork,
 )
-from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.ports.resolver import Listening
 from tests.beside import beside
 

@@ -5,8 +5,8 @@ import pytest
 
 from swarmd.dns.packets import NOERROR, REFUSED, Answer
 from swarmd.dns.zone import Found, Zone, Zones, resolve, reverse, turned
-from swarmd.model.dataplane import Backend, DataPlane, PlaneService, ServiceNetwork
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
+from swarmd.model.networking.dataplane import Backend, DataPlane, PlaneService, ServiceNetwork
 from tests.planes import NODES, STACK, plane, without, without_tasks
 from tests.unit.ingress.test_dual_stack import dual_stack
 

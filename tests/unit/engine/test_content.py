@@ -14,8 +14,8 @@ from swarmd.engine.client import DockerEngine
 from swarmd.images.prune import Pruner
 from swarmd.ports import DiskSpace
 from swarmd.ports.engine import EngineImage
-from swarmd.sim.disk import DiskState, SimDisk
-from swarmd.sim.meters import IdleMeters
+from swarmd.sim.fakes.disk import DiskState, SimDisk
+from swarmd.sim.fakes.meters import IdleMeters
 from tests.unit.engine.fake import FakeEngine, says
 
 SNAPSHOTTER = [["driver-type", "io.containerd.snapshotter.v1"]]

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 from swarmd.dns.zone import Zones, resolve
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.nft_batch import encode_batch
-from swarmd.model.dataplane import DataPlane
 from swarmd.model.network import with_ipv6
+from swarmd.model.networking.dataplane import DataPlane
 from tests.planes import CLIENT_3, INGRESS, WEB_1, WEB_2, plane, without_tasks
 from tests.unit.ingress.test_loops import Recorder, task
 from tests.unit.ingress.virtual_ips.test_loop import Sender, written

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from swarmd.ingress import firewall
 from swarmd.ingress.host import HostMesh
-from swarmd.model.dataplane import DataPlane
+from swarmd.model.networking.dataplane import DataPlane
 from swarmd.ports import Kernel
 from tests.planes import plane
 

@@ -10,10 +10,10 @@ import pytest
 
 from swarmd.ingress.loop import MeshLoop, leave
 from swarmd.ingress.virtual_ips.loop import VipLoop
-from swarmd.model.dataplane import DataPlane, LocalTask
 from swarmd.model.ids import ServiceID, TaskID
+from swarmd.model.networking.dataplane import DataPlane, LocalTask
 from swarmd.ports import Kernel, Link, PortUser
-from swarmd.sim.kernel import applied
+from swarmd.sim.fakes.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, STACK, WEB_1, WEB_2, plane, without_tasks
 from tests.virtual import in_virtual_time

@@ -9,9 +9,9 @@ import pytest
 
 from swarmd.ingress.loop import MeshLoop
 from swarmd.ingress.virtual_ips.loop import GATHER_S, REST_S, VipLoop
-from swarmd.model.dataplane import DataPlane
+from swarmd.model.networking.dataplane import DataPlane
 from swarmd.ports import Kernel
-from swarmd.sim.kernel import applied
+from swarmd.sim.fakes.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, WEB_1, WEB_2, plane, without_tasks
 from tests.unit.dataplane.test_plane_changes import meaning

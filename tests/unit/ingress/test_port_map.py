@@ -1,4 +1,4 @@
-"""The label that maps ports of a virtual IP; `tests/real/test_import.py` connects through it."""
+"""The label that maps ports of a virtual IP; `tests/real/stacks/test_import.py` connects through it."""
 
 import pytest
 

@@ -2,7 +2,7 @@
 
 from swarmd.ingress.hairpin import BridgePorts, read_ports
 from swarmd.ingress.routes import Nobody, nobody_lines, own_routes, route_work, wanted_routes
-from swarmd.model.dataplane import DataPlane
+from swarmd.model.networking.dataplane import DataPlane
 from swarmd.ports import Route, RoutingRule
 from tests.planes import plane
 

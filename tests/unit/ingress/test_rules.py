@@ -10,12 +10,12 @@ from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Taken
 from swarmd.ingress.rules import HostRules
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.ruleset import changes
-from swarmd.model.dataplane import (
+from swarmd.model.ids import NetworkID, ServiceID
+from swarmd.model.networking.dataplane import (
     DataPlane,
     LocalTask,
     PlanePort,
 )
-from swarmd.model.ids import NetworkID, ServiceID
 from tests.planes import (
     CLIENT_3,
     INGRESS,
@@ -205,7 +205,7 @@ def test_every_address_of_a_node_is_hidden() -> None:
 
 
 def test_only_nodes_may_send_frames_of_our_networks() -> None:
-    """`real/test_walls.py` sends them.  The other family's table takes none at all."""
+    """`real/kernel/test_walls.py` sends them.  The other family's table takes none at all."""
     text = host_rules(plane())
     assert lines(text, "udp dport 4789 @th,96,24 { 4096, 4097 } goto guard_sender")
     assert lines(text, "guard_sender ip saddr != @data_paths drop")

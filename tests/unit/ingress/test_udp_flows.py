@@ -8,7 +8,7 @@ import pytest
 from swarmd.ingress.host import HostMesh
 from swarmd.ingress.published import NO_PORTS
 from swarmd.ingress.udp_flows import has_lost, move_idle_flows, next_zone
-from swarmd.model.dataplane import DataPlane, PlanePort
+from swarmd.model.networking.dataplane import DataPlane, PlanePort
 from swarmd.ports import Kernel
 from tests.planes import WEB_1, WEB_2, plane, without_tasks
 from tests.unit.ingress.test_loops import Recorder, kernel

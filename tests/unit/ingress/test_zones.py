@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.linux.ruleset import Set, Table
-from swarmd.model.dataplane import Endpoint
 from swarmd.model.ids import TaskID
+from swarmd.model.networking.dataplane import Endpoint
 from tests.planes import NODES, HostTables, plane
 
 OLD, NEW = "10.0.0.101", "10.0.0.103"

@@ -16,8 +16,8 @@ from swarmd.errors import PreconditionError
 from swarmd.kept_logs import gather
 from swarmd.kept_logs.query import Batch, Origin, Query, origin_of
 from swarmd.model.ids import RequestID
-from swarmd.sim.client import answer
-from swarmd.sim.disk import SimLogFiles
+from swarmd.sim.fakes.disk import SimLogFiles
+from swarmd.sim.workloads.client import answer
 from tests.unit.api.access.parts import caller
 from tests.unit.daemon.swarm import API
 from tests.unit.kept_logs.test_swarm import CRASH, hosts

@@ -16,9 +16,9 @@ from swarmd.model.features import KEPT_LOGS_LEVEL
 from swarmd.model.ids import RequestID
 from swarmd.model.node import Node
 from swarmd.ports import EngineInfo
-from swarmd.sim.client import answer
-from swarmd.sim.engine import SimEngine
-from swarmd.sim.engine_state import BROKEN
+from swarmd.sim.fakes.engine import SimEngine
+from swarmd.sim.fakes.engine_state import BROKEN
+from swarmd.sim.workloads.client import answer
 from tests.unit.api.access.parts import caller
 from tests.unit.daemon.swarm import API
 from tests.unit.stacks.simulated import Shop, simulated

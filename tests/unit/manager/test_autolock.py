@@ -12,7 +12,7 @@ from swarmd.errors import NotManagerError, WrongKeyError
 from swarmd.model.cluster import EncryptionConfig
 from swarmd.model.node import Role
 from swarmd.raft.interface import CorruptError
-from swarmd.sim.disk import SimDisk
+from swarmd.sim.fakes.disk import SimDisk
 from swarmd.sim.world import Machine
 from swarmd.wire.errors import IS_LOCKED
 from tests.unit.daemon.asking import key_of, lock

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from swarmd.model.dataplane import DataPlane
+from swarmd.model.networking.dataplane import DataPlane
 from tests.planes import INGRESS, NODES, STACK, plane
 
 

@@ -3,7 +3,8 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmd.model.dataplane import (
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.networking.dataplane import (
     NO_TASK,
     Backend,
     DataPlane,
@@ -14,7 +15,7 @@ from swarmd.model.dataplane import (
     PlaneService,
     ServiceNetwork,
 )
-from swarmd.model.dataplane_delta import (
+from swarmd.model.networking.dataplane_delta import (
     BackendPart,
     EndpointPart,
     NetworkPart,
@@ -24,8 +25,7 @@ from swarmd.model.dataplane_delta import (
     PlaneMirror,
     ServicePart,
 )
-from swarmd.model.dataplane_diff import differing
-from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.networking.dataplane_diff import differing
 from swarmd.wire.packed import pack, unpack
 
 N1, N2, T1, T2 = NodeID("n1"), NodeID("n2"), TaskID("t1"), TaskID("t2")

@@ -27,7 +27,7 @@ from swarmd.model.spec import (
     TaskSpec,
     UpdateConfig,
 )
-from swarmd.model.validate import check_service, normalised
+from swarmd.model.validation.validate import check_service, normalised
 
 
 def spec(**parts: object) -> ServiceSpec:

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from swarmd.model.cluster import Receiver
+from swarmd.model.receiver import Receiver
 from swarmd.notify.incidents import Watch
 from swarmd.problems.find import Found
 from swarmd.problems.problem import Problem, Topic

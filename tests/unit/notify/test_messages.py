@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmd.model.cluster import Notice, Receiver, Severity
+from swarmd.model.receiver import Notice, Receiver, Severity
 from swarmd.notify.messages import message, next_notices
 
 OPS = Receiver(id="r", name="ops", service="JSON", prefix="swarmd")

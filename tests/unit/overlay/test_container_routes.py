@@ -2,7 +2,8 @@
 
 import pytest
 
-from swarmd.model.dataplane import (
+from swarmd.model.network import Segment
+from swarmd.model.networking.dataplane import (
     DataPlane,
     Endpoint,
     LocalTask,
@@ -10,7 +11,6 @@ from swarmd.model.dataplane import (
     PlanePort,
     PlaneService,
 )
-from swarmd.model.network import Segment
 from swarmd.overlay.routing import RouteLoop
 from swarmd.ports import Route
 from tests.beside import beside

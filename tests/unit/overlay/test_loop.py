@@ -7,8 +7,8 @@ import msgspec
 import pytest
 
 from swarmd.errors import EngineError
-from swarmd.model.dataplane import DataPlane, LocalTask
 from swarmd.model.ids import NetworkID, ServiceID
+from swarmd.model.networking.dataplane import DataPlane, LocalTask
 from swarmd.overlay.attach import task_networks
 from swarmd.overlay.loop import OverlayLoop
 from tests.beside import beside

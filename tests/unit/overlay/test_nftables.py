@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from swarmd.model.dataplane import LocalTask
 from swarmd.model.ids import ServiceID, TaskID
+from swarmd.model.networking.dataplane import LocalTask
 from swarmd.overlay.apply import carry_out, observe
 from swarmd.overlay.plan import plan
 from swarmd.overlay.quirks import quirks_of

@@ -8,8 +8,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmd.errors import EngineError
-from swarmd.model.dataplane import DataPlane, Endpoint, LocalTask, PlaneNetwork, PlaneNode
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.networking.dataplane import (
+    DataPlane,
+    Endpoint,
+    LocalTask,
+    PlaneNetwork,
+    PlaneNode,
+)
 from swarmd.overlay.apply import carry_out, leave, observe
 from swarmd.overlay.observed import Observed
 from swarmd.overlay.plan import Work, mended, plan

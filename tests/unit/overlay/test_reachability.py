@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.dispatcher.wakeups import PAUSE_S
-from swarmd.model.dataplane import DataPlane
 from swarmd.model.ids import NodeID
+from swarmd.model.networking.dataplane import DataPlane
 from swarmd.overlay.prober import Prober
 from swarmd.overlay.reachability import PERIOD_S, Reachability, addresses_of
 from tests.planes import NODES, plane

@@ -2,10 +2,10 @@
 
 import pytest
 
-from swarmd.model.dataplane import DataPlane, PlaneNetwork
-from swarmd.model.devices import ROUTED_MARK, bridge_name
 from swarmd.model.network import Segment
-from swarmd.model.segments import split
+from swarmd.model.networking.dataplane import DataPlane, PlaneNetwork
+from swarmd.model.networking.devices import ROUTED_MARK, bridge_name
+from swarmd.model.networking.segments import split
 from swarmd.overlay.observed import Observed
 from swarmd.overlay.routing import _rule_number, refused_segments, rules
 from swarmd.ports import Link

@@ -2,8 +2,8 @@
 
 import pytest
 
-from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork
 from swarmd.model.ids import NetworkID, NodeID, TaskID
+from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork
 from swarmd.overlay.standalone import attachable, local_tasks, mac_rules, told, with_own_servers
 from swarmd.ports import Container, ContainerEnd
 

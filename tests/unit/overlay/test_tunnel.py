@@ -4,9 +4,9 @@ import msgspec
 import pytest
 
 from swarmd.linux.ruleset import changes
-from swarmd.model.dataplane import DataPlane, Endpoint, PlaneNetwork, PlaneNode
-from swarmd.model.devices import tunnel_address
 from swarmd.model.ids import NetworkID, NodeID
+from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork, PlaneNode
+from swarmd.model.networking.devices import tunnel_address
 from swarmd.overlay.observed import Observed
 from swarmd.overlay.plan import CANNOT_ENCRYPT, plan
 from swarmd.overlay.tunnel import Tunnel, encrypted_vnis, link_mtu, rules

@@ -9,7 +9,7 @@ from swarmd.model.spec import SECOND
 from swarmd.ports import DiskSpace
 from swarmd.problems.find import find
 from swarmd.problems.problem import DAY, Facts
-from swarmd.sim.crypto import SimCrypto
+from swarmd.sim.fakes.crypto import SimCrypto
 from tests.unit.stacks.simulated import Shop
 
 CREATE = "service create -d --no-resolve-image --name"

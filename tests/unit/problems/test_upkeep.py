@@ -1,9 +1,9 @@
 """Backups, routes and certificates in the list of problems."""
 
-from swarmd.model.operation import Phase
+from swarmd.model.storage.operation import Phase
 from swarmd.problems.find import find
 from swarmd.problems.problem import DAY, Facts
-from swarmd.sim.crypto import SimCrypto
+from swarmd.sim.fakes.crypto import SimCrypto
 from tests.unit.problems.test_find import CREATE, listed
 from tests.unit.stacks.simulated import Shop
 from tests.unit.volumes.test_operations import MINUTELY, Scene

@@ -3,7 +3,8 @@
 import pytest
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.cluster import HOUR, Certificate
+from swarmd.model.certificate import Certificate
+from swarmd.model.cluster import HOUR
 from swarmd.model.routes import ACME_DIRECTORY, ACME_EMAIL, option
 from swarmd.model.spec import SECOND
 from swarmd.ports.acme import Account, AcmeError

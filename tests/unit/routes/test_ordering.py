@@ -10,8 +10,8 @@ from swarmd.model.spec import SECOND
 from swarmd.ports.acme import AcmeError
 from swarmd.routes import certificates, ordering
 from swarmd.routes.certificates import records_of
-from swarmd.sim.crypto import SimCrypto
-from swarmd.sim.signers import SimAcme
+from swarmd.sim.fakes.crypto import SimCrypto
+from swarmd.sim.fakes.signers import SimAcme
 from swarmd.store.apply import restore, snapshot
 from tests.unit.routes.test_swarm import create, do, proxies
 from tests.unit.stacks.simulated import Shop, simulated

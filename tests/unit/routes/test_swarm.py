@@ -8,7 +8,7 @@ import pytest
 
 from swarmd.api.extensions.metrics import of_sample
 from swarmd.ports.proxy import Counts, ProxyRoute
-from swarmd.sim.proxy import ProxyState
+from swarmd.sim.fakes.proxy import ProxyState
 from tests.unit.stacks.simulated import Shop, simulated
 
 USER = "ann:$2y$05$" + "a" * 53

@@ -19,7 +19,7 @@ from swarmd.ship.docker import Docker
 from swarmd.ship.platforms import node_platforms
 from swarmd.ship.recipes import Recipe, recipes
 from swarmd.ship.steps import with_images
-from swarmd.sim.engine_state import archive_of
+from swarmd.sim.fakes.engine_state import archive_of
 
 ALIKE = {"linux/amd64": ["a", "b"]}
 MIXED = {**ALIKE, "linux/arm64": ["pi"]}

@@ -20,8 +20,8 @@ from swarmd.client.planned import JsonResponse
 from swarmd.deploy.steps import rehearse
 from swarmd.errors import SwarmError
 from swarmd.model.spec import ServiceSpec
-from swarmd.sim.client import answer
-from swarmd.sim.payloads import data_of
+from swarmd.sim.workloads.client import answer
+from swarmd.sim.workloads.payloads import data_of
 from swarmd.sim.world import Machine
 from swarmd.store.view import View
 from tests.unit.cli.conftest import Ran

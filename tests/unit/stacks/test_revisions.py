@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from swarmd.api.writes.cleanup import REMOVED_FOR, cleanup
 from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.sim.engine_state import BROKEN
+from swarmd.sim.fakes.engine_state import BROKEN
 from swarmd.stacks.content import forked
 from swarmd.stacks.recording import KEPT
 from swarmd.store.apply import restore, snapshot

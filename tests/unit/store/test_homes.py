@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from swarmd.dispatcher.nodes import MOST_DESCRIPTION_BYTES, described
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.model.features import HOME_CHANGES_LEVEL
-from swarmd.model.homes import MOST_CHANGES, MOST_LABEL_CHARS, HomeChange, merged
 from swarmd.model.settings import MOVE_AFTER, home_label
+from swarmd.model.storage.homes import MOST_CHANGES, MOST_LABEL_CHARS, HomeChange, merged
 from swarmd.model.task import TaskState
 from swarmd.store.entry import PutCluster
 from swarmd.store.homes import recorded_changes, relabelled, whereabouts

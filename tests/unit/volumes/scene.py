@@ -7,13 +7,13 @@ from typing import Any
 
 from swarmd.model import settings
 from swarmd.model.node import Role
-from swarmd.model.operation import Action, Operation, Phase, operation_id
-from swarmd.model.per_slot import PER, expand_per_slot
+from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
+from swarmd.model.storage.per_slot import PER, expand_per_slot
 from swarmd.ports import Container
-from swarmd.sim.checkers import Checkers
-from swarmd.sim.client import Client
-from swarmd.sim.data import DataChecks, set_up_backups
-from swarmd.sim.engine_state import volume_path
+from swarmd.sim.checks.checkers import Checkers
+from swarmd.sim.fakes.engine_state import volume_path
+from swarmd.sim.workloads.client import Client
+from swarmd.sim.workloads.data import DataChecks, set_up_backups
 from swarmd.sim.world import Machine
 from swarmd.store.view import View
 from tests.unit.daemon.swarm import Swarm

@@ -5,8 +5,8 @@ import hmac
 import pytest
 
 from swarmd.errors import NotPermittedError, PreconditionError
-from swarmd.model.operation import Operation, Phase
-from swarmd.sim.client import answer
+from swarmd.model.storage.operation import Operation, Phase
+from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
 from swarmd.volumes.orders import Report, accepted, order_for
 from swarmd.volumes.transfer import Ask

@@ -7,9 +7,9 @@ import pytest
 from swarmd.client.operations import chosen_backup
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.model import settings
-from swarmd.model.pitfalls import pitfalls
 from swarmd.model.schedule import check_schedule
 from swarmd.model.spec import ContainerSpec, Mount, ServiceMode, ServiceSpec, TaskSpec
+from swarmd.model.validation.pitfalls import pitfalls
 from swarmd.volumes.repository import read_credentials
 
 PASSWORD = "twenty $characters # or more="

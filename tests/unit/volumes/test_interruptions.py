@@ -6,7 +6,7 @@ import pytest
 
 from swarmd.agent.task import FENCED
 from swarmd.model import settings
-from swarmd.model.operation import Phase
+from swarmd.model.storage.operation import Phase
 from swarmd.sim.world import Machine
 from tests.unit.volumes.scene import DUMPS, Scene
 

@@ -8,8 +8,8 @@ import pytest
 from swarmd.api.extensions import doctor
 from swarmd.errors import SwarmError
 from swarmd.model import settings
-from swarmd.model.operation import Phase
-from swarmd.sim.engine_state import volume_path
+from swarmd.model.storage.operation import Phase
+from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.volumes.repository import repository_of
 from swarmd.volumes.status import data_lines, problems
 from swarmd.wire.backup import State

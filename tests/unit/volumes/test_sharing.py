@@ -7,8 +7,8 @@ import pytest
 
 from swarmd.errors import SwarmError
 from swarmd.model import settings
-from swarmd.model.operation import Operation, Phase
-from swarmd.model.volumes import SHARED_HOME, old_copy_label
+from swarmd.model.storage.operation import Operation, Phase
+from swarmd.model.storage.volumes import SHARED_HOME, old_copy_label
 from tests.unit.volumes.scene import Scene
 
 SHARING = {settings.STICKY: "yes", SHARED_HOME: "app"}

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.devices import mac_of
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, ServiceID, TaskID, Version
+from swarmd.model.networking.devices import mac_of
 from swarmd.model.node import NodeDescription, Resources
 from swarmd.model.spec import (
     SECOND,

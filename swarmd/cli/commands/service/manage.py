@@ -22,7 +22,7 @@ from swarmd.client.http import Client, filters, path
 from swarmd.client.services import is_scheduled, warnings_of
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
-from swarmd.model.port_addresses import bracketed
+from swarmd.model.networking.port_addresses import bracketed
 from swarmd.model.settings import MAX, MIN, autoscaled_hint, is_autoscaled
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}"

@@ -16,9 +16,9 @@ from swarmd.defaults import RESTART_DELAY, UPDATE_MONITOR, UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.capabilities import effective_capabilities
 from swarmd.model.container_options import API, LIVE, OFF, READY
-from swarmd.model.per_slot import expand_per_slot
-from swarmd.model.port_addresses import to_label
+from swarmd.model.networking.port_addresses import to_label
 from swarmd.model.settings import PUBLISH_ON
+from swarmd.model.storage.per_slot import expand_per_slot
 
 #: Values by flag, "-" written "_"; None or empty if not given.
 Flags = Mapping[str, Any]

@@ -23,9 +23,9 @@ from swarmd.cli.flags.settings import setting_labels
 from swarmd.cli.format.tables import Json
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.capabilities import capabilities
-from swarmd.model.per_slot import expand_per_slot
-from swarmd.model.port_addresses import HOST_IP, from_label, to_label
+from swarmd.model.networking.port_addresses import HOST_IP, from_label, to_label
 from swarmd.model.settings import PUBLISH_ON
+from swarmd.model.storage.per_slot import expand_per_slot
 
 _PLAIN = {
     "Image": "image",

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from swarmd.model.cluster import Severity
+from swarmd.model.receiver import Severity
 from swarmd.problems.find import Found
 from swarmd.problems.problem import Problem, Topic
 from swarmd.store.entry import PutCluster

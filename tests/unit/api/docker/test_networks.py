@@ -18,7 +18,7 @@ from swarmd.errors import (
     SwarmError,
 )
 from swarmd.model.ids import NetworkID, RequestID, ServiceID, TaskID
-from swarmd.model.standalone import StandaloneContainer
+from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.task import Attachment
 from swarmd.store.entry import PutCluster, PutContainer
 from swarmd.store.tables import RESULTS_KEPT

@@ -4,8 +4,8 @@ import pytest
 
 from swarmd.api.extensions.metrics import of_backups
 from swarmd.model.cluster import HOUR
-from swarmd.model.operation import Action, Phase
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.operation import Action, Phase
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import START, Api, FakeCluster, service
 

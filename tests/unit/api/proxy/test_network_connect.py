@@ -8,9 +8,9 @@ import msgspec
 import pytest
 
 from swarmd.errors import NotFoundError, NotPermittedError, SwarmError
-from swarmd.model.dataplane import PlaneNetwork
 from swarmd.model.ids import NetworkID, TaskID
-from swarmd.model.standalone import Attached
+from swarmd.model.networking.dataplane import PlaneNetwork
+from swarmd.model.networking.standalone import Attached
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 from tests.unit.api.parts import Swarm
 from tests.unit.engine.fake import FakeEngine, says

@@ -6,8 +6,8 @@ import aiohttp
 import msgspec
 import pytest
 
-from swarmd.model.dataplane import NO_TASK, Endpoint, PlaneNetwork
 from swarmd.model.ids import NetworkID, NodeID
+from swarmd.model.networking.dataplane import NO_TASK, Endpoint, PlaneNetwork
 from tests.unit.api.parts import Swarm
 from tests.unit.engine.fake import FakeEngine, says
 

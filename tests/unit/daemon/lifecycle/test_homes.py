@@ -9,9 +9,9 @@ import pytest
 from swarmd.api.extensions.doctor import doubts
 from swarmd.errors import PreconditionError
 from swarmd.model.node import NodeState, Role
-from swarmd.model.per_slot import PER, expand_per_slot
 from swarmd.model.settings import home_label
-from swarmd.sim.client import Client, at
+from swarmd.model.storage.per_slot import PER, expand_per_slot
+from swarmd.sim.workloads.client import Client, at
 from swarmd.sim.world import Machine
 from tests.unit.daemon.asking import ask
 from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken

@@ -11,15 +11,15 @@ from swarmd.dispatcher.scheduler.quota import booked
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.explain.service import explain
 from swarmd.ingress.balance import IPV4, NO_TARGETS, to_ports
-from swarmd.model.dataplane import Backend
 from swarmd.model.features import CANARY_LEVEL
 from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.networking.dataplane import Backend
 from swarmd.model.node import Availability
 from swarmd.model.service import Awaited, UpdateState
 from swarmd.model.settings import CANARY, ONE_SHOT, PROGRESS_DEADLINE, STICKY
 from swarmd.model.spec import EndpointSpec, PortConfig, ServiceSpec, UpdateOrder
 from swarmd.model.task import Task
-from swarmd.model.validate import check_canary
+from swarmd.model.validation.validate import check_canary
 from swarmd.stacks.progress import State, judged
 from tests.unit.dispatcher.feed.follower import N1, Follower, plane_of
 from tests.unit.dispatcher.scene import ROLLBACK, Scene, migration, release

@@ -16,7 +16,7 @@ from swarmd.model.spec import (
     ServiceSpec,
     Spread,
 )
-from swarmd.model.validate import check_service, normalised
+from swarmd.model.validation.validate import check_service, normalised
 from swarmd.wire.container import check_templates
 from tests.unit.dispatcher.cluster import Cluster, constraints, spec
 

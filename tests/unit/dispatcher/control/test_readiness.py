@@ -8,12 +8,12 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.explain.service import explain
 from swarmd.model.container_options import READY, check_options
 from swarmd.model.features import PROBES_LEVEL
-from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import Availability
 from swarmd.model.service import UpdateState
 from swarmd.model.settings import EARLY_NAMES, MIN_RUNNING, PROGRESS_DEADLINE
 from swarmd.model.spec import ContainerSpec, EndpointSpec, FailureAction
 from swarmd.model.task import Task, TaskState
+from swarmd.model.validation.needed_level import feature_level_needed
 from tests.unit.dispatcher.cluster import Cluster, spec
 from tests.unit.dispatcher.control.test_allocate import attached
 from tests.unit.dispatcher.control.test_drain import crowded

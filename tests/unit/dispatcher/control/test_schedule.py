@@ -11,7 +11,7 @@ from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.explain.service import explain
 from swarmd.model.spec import GlobalJob, ServiceMode, ServiceSpec
 from swarmd.model.task import TaskState
-from swarmd.model.validate import check_service, normalised
+from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import Cluster, no_delay
 from tests.unit.dispatcher.control.test_jobs import files, finish, job, service

@@ -6,9 +6,15 @@ from contextlib import ExitStack
 from swarmd.dispatcher.feed.digests import PlaneDigests
 from swarmd.dispatcher.feed.plane_log import PlaneLog
 from swarmd.dispatcher.feed.planes import PlaneFeed
-from swarmd.model.dataplane import DataPlane
-from swarmd.model.dataplane_delta import Part, PlaneChange, PlaneMirror, digest_of, place_of
 from swarmd.model.ids import NodeID
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.dataplane_delta import (
+    Part,
+    PlaneChange,
+    PlaneMirror,
+    digest_of,
+    place_of,
+)
 from swarmd.store.apply import Touched
 from swarmd.store.view import View
 from swarmd.wire.packed import unpack

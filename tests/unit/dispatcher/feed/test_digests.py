@@ -3,9 +3,9 @@
 import pytest
 
 from swarmd.dispatcher.feed.digests import PlaneDigests
-from swarmd.model.dataplane_delta import PlaneChange, PlaneMirror, form
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.networking.dataplane_delta import PlaneChange, PlaneMirror, form
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ContainerSpec
 from tests.unit.dispatcher.cluster import Cluster, spec

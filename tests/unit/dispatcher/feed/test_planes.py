@@ -5,7 +5,9 @@ import pytest
 from hypothesis import given, settings
 
 from swarmd.model.cluster import Cluster as ClusterRecord
-from swarmd.model.dataplane import (
+from swarmd.model.ids import NetworkID, NodeID
+from swarmd.model.network import Network, NetworkSpec
+from swarmd.model.networking.dataplane import (
     NO_TASK,
     DataPlane,
     Endpoint,
@@ -15,9 +17,7 @@ from swarmd.model.dataplane import (
     PlaneService,
     ServiceNetwork,
 )
-from swarmd.model.dataplane_delta import PlaneChange
-from swarmd.model.ids import NetworkID, NodeID
-from swarmd.model.network import Network, NetworkSpec
+from swarmd.model.networking.dataplane_delta import PlaneChange
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import (
     ContainerSpec,

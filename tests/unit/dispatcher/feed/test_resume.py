@@ -11,7 +11,7 @@ from swarmd.dispatcher.feed.plane_log import PlaneLog
 from swarmd.dispatcher.feed.planes import PlaneFeed
 from swarmd.errors import NoLeaderError
 from swarmd.lib.repairs import Repairs
-from swarmd.model.dataplane_delta import NetworkPart, PlaneChange
+from swarmd.model.networking.dataplane_delta import NetworkPart, PlaneChange
 from swarmd.model.task import TaskState
 from swarmd.peers import methods
 from swarmd.store.entry import Delete, Kind, PutNode

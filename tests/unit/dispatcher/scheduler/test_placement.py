@@ -20,7 +20,7 @@ from swarmd.model.spec import (
     UpdateConfig,
     UpdateOrder,
 )
-from swarmd.model.validate import check_service, normalised
+from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, constraints, spec
 from tests.unit.dispatcher.scheduler.test_relations import Checked

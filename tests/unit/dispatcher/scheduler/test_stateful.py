@@ -6,7 +6,6 @@ import pytest
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.features import STATEFUL_LEVEL
-from swarmd.model.needed_level import feature_level_needed
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.settings import MIN_RUNNING, MOVE_AFTER, ORDERED, STICKY, home_label
 from swarmd.model.spec import (
@@ -18,7 +17,8 @@ from swarmd.model.spec import (
     UpdateOrder,
 )
 from swarmd.model.task import TaskState
-from swarmd.model.validate import check_service, normalised
+from swarmd.model.validation.needed_level import feature_level_needed
+from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import Delete, Kind
 from tests.unit.dispatcher.cluster import constraints, spec
 from tests.unit.dispatcher.scheduler.test_relations import Checked

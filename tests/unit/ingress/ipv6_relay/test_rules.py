@@ -9,7 +9,7 @@ from swarmd.ingress.ipv6_relay.loop import RelayLoop
 from swarmd.ingress.ipv6_relay.rules import firewall_changes
 from swarmd.ingress.published import NO_PORTS, Taken
 from swarmd.linux.ruleset import changes
-from swarmd.model.dataplane import DataPlane, PlanePort
+from swarmd.model.networking.dataplane import DataPlane, PlanePort
 from swarmd.ports import PortUser
 from tests.beside import beside
 from tests.planes import WEB_1, WEB_2, HostTables, plane, without_tasks

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from swarmd.ingress.virtual_ips.loop import AGAIN_S, PERIOD_S, VipLoop
-from swarmd.model.dataplane import DataPlane
-from swarmd.sim.kernel import applied
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.sim.fakes.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, STACK, WEB_2, plane, without_tasks
 from tests.unit.ingress.test_loops import Recorder, kernel, task

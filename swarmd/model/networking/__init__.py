@@ -1,0 +1,12 @@
+"""What nodes must know of networks: the data plane and its parts.
+
+Modules:
+
+    dataplane        what a node must know of networks
+    dataplane_delta  the data plane split into parts for sending
+    dataplane_diff   differences between two data planes
+    segments         overlays with a bridge for each subnet
+    devices          names of swarmd's interfaces and bridges
+    standalone       standalone containers in cluster networks
+    port_addresses   the addresses on which published ports answer, stored in a label
+"""

@@ -1,0 +1,276 @@
+"""The data plane of one node: the input of its overlay, mesh, VIPs and resolver.
+
+The leader computes it from the committed state and sends it to the node.  The node only removes
+backends that it knows to be dead (`dataplane.backend_filter`).  A node that reaches no manager keeps its last data
+plane.
+
+Addresses are text without prefix length, in tuples with at most one per family.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from operator import attrgetter
+from typing import Any, TypeVar
+
+from swarmd.defaults import TUNNEL_PORT, VXLAN_PORT
+from swarmd.lib.memo import Memo
+from swarmd.model.base import Record
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
+from swarmd.model.network import Segment, with_ipv6
+from swarmd.model.networking.devices import tunnel_address
+
+#: The task id of a node's own endpoint.
+NO_TASK = TaskID("")
+
+T = TypeVar("T")
+
+
+class Ordered(tuple[T, ...]):
+    """Nodes in the order of their ids, or endpoints in that of their tasks' and nodes' ids."""
+
+
+def _find(records: tuple[T, ...], key_of: Callable[[T], Any], key: Any) -> T | None:
+    if isinstance(records, Ordered):
+        place = bisect_left(records, key, key=key_of)
+        records = records[place : place + 1]
+    return next((record for record in records if key_of(record) == key), None)
+
+
+class PlaneNode(Record, frozen=True, kw_only=True, gc=False):
+    """One node of the cluster, this one included."""
+
+    id: NodeID
+    #: its VXLAN address, for sending and receiving
+    data_path: str
+    #: where the managers see it
+    addresses: tuple[str, ...] = ()
+    #: its public WireGuard key; empty = it takes part in no encrypted network
+    tunnel_key: str = ""
+    tunnel_port: int = TUNNEL_PORT
+    #: TCP port for the calls of other nodes; 0 = an older swarmd, which does not tell
+    port: int = 0
+    #: more addresses of its host, from which its own connections may come
+    other_addresses: tuple[str, ...] = ()
+
+
+class Endpoint(Record, frozen=True, kw_only=True, gc=False):
+    """One place in a network: a task's, or a node's own (bridge, gateway, resolver)."""
+
+    addresses: tuple[str, ...]
+    node_id: NodeID
+    task_id: TaskID = NO_TASK
+    #: of a task: the stack whose services it calls by their short names
+    stack: str = ""
+
+
+class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
+    """A cluster network in which this node takes part."""
+
+    id: NetworkID
+    name: str
+    vni: int
+    #: CIDR, one per family
+    subnets: tuple[str, ...]
+    #: every endpoint of every node that takes part, those of this node too
+    endpoints: tuple[Endpoint, ...]
+    is_internal: bool = False
+    is_ingress: bool = False
+    #: standalone containers may join
+    is_attachable: bool = False
+    #: 0 = derived from the network between the nodes
+    mtu: int = 0
+    driver: str = "overlay"
+    is_encrypted: bool = False
+    #: empty = it has a single bridge (`model.networking.segments`)
+    segments: tuple[Segment, ...] = ()
+    #: set in a split plane where this node has a segment's shared gateway address
+    gateway_mac: str = ""
+
+    @property
+    def has_ipv6(self) -> bool:
+        """Whether it is dual-stack."""
+        return any(":" in subnet for subnet in self.subnets)
+
+    @property
+    def is_guarded(self) -> bool:
+        """Whether swarmd's rules alone may keep other networks out of it, without the engine's.
+
+        Its containers are tasks, so none starts before swarmd has written these rules.
+        """
+        return not (self.is_attachable or self.is_internal or self.segments)
+
+    def virtual_ips(self, part: "ServiceNetwork") -> tuple[str, ...]:
+        """A service's virtual addresses in it, at most one per family.
+
+        Each node derives the IPv6 address.  If the leader sent it, an older node would answer DNS
+        queries with an address that it does not translate.
+        """
+        if not part.has_ipv6_vip:
+            return part.virtual_ips
+        return with_ipv6(part.virtual_ips, self.subnets, self.segments)
+
+    def task_endpoints(self) -> tuple[Endpoint, ...]:
+        """All endpoints but the nodes' own."""
+        if isinstance(self.endpoints, Ordered):
+            return self.endpoints[
+                bisect_right(self.endpoints, NO_TASK, key=attrgetter("task_id")) :
+            ]
+        return tuple(endpoint for endpoint in self.endpoints if endpoint.task_id)
+
+    def node_endpoint(self, node_id: NodeID) -> Endpoint | None:
+        """A node's own endpoint, if the node takes part."""
+        return _find(self.endpoints, attrgetter("task_id", "node_id"), (NO_TASK, node_id))
+
+    def node_endpoints(self, node_ids: Iterable[NodeID]) -> Iterator[Endpoint]:
+        """The same for several nodes."""
+        if isinstance(self.endpoints, Ordered):
+            return filter(None, map(self.node_endpoint, node_ids))
+        own = {one.node_id: one for one in self.endpoints if not one.task_id}
+        return filter(None, map(own.get, node_ids))
+
+    def node_addresses(self, node_id: NodeID) -> tuple[str, ...]:
+        """A node's own addresses in it; empty if the node does not take part."""
+        endpoint = self.node_endpoint(node_id)
+        return endpoint.addresses if endpoint else ()
+
+
+class Backend(Record, frozen=True, kw_only=True, gc=False):
+    """A task that new connections may go to: running, healthy, ready and not asked to stop."""
+
+    addresses: tuple[str, ...]
+    node_id: NodeID
+    task_id: TaskID
+    #: names it answers to in this network: the container's, its hostname
+    names: tuple[str, ...] = ()
+    #: it only has names: a standalone container, or a task's early names
+    is_plain: bool = False
+    #: of a canary: the percentage of new connections that its service's canaries get together
+    canary_share: int | None = None
+
+
+class ServiceNetwork(Record, frozen=True, kw_only=True):
+    """A service in one network."""
+
+    network_id: NetworkID
+    #: names besides the service's own
+    aliases: tuple[str, ...] = ()
+    #: IPv4 only, see `PlaneNetwork.virtual_ips`; empty: names resolve to the tasks (mode dnsrr)
+    virtual_ips: tuple[str, ...] = ()
+    #: in the order of their task ids
+    backends: tuple[Backend, ...] = ()
+    #: the clients' nodes count the traffic to the virtual addresses, for the autoscaler
+    is_counted: bool = False
+    #: as `PlanePort.wakes`, for the virtual addresses
+    wakes: bool = False
+    #: (protocol, port of the virtual addresses, port of the backends) where the two differ
+    port_map: tuple[tuple[str, int, int], ...] = ()
+    #: it also has a virtual IPv6 address, if the network is dual-stack
+    has_ipv6_vip: bool = False
+    #: ports of the backends to which the nodes' proxies send requests; only in the ingress network
+    routed_ports: tuple[int, ...] = ()
+
+
+class PlanePort(Record, frozen=True, kw_only=True, gc=False):
+    """A port that every node answers on."""
+
+    #: "tcp" | "udp" | "sctp"
+    protocol: str
+    published_port: int
+    target_port: int
+    #: without a backend, count and drop first packets: the service scales up, and the client retries
+    wakes: bool = False
+    #: a node answers only on its addresses that match one of these; none = on all
+    addresses: tuple[str, ...] = ()
+
+
+class PlaneService(Record, frozen=True, kw_only=True):
+    """A service in those of its networks in which this node takes part.
+
+    A standalone container that runs is a service as well: called by its id, with itself as the backend.
+    """
+
+    id: ServiceID
+    name: str
+    #: the service's stack, or empty
+    stack: str = ""
+    networks: tuple[ServiceNetwork, ...] = ()
+    #: answered by the service's backends in the ingress network
+    ports: tuple[PlanePort, ...] = ()
+
+    @property
+    def routed_ports(self) -> tuple[int, ...]:
+        """The ports of its tasks that routes lead to."""
+        return tuple(port for part in self.networks for port in part.routed_ports)
+
+    @property
+    def wakes(self) -> bool:
+        """Whether clients of a published port or a route start it when it has scaled to zero."""
+        routed = (part for part in self.networks if part.routed_ports)
+        return any(port.wakes for port in self.ports) or any(part.wakes for part in routed)
+
+    def in_network(self, network_id: NetworkID) -> ServiceNetwork | None:
+        """Its part in a network, if it has one."""
+        for part in self.networks:
+            if part.network_id == network_id:
+                return part
+        return None
+
+
+class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
+    """Everything that one node must know.  Empty: it takes part in no network."""
+
+    node_id: NodeID = NodeID("")
+    nodes: tuple[PlaneNode, ...] = ()
+    networks: tuple[PlaneNetwork, ...] = ()
+    services: tuple[PlaneService, ...] = ()
+    vxlan_port: int = VXLAN_PORT
+
+    @property
+    def ingress(self) -> PlaneNetwork | None:
+        """The network of published ports, if this node takes part in it."""
+        return next((network for network in self.networks if network.is_ingress), None)
+
+    def node(self, node_id: NodeID) -> PlaneNode | None:
+        """A node, if its address is known."""
+        return _find(self.nodes, attrgetter("id"), node_id)
+
+    def own_addresses(self) -> list[str]:
+        """This node's addresses in cluster networks, which only containers reach."""
+        return [a for network in self.networks for a in network.node_addresses(self.node_id)]
+
+    def data_paths(self) -> Mapping[NodeID, str]:
+        """Where VXLAN of each node is sent."""
+        return {node.id: node.data_path for node in self.nodes}
+
+    def paths(self, network: PlaneNetwork) -> Mapping[NodeID, str]:
+        """Where each node's VXLAN traffic goes in this network: the tunnel, if it is encrypted."""
+        if network.is_encrypted:
+            return {node.id: tunnel_address(node.id) for node in self.nodes if node.tunnel_key}
+        return self.direct_paths()
+
+    def direct_paths(self) -> Mapping[NodeID, str]:
+        """The data paths in this node's address family.  A VXLAN device refuses entries of another."""
+        return _direct_paths(self)
+
+
+@Memo
+def _direct_paths(plane: DataPlane) -> Mapping[NodeID, str]:
+    paths = plane.data_paths()
+    is_ipv6 = ":" in paths.get(plane.node_id, "")
+    return {node_id: path for node_id, path in paths.items() if (":" in path) == is_ipv6}
+
+
+class LocalTask(Record, frozen=True, kw_only=True, gc=False):
+    """A task whose container runs on this node, or a standalone container."""
+
+    task_id: TaskID
+    service_id: ServiceID
+    container_id: str
+    #: a process in its network namespace
+    pid: int
+    #: its addresses by network
+    addresses: Mapping[NetworkID, tuple[str, ...]]
+    #: (protocol, port of the container) of what its engine publishes (mode=host)
+    host_ports: tuple[tuple[str, int], ...] = ()
+    #: our resolver, for a standalone container whose engine was not told of it; else empty
+    resolver: str = ""

@@ -1,0 +1,9 @@
+"""Volumes, the homes of slots, and operations on their data.
+
+Modules:
+
+    volumes    the volumes of a spec, and uses that lose data
+    per_slot   expands the mount option `per=slot`
+    homes      when a node became a slot's home, or ceased to be; its lease
+    operation  a move, backup or restore of a slot's data
+"""

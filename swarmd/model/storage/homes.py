@@ -1,0 +1,80 @@
+"""When a node became the home of a sticky slot, or ceased to be; and who may share a home.
+
+The swarm's records can forget that: a restore turns them back, and a host that joins again gets a
+new record.  So each host remembers its own changes, and reports them.
+"""
+
+from collections.abc import Mapping
+from typing import TypeAlias
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.base import Record
+from swarmd.model.names import dns_name_problem
+from swarmd.model.settings import BACKUP, MOVE_AFTER, STICKY, is_sticky
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.ports import Timestamp
+
+#: So many changes of one node are kept.  With `MOST_LABEL_CHARS`, they fit into its description.
+MOST_CHANGES = 1000
+MOST_LABEL_CHARS = 100
+
+
+class HomeChange(Record, frozen=True, kw_only=True):
+    """The latest change of one `swarmd.home.*` label of one node."""
+
+    is_home: bool
+    #: cluster time; 0 for a label that an older version wrote
+    at: Timestamp
+
+
+#: By label.
+HomeChanges: TypeAlias = Mapping[str, HomeChange]
+NO_CHANGES: HomeChanges = {}
+
+
+class Lease(Record, frozen=True, kw_only=True):
+    """How long a slot may run on a node that has lost the leader, in nanoseconds."""
+
+    stop_after: int
+    kill_after: int
+
+
+#: By the slot's home label.
+Leases: TypeAlias = Mapping[str, Lease]
+NO_LEASES: Leases = {}
+
+
+def newer(changes: HomeChanges, than: HomeChanges) -> HomeChanges:
+    """Those of `changes` that `than` lacks, or has from an earlier time."""
+    return {
+        label: change
+        for label, change in changes.items()
+        if label not in than or change.at > than[label].at
+    }
+
+
+def merged(known: HomeChanges, more: HomeChanges) -> HomeChanges:
+    """The later change of each label, within the limits."""
+    both = {**known, **newer(more, known)}
+    labels = (label for label in both if len(label) <= MOST_LABEL_CHARS)
+    kept = sorted(labels, key=lambda label: (both[label].at, label))[-MOST_CHANGES:]
+    return {label: both[label] for label in kept}
+
+
+def check_shared_home(spec: ServiceSpec) -> None:
+    """Raises InvalidArgumentError if the spec shares a home, and could not stay at it."""
+    if not spec.labels.get(SHARED_HOME):
+        return
+    owner, container = spec.labels[SHARED_HOME], spec.task_template.container_spec
+    mounts = container.mounts if container else ()
+    problems = {
+        f"needs {STICKY}=yes: add it": not is_sticky(spec.labels),
+        "must be the full name of a service": dns_name_problem(owner),
+        f"conflicts with {MOVE_AFTER}: remove one": spec.labels.get(MOVE_AFTER),
+        f"leaves backups to {owner}: set {BACKUP} there": owner != spec.name
+        and spec.labels.get(BACKUP),
+        "conflicts with a volume for each slot": any(".Task.Slot" in one.source for one in mounts),
+    }
+    for problem in filter(problems.get, problems):
+        raise InvalidArgumentError(f"label {SHARED_HOME} {problem}")

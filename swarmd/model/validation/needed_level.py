@@ -1,0 +1,72 @@
+"""The feature level that a node needs for a spec: a task runs only on nodes that support all of it."""
+
+import re
+
+from swarmd.model.container_options import NO_OPTIONS, options_of
+from swarmd.model.features import (
+    BUILT_IMAGES_LEVEL,
+    CONTAINER_OPTIONS_LEVEL,
+    ENCRYPTION_LEVEL,
+    FIRST_LEVEL,
+    HOOKS_LEVEL,
+    ISOLATION_LEVEL,
+    JOBS_LEVEL,
+    NODE_LOCAL_LEVEL,
+    PAYLOADS_LEVEL,
+    PORT_ADDRESSES_LEVEL,
+    PROBES_LEVEL,
+    SECRET_VARIABLES_LEVEL,
+    STATEFUL_LEVEL,
+    TASK_API_LEVEL,
+)
+from swarmd.model.names import BUILT
+from swarmd.model.networking.port_addresses import host_bindings
+from swarmd.model.spec import ServiceSpec
+
+_STRING = re.compile(r'"(?:\\.|[^"\\])*+"|`[^`]*+`')
+#: What follows `{{` in a template, up to its `}}`.
+_ACTION = re.compile(rf'\{{\{{(?:{_STRING.pattern}|[^"`}}]|\}}(?!\}}))*+')
+
+
+def feature_level_needed(spec: ServiceSpec) -> int:
+    """The lowest feature level that a node needs to run this spec's tasks."""
+    container = spec.task_template.container_spec
+    has_files = container is not None and bool(container.secrets or container.configs)
+    has_local = any(network.node_local for network in spec.task_template.networks)
+    has_no_network = any(network.target == "none" for network in spec.task_template.networks)
+    options = options_of(spec)
+    return max(
+        PAYLOADS_LEVEL if has_files else FIRST_LEVEL,
+        JOBS_LEVEL if spec.mode.kind.is_job else FIRST_LEVEL,
+        NODE_LOCAL_LEVEL if has_local else FIRST_LEVEL,
+        CONTAINER_OPTIONS_LEVEL if options != NO_OPTIONS else FIRST_LEVEL,
+        ISOLATION_LEVEL if options.changes_isolation or has_no_network else FIRST_LEVEL,
+        HOOKS_LEVEL if options.hooks else FIRST_LEVEL,
+        TASK_API_LEVEL if options.api else FIRST_LEVEL,
+        PROBES_LEVEL if options.ready or options.live else FIRST_LEVEL,
+        STATEFUL_LEVEL if _uses_ordinal(spec) else FIRST_LEVEL,
+        PORT_ADDRESSES_LEVEL if host_bindings(spec) else FIRST_LEVEL,
+        SECRET_VARIABLES_LEVEL if has_secret_variables(spec) else FIRST_LEVEL,
+        BUILT_IMAGES_LEVEL if spec.image.startswith(BUILT) else FIRST_LEVEL,
+        ENCRYPTION_LEVEL if spec.is_encrypted else FIRST_LEVEL,
+    )
+
+
+def has_secret_variables(spec: ServiceSpec) -> bool:
+    """Whether the template of a variable calls `secret`."""
+    container = spec.task_template.container_spec
+    return container is not None and any(calls("secret", one) for one in container.env)
+
+
+def _uses_ordinal(spec: ServiceSpec) -> bool:
+    container = spec.task_template.container_spec
+    if container is None:
+        return False
+    texts = (container.hostname, *container.env, *(mount.source for mount in container.mounts))
+    return any(calls("ordinal", one) for one in texts)
+
+
+def calls(function: str, text: str) -> bool:
+    """Whether a template in the text names the function."""
+    actions = _ACTION.findall(text) if function in text else ()
+    return any(re.search(rf"(?<![\w.$]){function}\b", _STRING.sub(" ", one)) for one in actions)

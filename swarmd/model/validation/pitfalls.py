@@ -1,0 +1,105 @@
+"""Warnings about settings that are valid, but probably do not do what the user means."""
+
+import difflib
+from collections.abc import Iterator
+
+import msgspec
+
+from swarmd.model import container_options, settings
+from swarmd.model.autoscale import policy_of
+from swarmd.model.constraints import parse
+from swarmd.model.networking.port_addresses import host_bindings
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.volumes import two_writers, volumes
+
+_PREFIX = "swarmd."
+_KNOWN = sorted(
+    label.removeprefix(_PREFIX) for label in (*settings.SETTINGS, *container_options.PARSERS)
+)
+#: Targets beyond these are more likely percentages that lack their sign.
+_MANY_CORES = 20
+_FEW_BYTES = 1 << 16
+
+
+def pitfalls(spec: ServiceSpec) -> list[str]:
+    """The warnings for a spec that has passed validation."""
+    writers = two_writers(msgspec.to_builtins(spec))
+    return [
+        *_labels(spec),
+        *_autoscaling(spec),
+        *_constraints(spec),
+        *_ports(spec),
+        *_backups(spec),
+        *writers,
+    ]
+
+
+def _labels(spec: ServiceSpec) -> Iterator[str]:
+    for label in spec.labels:
+        if label.startswith(_PREFIX) and (name := label.removeprefix(_PREFIX)) not in _KNOWN:
+            close = difflib.get_close_matches(name, _KNOWN, n=1)
+            advice = f"did you mean {_PREFIX}{close[0]}?" if close else "see docs/settings.md"
+            yield f"label {label} is unknown and has no effect: {advice}"
+    container = spec.task_template.container_spec
+    # People put them under `labels` in a Compose file.
+    misplaced = set(container.labels if container else ()).difference(spec.labels)
+    if names := misplaced and ", ".join(one for one in settings.SETTINGS if one in misplaced):
+        yield f"these labels have no effect on a container: {names}. Use --label or deploy.labels"
+    if settings.rebalance_moves(spec.labels) and not spec.mode.replicated:
+        yield f"label {settings.REBALANCE} affects only replicated services: remove it"
+    if settings.time_limit(spec.labels) and not spec.mode.kind.is_job:
+        yield f"label {settings.TIME_LIMIT} affects only jobs: use --mode replicated-job"
+    if spec.labels.get(settings.ONE_SHOT) == "yes" and not spec.runs_to_completion:
+        yield f"label {settings.ONE_SHOT} needs the restart condition on-failure or none: set one"
+
+
+def _backups(spec: ServiceSpec) -> Iterator[str]:
+    labels = spec.labels
+    if not (labels.get(settings.BACKUP) or labels.get(settings.BACKUP_COMMAND)):
+        return
+    saved = {
+        one.target for one in volumes(msgspec.to_builtins(spec)) if one.keeps_data and one.is_local
+    }
+    if labels.get(settings.BACKUP_COMMAND) and not labels.get(settings.RESTORE_COMMAND):
+        yield (
+            f"swarmd can neither restore nor try the dumps of {settings.BACKUP_COMMAND} yet: add "
+            f"{settings.RESTORE_COMMAND}, as docs/backups.md shows"
+        )
+    if labels.get(settings.BACKUP_COMMAND) and len(saved) > 1:
+        yield f"only the dump is saved: make sure that it covers all of {', '.join(sorted(saved))}"
+    if labels.get(settings.BACKUP) and not labels.get(settings.BACKUP_COMMAND):
+        container = spec.task_template.container_spec
+        for mount in container.mounts if container else ():
+            is_data = mount.type in ("bind", "volume") and not mount.source.endswith(".sock")
+            if is_data and not mount.read_only and mount.target not in saved:
+                yield f"backups leave out {mount.target}: only named local volumes are saved"
+
+
+def _autoscaling(spec: ServiceSpec) -> Iterator[str]:
+    labels, policy = spec.labels, policy_of(spec)
+    has_limit = labels.get(settings.MIN) or labels.get(settings.MAX)
+    if has_limit and settings.AUTOSCALE not in labels and settings.TIMETABLE not in labels:
+        yield f"{settings.MIN} and {settings.MAX} have no effect alone: add {settings.AUTOSCALE}"
+    targets = policy.targets if policy else {}
+    if (cores := targets.get("cpu", 0)) >= _MANY_CORES:
+        yield f"the autoscaling target is {cores:g} cores per task: for a percentage, add %"
+    if (size := targets.get("memory", _FEW_BYTES)) < _FEW_BYTES:
+        yield f"the autoscaling target is {size:g} bytes per task: add % or a unit such as M"
+
+
+def _ports(spec: ServiceSpec) -> Iterator[str]:
+    is_on_host = any(config.target == "host" for config in spec.task_template.networks)
+    if is_on_host and (limited := host_bindings(spec)):
+        yield (
+            f"the address of {min(limited)} has no effect in network host, so the port may be open "
+            "on all addresses: make the program listen on that address, or choose another network"
+        )
+
+
+def _constraints(spec: ServiceSpec) -> Iterator[str]:
+    for text in spec.constraints:
+        if "||" in text and not (parsed := parse(text)).is_extended:
+            yield (
+                f"constraint '{text}' is one comparison with the value '{parsed.terms[0].value}', "
+                "as in Swarm: for alternatives, write IS instead of ==, and !in instead of !="
+            )

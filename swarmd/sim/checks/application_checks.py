@@ -1,0 +1,278 @@
+"""The five rules of deployments (docs/deployments.md), as invariants of the application workload.
+
+They judge by what the engines really did, and by the names of images: one named `SICK` never works.
+"""
+
+from collections.abc import Iterator, Set
+
+from swarmd.defaults import UPDATE_MONITOR
+from swarmd.dispatcher.control.versions import last_good
+from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.service import Service, UpdateState
+from swarmd.model.spec import SECOND, ServiceSpec, UpdateOrder
+from swarmd.model.stack import AtomicState
+from swarmd.model.task import Task, TaskState
+from swarmd.ports import Container
+from swarmd.sim.fakes.engine_state import SICK
+from swarmd.sim.workloads.application import (
+    DB,
+    DUMP,
+    DUMP_LIMIT_S,
+    MIGRATE,
+    NEEDS,
+    STACK,
+    WEB,
+    WORKER,
+)
+from swarmd.sim.world import Machine, World
+from swarmd.stacks.content import open_deployment, revisions
+from swarmd.stacks.progress import State, judged
+from swarmd.store.view import View
+
+#: After a power cut, the first states may hold decisions from before it.
+_REPLAY_S = 0.9
+
+
+class ApplicationChecks:
+    """Checks every new state, and every start and end of a container."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._newest: View | None = None
+        #: the newest release whose migration has really exited with 0
+        self._migrated = -1
+        #: the boots of all hosts when a database last ran, and when a state first showed newer ones
+        self._boots: list[int] = []
+        self._rebooted_at: float | None = None
+        #: tasks that their host or engine has stopped
+        self._cut_off: set[str] = set()
+        #: (service, slot) that a broken release added, or took from an unfinished one before it ran
+        self._idle: set[tuple[str, int]] = set()
+        self._also_acted, world.on_act = world.on_act, self._acted
+        world.on_newer.append(self._newer)
+
+    def _acted(self, machine: Machine, what: str, container: Container) -> None:
+        self._also_acted(machine, what, container)
+        name, task_id = container.name.partition(".")[0], container.labels.get(TASK_ID_LABEL, "")
+        if what == "exit" and name == MIGRATE and container.exit_code == 0:
+            self._migrated = max(self._migrated, _release(container.image))
+        if what == "cut off":
+            self._cut_off.add(task_id)
+        if (
+            what == "start"
+            and name == WEB
+            and self._newest
+            and (task := self._newest.task(task_id))
+        ):
+            needs = _needs(self._newest.spec_of(task))
+            if needs > self._migrated:
+                self._world.violate(
+                    f"{WEB}: task {task_id} started before migration {needs} had completed"
+                )
+
+    def _newer(self, before: View | None, view: View, _touched: object) -> None:
+        self._newest = view
+        has_lost_database = self._has_lost_database()
+        for service in view.services().values() if before else ():
+            assert before is not None
+            self._note_idle_slots(before, view, service)
+            problems = [
+                *_keeps_what_works(before, view, service),
+                *_starts_first(before, view, service),
+                *self._blames_no_task(view, service),
+                *_lets_work_end(before, view, service),
+            ]
+            if service.name == WEB and has_lost_database and _placed(before, view, service):
+                problems.append("a task was placed by a status from before the power cut")
+            for problem in problems:
+                self._world.violate(f"{service.name}: {problem}")
+
+    def _note_idle_slots(self, before: View, view: View, service: Service) -> None:
+        specs, tasks = before.specs_of(service.id), before.tasks_of(service.id).values()
+        known = {task.slot for task in tasks if task.desired_state is not TaskState.REMOVE}
+        unfinished = {
+            task.slot
+            for task in tasks
+            if task.is_wanted and not task.is_running
+            if specs[task.spec_version].is_untried and not _is_sick(before.spec_of(task))
+        }
+        for task in _created(before, view, service):
+            if not _is_sick(view.spec_of(task)):
+                self._idle.discard((service.name, task.slot))
+            elif task.slot not in known or task.slot in unfinished:
+                self._idle.add((service.name, task.slot))
+
+    def _has_lost_database(self) -> bool:
+        """Whether every host has lost power since a database last ran."""
+        machines, now = self._world.machines, self._world.loop.now
+        boots = [machine.host.clock.boots for machine in machines]
+        containers = (one for machine in machines for one in machine.engine.containers.values())
+        if any(one.name.startswith(f"{DB}.") and one.status == "running" for one in containers):
+            self._boots, self._rebooted_at = boots, None
+        if not self._boots or any(map(int.__eq__, boots, self._boots)):
+            return False
+        self._rebooted_at = self._rebooted_at or now
+        return now > self._rebooted_at + _REPLAY_S
+
+    def _blames_no_task(self, view: View, service: Service) -> Iterator[str]:
+        """The host's troubles are no success, no failed attempt and no failed update."""
+        tasks = view.tasks_of(service.id)
+        for task in tasks.values():
+            is_result = task.has_failed or task.state is TaskState.COMPLETE
+            if task.id in self._cut_off and is_result and not task.is_overdue:
+                yield f"task {task.id} was stopped by its host, and counts as {task.state}"
+            last = _predecessor(view, task)
+            if last and last.status.is_interrupted and len(task.restarts) > len(last.restarts):
+                yield f"the interruption of task {last.id} used an attempt"
+        for task_id in service.update_status.failed_tasks if service.update_status else ():
+            if task_id in tasks and tasks[task_id].status.is_interrupted:
+                yield f"the interruption of task {task_id} failed the update"
+
+    def unsettled(self, view: View) -> str:
+        """The first problem in the final state; empty if there is none."""
+        managers = (machine.manager for machine in self._world.live() if machine.manager)
+        now = max((manager.store.now() for manager in managers), default=view.time)
+        return (*_ends(view, now), *_serves(view, self._idle), "")[0]
+
+
+def _keeps_what_works(before: View, view: View, service: Service) -> Iterator[str]:
+    """Neither a rollback nor a restart brings a version that has never worked."""
+    old = before.service(service.id)
+    has_worked = last_good(view, service) or any(
+        0 < task.running_at < view.time - UPDATE_MONITOR
+        and task.is_running
+        and not _is_sick(view.spec_of(task))
+        for task in view.tasks_of(service.id).values()
+    )
+    if service.was_rolled_back and _is_sick(view.spec(service)) and has_worked:
+        yield "it was rolled back to a version that has never worked"
+    statuses = (old and old.update_status, service.update_status)
+    if (
+        not all(one and one.state is UpdateState.PAUSED for one in statuses)
+        or statuses[0] != statuses[1]
+    ):
+        return
+    for task in _created(before, view, service):
+        others = [
+            t for t in before.tasks_of(service.id).values() if t.slot == task.slot and t.is_wanted
+        ]
+        if _is_sick(view.spec_of(task)) and not any(_is_sick(before.spec_of(t)) for t in others):
+            yield f"task {task.id} brings a broken version into its slot while the update is paused"
+
+
+def _starts_first(before: View, view: View, service: Service) -> Iterator[str]:
+    """With start-first and room, a broken release stops no task that works."""
+    spec = view.scaled_spec(service)
+    config, placement = spec.update_config, spec.task_template.placement
+    if not (_is_sick(spec) and config and config.order is UpdateOrder.START_FIRST):
+        return
+    for task in () if placement and placement.max_replicas else view.tasks_of(service.id).values():
+        old, nodes = before.task(task.id), (one.node(task.node_id) for one in (before, view))
+        is_stopped = old and old.is_wanted and task.desired_state is TaskState.SHUTDOWN
+        is_moved = any(
+            t.is_wanted and t.is_running and t.slot == task.slot
+            for t in view.tasks_of(service.id).values()
+        )
+        if (
+            is_stopped
+            and task.is_running
+            and not is_moved
+            and all(n and not n.is_invalid for n in nodes)
+        ):
+            yield f"task {task.id} worked, and was stopped for a version that does not"
+
+
+def _lets_work_end(before: View, view: View, service: Service) -> Iterator[str]:
+    """Exiting with 0 fails no update, and a scheduled run that is over stays over."""
+    status, tasks = service.update_status, view.tasks_of(service.id)
+    culprit = (
+        tasks.get(status.failure.task_id)
+        if status and status.failure and status.failure.task_id
+        else None
+    )
+    if service.name == MIGRATE and culprit and culprit.state is TaskState.COMPLETE:
+        yield f"task {culprit.id} did its work, and failed the update"
+    if service.name == DUMP and view.spec(service).slots is None:
+        for task in _created(before, view, service):
+            run = [
+                t
+                for t in before.tasks_of(service.id).values()
+                if t.job_iteration == task.job_iteration
+            ]
+            if run and not any(one.is_wanted for one in run):
+                yield f"task {task.id} joins a run that is over"
+
+
+def _ends(view: View, now: int) -> Iterator[str]:
+    """Every deployment ends.  An atomic one leaves no broken version behind."""
+    services = view.services_in(STACK)
+    if watched := open_deployment(view, STACK):
+        yield f"the atomic deployment of revision {watched.number} has not ended"
+    for one in judged(view, services, now):
+        if one.state in (State.WORKING, State.RECOVERING):
+            yield f"{one.name}: its deployment has not ended: {one.text}"
+    newest = revisions(view, STACK)[-1]
+    if newest.atomic and newest.atomic.state is AtomicState.STUCK:
+        yield f"revision {newest.number} was not taken back: {newest.outcome}"
+    for service in services:
+        for task in view.tasks_of(service.id).values() if service.name == DUMP else ():
+            if task.is_wanted and 0 < task.running_at < now - (DUMP_LIMIT_S + 1) * SECOND:
+                yield f"{DUMP}: task {task.id} outlasts its time limit"
+
+
+def _serves(view: View, idle: Set[tuple[str, int]]) -> Iterator[str]:
+    """As long as a database runs, a failed release costs one replica of a good version at most."""
+    running = {
+        service.name: {
+            t.slot for t in view.tasks_of(service.id).values() if t.is_wanted and t.is_running
+        }
+        for service in view.services().values()
+    }
+    ready = sum(node.is_ready for node in view.nodes().values())
+    for name, needed in ((WEB, DB), (WORKER, WEB)):
+        service = view.service_named(name)
+        if service is None or not (
+            ready and running[DB] and running[needed] and last_good(view, service)
+        ):
+            continue
+        spec = view.scaled_spec(service)
+        is_limited = spec.task_template.placement and spec.task_template.placement.max_replicas
+        owed = min(spec.replicas, ready) if is_limited else spec.replicas
+        is_paused = service.update_status is not None and service.update_status.state.is_paused
+        added = {t.slot for t in view.tasks_of(service.id).values() if (name, t.slot) in idle}
+        if len(running[name] | added) < owed - (is_paused or _is_sick(spec)):
+            yield f"{name}: {len(running[name])} of {owed} tasks run"
+
+
+def _is_sick(spec: ServiceSpec) -> bool:
+    return spec.image.startswith(SICK)
+
+
+def _release(image: str) -> int:
+    return int(image.partition("@")[0].partition(":")[2])
+
+
+def _needs(spec: ServiceSpec) -> int:
+    container = spec.task_template.container_spec
+    assert container is not None
+    return int(container.env[0].removeprefix(f"{NEEDS}="))
+
+
+def _created(before: View, view: View, service: Service) -> list[Task]:
+    return [task for task in view.tasks_of(service.id).values() if before.task(task.id) is None]
+
+
+def _placed(before: View, view: View, service: Service) -> list[Task]:
+    placed = (task for task in view.tasks_of(service.id).values() if task.takes_room)
+    return [task for task in placed if not ((old := before.task(task.id)) and old.takes_room)]
+
+
+def _predecessor(view: View, task: Task) -> Task | None:
+    """The last earlier task of the same slot and version."""
+    earlier = (
+        one
+        for one in view.tasks_of(task.service_id).values()
+        if (one.slot_key, one.spec_version) == (task.slot_key, task.spec_version)
+        and one.created_at < task.created_at
+    )
+    return max(earlier, key=lambda one: one.created_at, default=None) if task.is_wanted else None

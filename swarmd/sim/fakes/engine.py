@@ -1,0 +1,461 @@
+"""The simulated Engine port: a daemon's calls to the `EngineState` of its host."""
+
+import asyncio
+import base64
+import io
+import json
+import tarfile
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+
+import msgspec
+
+from swarmd.engine.archive import digest_of, layers_of
+from swarmd.errors import EngineError
+from swarmd.lib.golang import moment_ns
+from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.names import registry_of
+from swarmd.ports import (
+    Container,
+    EngineEvent,
+    EngineInfo,
+    EngineNetwork,
+    LogChunk,
+    Volume,
+)
+from swarmd.ports.engine import EngineImage, Exec
+from swarmd.sim.fakes.engine_state import BROKEN, EngineState, archive_of, fate_of, volume_path
+from swarmd.wire.bridge import BRIDGE_OPTION
+
+
+class _Address(msgspec.Struct, frozen=True):
+    """What a container asks for in a network."""
+
+    ipv4: str = msgspec.field(name="IPv4Address", default="")
+
+
+class _Endpoint(msgspec.Struct, frozen=True):
+    """Its place in a network."""
+
+    ipam: _Address | None = msgspec.field(name="IPAMConfig", default=None)
+
+
+class _Endpoints(msgspec.Struct, rename="pascal", frozen=True):
+    """The networks that a container is created in."""
+
+    endpoints_config: dict[str, _Endpoint] | None = None
+
+
+class _Binding(msgspec.Struct, rename="pascal", frozen=True):
+    """A port of the host."""
+
+    host_port: str = ""
+
+
+class _Mount(msgspec.Struct, rename="pascal", frozen=True):
+    """A part of the host's files."""
+
+    source: str = ""
+
+
+class _HostConfig(msgspec.Struct, rename="pascal", frozen=True):
+    """Ports by `90/tcp`."""
+
+    mounts: tuple[_Mount, ...] = ()
+    port_bindings: dict[str, tuple[_Binding, ...]] | None = None
+
+
+class _Body(msgspec.Struct, rename="pascal"):
+    """What the simulator reads of a create."""
+
+    image: str = ""
+    labels: dict[str, str] = {}
+    networking_config: _Endpoints = _Endpoints()
+    host_config: _HostConfig = _HostConfig()
+
+
+class _NetworkBody(msgspec.Struct, rename="pascal"):
+    """What the simulator reads of a network's create."""
+
+    name: str
+    driver: str = "bridge"
+    labels: dict[str, str] = {}
+    options: dict[str, str] = {}
+
+
+class SimEngine:
+    """The Engine port of one process."""
+
+    def __init__(self, state: EngineState, is_alive: Callable[[], bool]) -> None:
+        self._state, self._is_alive = state, is_alive
+
+    async def _call(self, low: float = 0.001, high: float = 0.01) -> EngineState:
+        await asyncio.sleep(self._state.chance.uniform(low, high))
+        await self._reach()
+        if self._state.failures > 0:
+            self._state.failures -= 1
+            raise EngineError(500, "simulated failure")
+        return self._state
+
+    async def _reach(self) -> None:
+        while self._state.is_hanging:
+            self._state.failed_at = asyncio.get_running_loop().time()
+            await asyncio.sleep(0.1)
+        if not self._state.is_up or self._state.failures:
+            self._state.failed_at = asyncio.get_running_loop().time()
+        if not self._is_alive():
+            raise asyncio.CancelledError
+        if not self._state.is_up:
+            raise EngineError(0, "Cannot connect to the Docker daemon. Is it running?")
+
+    def _find(self, reference: str) -> Container | None:
+        found = self._state.containers.get(reference)
+        if found is not None:
+            return found
+        return next((c for c in self._state.containers.values() if c.name == reference), None)
+
+    async def info(self) -> EngineInfo:
+        """As `Engine.info`."""
+        state = await self._call()
+        return EngineInfo(
+            id=state.name,
+            hostname=state.name,
+            os="linux",
+            architecture="x86_64",
+            nano_cpus=4 * 10**9,
+            memory_bytes=8 << 30,
+            engine_version="28.5.2",
+            api_version="1.51",
+            min_api_version="1.24",
+            swarm_state=state.swarm_state,
+            has_live_restore=state.has_live_restore,
+            start_id=str(state.stops),
+        )
+
+    async def list_containers(self, label: str) -> Sequence[str]:
+        """As `Engine.list_containers`."""
+        state = await self._call()
+        key, _, value = label.partition("=")
+        return [
+            c.id
+            for c in state.containers.values()
+            if key in c.labels and value in ("", c.labels[key])
+        ]
+
+    async def inspect_container(self, reference: str) -> Container | None:
+        """As `Engine.inspect_container`."""
+        await self._call()
+        return self._find(reference)
+
+    async def create_container(self, name: str, body: bytes) -> str:
+        """As `Engine.create_container`."""
+        state = await self._call(0.005, 0.05)
+        if self._find(name) is not None:
+            raise EngineError(409, f"Conflict. The container name {name} is already in use")
+        parsed = msgspec.json.decode(body, type=_Body)
+        if parsed.image not in state.images:
+            raise EngineError(404, f"No such image: {parsed.image}")
+        sources = tuple(mount.source for mount in parsed.host_config.mounts)
+        state.check_sources(sources)
+        networks = parsed.networking_config.endpoints_config or {}
+        container = Container(
+            id=state.new_id(),
+            name=name,
+            labels=parsed.labels,
+            status="created",
+            image=parsed.image,
+            addresses={name: one.ipam.ipv4 if one.ipam else "" for name, one in networks.items()},
+            ports=tuple(
+                (protocol, int(target), int(binding.host_port))
+                for port, bindings in (parsed.host_config.port_bindings or {}).items()
+                for target, _, protocol in (port.partition("/"),)
+                for binding in bindings
+            ),
+        )
+        state.sources[container.id] = sources
+        for volume in state.volumes_of(container.id):
+            state.volume(volume, {})
+        state.put(container, "create")
+        state.on_act("create", container)
+        return container.id
+
+    async def start_container(self, container_id: str) -> None:
+        """As `Engine.start_container`."""
+        state = await self._call(0.02, 0.3)
+        container = self._find(container_id)
+        if container is None:
+            raise EngineError(404, f"No such container: {container_id}")
+        if container.status == "running":
+            return
+        task = container.labels.get(TASK_ID_LABEL, "")
+        running = state.started(container)
+        state.starts[task] = state.starts.get(task, 0) + 1
+        state.on_act("start", running)
+
+    async def kill_container(self, container_id: str, signal: str) -> None:
+        """As `Engine.kill_container`; the process obeys after a moment."""
+        state = await self._call()
+        container = self._find(container_id)
+        if container is not None and container.status == "running":
+            code = 137 if signal in ("SIGKILL", "KILL", "9") else 143
+            if code == 137:
+                state.killed_at[container.id] = asyncio.get_running_loop().time()
+            delay = 0.001 if code == 137 else state.chance.uniform(0.01, 1.5)
+            asyncio.get_running_loop().call_later(delay, state.exited, container.id, code)
+
+    async def remove_container(self, container_id: str) -> None:
+        """As `Engine.remove_container`."""
+        state = await self._call(0.005, 0.05)
+        container = self._find(container_id)
+        if container is not None:
+            state.lose(container.id)
+            # A node kills a container first, to copy its log.  That is one removal for the checks.
+            killed_at = state.killed_at.pop(container.id, float("-inf"))
+            if asyncio.get_running_loop().time() - killed_at < 1.0:
+                container = msgspec.structs.replace(container, status="running")
+            state.on_act("remove", container)
+
+    async def create_exec(self, container_id: str, body: bytes) -> str:
+        """As `Engine.create_exec`."""
+        state = await self._call()
+        container = self._running(container_id)
+        exec_id = state.new_id()
+        state.execs[exec_id] = container.id, body, Exec()
+        return exec_id
+
+    def _running(self, container_id: str) -> Container:
+        container = self._find(container_id)
+        if container is None or container.status != "running":
+            raise EngineError(409, f"container {container_id} is not running")
+        return container
+
+    async def start_exec(self, exec_id: str) -> None:
+        """As `Engine.start_exec`; the command succeeds after a moment."""
+        state = await self._call(0.005, 0.05)
+        container_id, body, found = state.execs[exec_id]
+        if found == Exec():
+            state.hook_started(self._running(container_id), body)
+            state.execs[exec_id] = container_id, body, Exec(is_running=True)
+            ended = {exec_id: (container_id, body, Exec(exit_code=0))}
+            asyncio.get_running_loop().call_later(
+                state.chance.uniform(0, 1), state.execs.update, ended
+            )
+
+    async def inspect_exec(self, exec_id: str) -> Exec | None:
+        """As `Engine.inspect_exec`."""
+        found = (await self._call()).execs.get(exec_id)
+        return found[2] if found else None
+
+    async def pull_image(
+        self, reference: str, registry_auth: str, answered: Callable[[], None]
+    ) -> str:
+        """As `Engine.pull_image`."""
+        state = await self._call(0.01, 0.1)
+        while state.pulling == "is silent":  # noqa: ASYNC110  nobody tells when it speaks again
+            await asyncio.sleep(0.1)
+        if not reference or state.pulling == "refuses":
+            raise EngineError(500, f"the registry refuses {reference} ({registry_auth})")
+        if registry_of(reference) in state.registry.passwords:
+            shown = json.loads(base64.urlsafe_b64decode(registry_auth) or "{}")
+            state.registry.admit(registry_of(reference), shown.get("password", ""))
+        answered()
+        digest = state.registry.digest(reference)
+        await self._call(0.1, 4.0)
+        state.images |= {reference, f"{reference.partition('@')[0]}@{digest}"}
+        return digest
+
+    async def list_images(self) -> Sequence[str]:
+        """As `Engine.list_images`."""
+        return sorted((await self._call()).images)
+
+    async def image_names(self, prefix: str) -> Sequence[str]:
+        """As `Engine.image_names`."""
+        return sorted(name for name in (await self._call()).images if name.startswith(prefix))
+
+    async def inspect_image(self, reference: str) -> EngineImage | None:
+        """As `Engine.inspect_image`."""
+        state = await self._call()
+        if reference not in state.images:
+            return None
+        if blobs := state.built.get(reference):
+            return EngineImage(id=digest_of(blobs[0]), layers=layers_of(blobs[0]))
+        return EngineImage(id=reference)
+
+    async def keep_image(self, reference: str) -> str:
+        """As `Engine.keep_image`.  No simulated tag moves."""
+        del reference
+        return ""
+
+    async def remove_image(self, image_id: str) -> bool:
+        """As `Engine.remove_image`."""
+        (await self._call()).images.discard(image_id)
+        return True
+
+    async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
+        """As `Engine.save_image`."""
+        built = (await self._call()).built.values()
+        blobs = next((one for one in built if digest_of(one[0]) == image_id), None)
+        yield archive_of(*blobs) if blobs else image_id.encode()
+
+    async def image_manifests(self, digest: str) -> Sequence[bytes]:
+        """As `Engine.image_manifests`.  Simulated images have none."""
+        del digest
+        return ()
+
+    async def load_image(self, archive: AsyncIterator[bytes]) -> str:
+        """As `Engine.load_image`."""
+        state, data = await self._call(), b"".join([chunk async for chunk in archive])
+        image_id = _load_built(state, data) if not data or b"\0" in data else data.decode()
+        state.images.add(image_id)
+        return image_id
+
+    async def inspect_volume(self, name: str) -> Volume | None:
+        """As `Engine.inspect_volume`."""
+        return (await self._call()).volumes.get(name)
+
+    async def list_volumes(self) -> Sequence[Volume]:
+        """As `Engine.list_volumes`."""
+        return [self._with_users(one) for one in (await self._call()).volumes.values()]
+
+    def _with_users(self, volume: Volume) -> Volume:
+        users = [
+            c for c in self._state.containers.values() if volume.name in self._state.sources[c.id]
+        ]
+        running = tuple(c.name for c in users if c.status == "running")
+        stopped = tuple(c.name for c in users if c.status != "running")
+        return msgspec.structs.replace(volume, running=running, stopped=stopped)
+
+    async def create_volume(self, name: str, labels: Mapping[str, str]) -> Volume:
+        """As `Engine.create_volume`."""
+        return (await self._call()).volume(name, labels)
+
+    async def remove_volume(self, name: str) -> None:
+        """As `Engine.remove_volume`."""
+        state = await self._call()
+        if any(name in sources for sources in state.sources.values()):
+            raise EngineError(409, f"remove {name}: volume is in use")
+        state.volumes.pop(name, None)
+        state.directories.pop(volume_path(name), None)
+
+    async def volume_sizes(self) -> Mapping[str, int]:
+        """As `Engine.volume_sizes`: simulated volumes are empty."""
+        return dict.fromkeys((await self._call()).volumes, 0)
+
+    async def events(self) -> AsyncIterator[EngineEvent]:
+        """As `Engine.events`."""
+        state = await self._call()
+        queue = state.listen()
+        try:
+            while (event := await queue.get()) is not None:
+                if state.chance.random() > state.missed_events:
+                    yield event
+            raise EngineError(0, "the stream of events broke")
+        finally:
+            state.unlisten(queue)
+
+    async def logs(
+        self,
+        container_id: str,
+        *,
+        follow: bool,
+        tail: str,
+        since: str,
+        streams: tuple[bool, bool],
+        details: bool = False,
+    ) -> AsyncIterator[LogChunk]:
+        """As `Engine.logs`: one line from the container's start.  It takes no time."""
+        del details
+        await self._reach()
+        if (container := self._find(container_id)) is None:
+            raise EngineError(404, f"No such container: {container_id}")
+        text = f"{follow} {tail} {since}" if fate_of(container) != BROKEN else "it is broken\n"
+        if container.started_at >= (moment_ns(since, 0) if since else 0):
+            yield LogChunk(
+                stream=1 if streams[0] else 2, at=container.started_at, data=text.encode()
+            )
+
+    async def list_networks(self, label: str) -> Sequence[EngineNetwork]:
+        """As `Engine.list_networks`."""
+        state = await self._call()
+        key, _, value = label.partition("=")
+        return [
+            n for n in state.networks.values() if key in n.labels and value in ("", n.labels[key])
+        ]
+
+    async def inspect_network(self, reference: str) -> bytes | None:
+        """As `Engine.inspect_network`, but only by id, and the result is an empty object."""
+        return b"{}" if reference in (await self._call()).networks else None
+
+    async def create_network(self, body: bytes) -> str:
+        """As `Engine.create_network`."""
+        state = await self._call()
+        parsed = msgspec.json.decode(body, type=_NetworkBody)
+        network = EngineNetwork(
+            id=state.new_id(),
+            name=parsed.name,
+            driver=parsed.driver,
+            labels=parsed.labels,
+            options=parsed.options,
+        )
+        bridge = network.options.get(BRIDGE_OPTION, "")
+        if bridge in state.kernel.links:
+            raise EngineError(403, f"networks have same bridge name {bridge}")
+        if bridge:
+            state.kernel.add_bridge(bridge, network.labels)
+        state.networks[network.id] = network
+        return network.id
+
+    async def remove_network(self, network_id: str) -> None:
+        """As `Engine.remove_network`."""
+        state = await self._call()
+        network = state.networks.get(network_id)
+        if network is None:
+            return
+        if any(network.name in c.addresses for c in state.containers.values() if c.pid):
+            raise EngineError(403, f"network {network.name} has active endpoints")
+        del state.networks[network_id]
+        bridge = network.options.get(BRIDGE_OPTION, "")
+        if bridge in state.kernel.links:
+            state.kernel.delete_link(bridge)
+
+    async def connect_network(self, network_id: str, body: bytes) -> None:
+        """As `Engine.connect_network`."""
+        state = await self._call()
+        if network_id not in state.networks or not body:
+            raise EngineError(404, f"network {network_id} not found")
+
+    async def list_names(self, without_label: str) -> Mapping[str, str]:
+        """As `Engine.list_names`."""
+        containers = reversed((await self._call()).containers.values())
+        return {c.name: c.id for c in containers if without_label not in c.labels}
+
+    async def list_members(self, networks: Sequence[str], without_label: str) -> Mapping[str, str]:
+        """As `Engine.list_members`."""
+        return {
+            c.id: f"{c.status} {c.pid}"
+            for c in (await self._call()).containers.values()
+            if without_label not in c.labels and not c.addresses.keys().isdisjoint(networks)
+        }
+
+    async def disconnect_network(self, network_id: str, container_id: str) -> None:
+        """As `Engine.disconnect_network`; simulated containers keep the networks they start with."""
+        del network_id, container_id
+        await self._call()
+
+
+def _load_built(state: EngineState, data: bytes) -> str:
+    """As the classic image store, which opens only the layers that it lacks.  Returns the tag."""
+    try:
+        with tarfile.open(fileobj=io.BytesIO(data)) as archive:
+            files = {one.name: file.read() for one in archive if (file := archive.extractfile(one))}
+        [image] = msgspec.json.decode(files["manifest.json"])
+        config, layers = files[image["Config"]], list[bytes]()
+        present = [blobs[1:] for name, blobs in state.built.items() if name in state.images]
+        for number, digest in enumerate(layers_of(config)):
+            below = (one[number] for one in present if one[number:] and [*one[:number]] == layers)
+            layer = next((one for one in below if digest_of(one) == digest), None)
+            layers.append(layer or files[image["Layers"][number]])
+    except (tarfile.TarError, KeyError) as error:
+        raise EngineError(500, f"the archive is incomplete: {error}") from error
+    state.built[image["RepoTags"][0]] = (config, *layers)
+    state.loaded.append(len(data))
+    return str(image["RepoTags"][0])

@@ -1,0 +1,314 @@
+"""The state of a simulated Docker Engine, and the registry that it pulls from.
+
+The state belongs to the host, so containers outlive swarmd.  The engine can be down, hang, refuse
+calls and lose containers.
+"""
+
+import asyncio
+import hashlib
+import io
+import tarfile
+from collections.abc import Callable, Mapping, Sequence
+from random import Random
+
+import msgspec
+
+from swarmd.engine.archive import digest_of
+from swarmd.errors import EngineError, ProgramError
+from swarmd.ports import (
+    Container,
+    EngineEvent,
+    EngineNetwork,
+    Volume,
+)
+from swarmd.ports.engine import Exec
+from swarmd.ports.registries import Account
+from swarmd.sim.fakes.chance import SimClock
+from swarmd.sim.fakes.kernel import KernelState
+from swarmd.sim.fakes.memory_files import MemoryState
+from swarmd.wire.bridge import BRIDGE_OPTION
+
+#: The image of containers that end by themselves, one in `_FAILS` of them with a failure.
+WORK = "work"
+_WORK_S = (0.2, 8.0)
+_FAILS = 6
+#: The image of containers that fail at once.
+BROKEN = "broken"
+#: The image of containers that do their work and exit with 0.
+SCRIPT = "script"
+#: The image of containers that never pass their health check, and fail after a while.
+SICK = "sick"
+
+
+def archive_of(*blobs: bytes) -> bytes:
+    """As `docker save` writes it, without the files that swarmd does not trust."""
+    data = io.BytesIO()
+    with tarfile.open(fileobj=data, mode="w") as archive:
+        for blob in blobs:
+            member = tarfile.TarInfo(f"blobs/{digest_of(blob).replace(':', '/')}")
+            member.size = len(blob)
+            archive.addfile(member, io.BytesIO(blob))
+    return data.getvalue()
+
+
+def fate_of(container: Container) -> str:
+    """Its image without tag and digest, which decides how it behaves."""
+    return container.image.partition("@")[0].partition(":")[0]
+
+
+def volume_path(name: str) -> str:
+    """A volume's mountpoint."""
+    return f"/volumes/{name}/_data"
+
+
+class Registry:
+    """The registry that all engines pull from.  It has every image; a push changes the digests."""
+
+    def __init__(self) -> None:
+        self.pushes = 0
+        #: host → the one password that it takes now; the others want none
+        self.passwords: dict[str, str] = {}
+        #: credential programs answer with that password, unless they are broken
+        self.has_broken_programs = False
+
+    def admit(self, host: str, password: str) -> None:
+        """Raises EngineError if the registry wants another password."""
+        if self.passwords.get(host, password) != password:
+            raise EngineError(500, "unauthorized: authentication required")
+
+    async def verify(self, account: Account) -> None:
+        """As `Registries.verify`."""
+        self.admit(account.serveraddress, account.password)
+
+    async def ask_program(self, name: str, server: str) -> Account:
+        """As `Registries.ask_program`."""
+        if self.has_broken_programs:
+            raise ProgramError(f"docker-credential-{name} ended with 1")
+        return Account(
+            serveraddress=server, username=name, password=self.passwords.get(server, "x")
+        )
+
+    def digest(self, reference: str) -> str:
+        """The digest that `reference` resolves to now."""
+        name, _, digest = reference.partition("@")
+        text = f"{name} {self.pushes}"
+        return digest or f"sha256:{hashlib.sha256(text.encode()).hexdigest()}"
+
+
+class EngineState:
+    """An engine and its containers; belongs to the host."""
+
+    def __init__(
+        self,
+        name: str,
+        clock: SimClock,
+        chance: Random,
+        kernel: KernelState,
+        memory: MemoryState,
+    ) -> None:
+        self.name, self.clock, self.chance = name, clock, chance
+        self.kernel, self.memory = kernel, memory
+        self.is_up = True
+        self.stops = 0
+        #: the share of its events that a reader misses, silently, as a slow one does
+        self.missed_events = 0.05
+        #: its containers run on while it is stopped
+        self.has_live_restore = chance.random() < 0.3
+        #: calls get no answer while it is set
+        self.is_hanging = False
+        #: "active" if the engine has a swarm of its own
+        self.swarm_state = "inactive"
+        self.containers: dict[str, Container] = {}
+        #: container → what of the host's files it has mounted
+        self.sources: dict[str, tuple[str, ...]] = {}
+        #: id → its container, its request, and how far it is
+        self.execs: dict[str, tuple[str, bytes, Exec]] = {}
+        self.networks: dict[str, EngineNetwork] = {}
+        self.volumes: dict[str, Volume] = {}
+        #: mountpoint → the writes that it has seen
+        self.directories: dict[str, tuple[str, ...]] = {}
+        self.marked: set[str] = set()
+        #: the longest that a part of a copy takes, and whether it fails for lack of room
+        self.copy_s, self.is_full = 1.0, False
+        #: by container, when it got SIGKILL while it ran
+        self.killed_at: dict[str, float] = {}
+        #: pulled so far, by name and by digest
+        self.images: set[str] = set()
+        #: of those in `images` that were built: the config, and then the layers
+        self.built: dict[str, tuple[bytes, ...]] = {}
+        #: the size of each archive of a built image that it has loaded
+        self.loaded: list[int] = []
+        self.registry = Registry()
+        #: the registry's current behaviour: "answers" | "refuses" | "is silent"
+        self.pulling = "answers"
+        #: calls that fail from now on
+        self.failures = 0
+        #: the loop's time when a call last hung or failed
+        self.failed_at = 0.0
+        #: starts of a container, by task id: more than one is a restart
+        self.starts: dict[str, int] = {}
+        #: called at every create, start, end and removal, also at failed starts: ("start", container)
+        self.on_act: Callable[[str, Container], None] = lambda _what, _container: None
+        self._queues: list[asyncio.Queue[EngineEvent | None]] = []
+        self._count = 0
+        #: pid of the newest container
+        self._processes = 1000
+
+    def new_id(self) -> str:
+        """A new id of 64 hex digits."""
+        self._count += 1
+        return f"{self.name}-{self._count}".encode().hex().ljust(64, "0")
+
+    def volume(self, name: str, labels: Mapping[str, str]) -> Volume:
+        """The volume of that name, made if there is none."""
+        if name not in self.volumes:
+            self.volumes[name] = Volume(
+                name=name, driver="local", labels=labels, path=volume_path(name)
+            )
+            self.directories[volume_path(name)] = ()
+            self.marked.discard(volume_path(name))
+        return self.volumes[name]
+
+    def volumes_of(self, container_id: str) -> list[str]:
+        """The named volumes that a container mounts."""
+        return [one for one in self.sources[container_id] if one and not one.startswith("/")]
+
+    def _write(self, container: Container, what: str) -> None:
+        """A container writes to its volumes when it starts, and at its end."""
+        for path in map(volume_path, self.volumes_of(container.id)):
+            if path in self.directories:
+                self.directories[path] += (f"{what} {container.name}",)
+
+    def hook_started(self, container: Container, request: bytes) -> None:
+        """No container may run the same command twice."""
+        earlier = (one for one in self.execs.values() if one[:2] == (container.id, request))
+        if any(found != Exec() for _, _, found in earlier):
+            self.on_act("hook twice", container)
+
+    def put(self, container: Container, action: str) -> None:
+        """Store a changed container and send an event for it."""
+        self.containers[container.id] = container
+        self.tell(container, action)
+
+    def tell(self, container: Container, action: str) -> None:
+        """Send a container event to all subscribers."""
+        event = EngineEvent(
+            type="container",
+            action=action,
+            id=container.id,
+            labels={**container.labels, "exitCode": str(container.exit_code)}
+            if action == "die"
+            else container.labels,
+            at=self.clock.wall(),
+        )
+        for queue in self._queues:
+            queue.put_nowait(event)
+
+    def exited(self, container_id: str, code: int, act: str = "exit") -> None:
+        """The container's process ended."""
+        container = self.containers.get(container_id)
+        if container is not None and container.status == "running":
+            self._left(container)
+            self._write(container, "end")
+            ended = msgspec.structs.replace(
+                container,
+                status="exited",
+                exit_code=code,
+                pid=0,
+                finished_at=self.clock.wall(),
+            )
+            self.put(ended, "die")
+            self.on_act(act, ended)
+
+    def lose(self, container_id: str) -> None:
+        """Remove a container and send its destroy event."""
+        container = self.containers.pop(container_id)
+        del self.sources[container_id]
+        self._left(container)
+        self.tell(container, "destroy")
+
+    def _left(self, container: Container) -> None:
+        """Its network namespace is gone with its last process."""
+        if container.pid:
+            self.kernel.tables.pop(container.pid, None)
+
+    def started(self, container: Container) -> Container:
+        """Start the container in a network namespace of its own, and return its new state.
+
+        Raises EngineError, as the engine does, if a mount source or network is missing, or an
+        address or port is in use.
+        """
+        if any(map(self.memory.lacks, self.sources[container.id])):
+            self.on_act("start without files", container)
+        self.check_sources(self.sources[container.id])
+        others = [c for c in self.containers.values() if c.status == "running"]
+        for name, address in container.addresses.items():
+            if not any(network.name == name for network in self.networks.values()):
+                raise EngineError(404, f"network {name} not found")
+            if any(c.addresses.get(name) == address for c in others):
+                raise EngineError(403, "Address already in use")
+        bound = {published for c in others for _, _, published in c.ports}
+        if bound & {published for _, _, published in container.ports}:
+            raise EngineError(500, "Bind for 0.0.0.0 failed: port is already allocated")
+        paths = (self.volumes[name].path for name in self.volumes_of(container.id))
+        for path in sorted(set(filter(None, paths)) - self.directories.keys()):
+            raise EngineError(500, f"{path}: no such file or directory")
+        self._write(container, "start")
+        self._processes += 1
+        self.kernel.tables[self._processes] = ""
+        image = fate_of(container)
+        running = msgspec.structs.replace(
+            container,
+            status="running",
+            pid=self._processes,
+            started_at=self.clock.wall(),
+            health="starting" if image == SICK else "",
+        )
+        self.put(running, "start")
+        if image == WORK:
+            code = int(self.chance.randrange(_FAILS) == 0)
+            delay = self.chance.uniform(*_WORK_S)
+            asyncio.get_running_loop().call_later(delay, self.exited, container.id, code)
+        elif image in (SCRIPT, SICK):
+            delay = self.chance.uniform(*_WORK_S) / 2
+            asyncio.get_running_loop().call_later(
+                delay, self.exited, container.id, int(image == SICK)
+            )
+        elif image == BROKEN:
+            asyncio.get_running_loop().call_later(0.05, self.exited, container.id, 1)
+        return running
+
+    def check_sources(self, sources: Sequence[str]) -> None:
+        """Raises EngineError, as the engine does, if a mount source is missing."""
+        for source in filter(self.memory.lacks, sources):
+            raise EngineError(
+                400,
+                'invalid mount config for type "bind": bind source path does not exist: ' + source,
+            )
+
+    def stop(self, *, containers_die: bool) -> None:
+        """Stop the engine and end its event streams.  Many programs exit with 0 when told to stop."""
+        self.is_up = False
+        self.stops += 1
+        for container_id in list(self.containers) if containers_die else ():
+            self.exited(container_id, self.chance.choice((0, 137)), "cut off")
+        for queue in self._queues:
+            queue.put_nowait(None)
+
+    def start(self) -> None:
+        """Start the engine and recreate missing bridges."""
+        self.is_up = True
+        for network in self.networks.values():
+            bridge = network.options.get(BRIDGE_OPTION, "")
+            if bridge and bridge not in self.kernel.links:
+                self.kernel.add_bridge(bridge, network.labels)
+
+    def listen(self) -> "asyncio.Queue[EngineEvent | None]":
+        """Subscribe to events; None in the queue ends the stream."""
+        queue: asyncio.Queue[EngineEvent | None] = asyncio.Queue()
+        self._queues.append(queue)
+        return queue
+
+    def unlisten(self, queue: "asyncio.Queue[EngineEvent | None]") -> None:
+        """End a subscription."""
+        self._queues.remove(queue)

@@ -1,0 +1,22 @@
+"""The meters of a simulated host, whose containers use nothing."""
+
+from collections.abc import Mapping
+
+from swarmd.ports import DiskSpace, Reading
+
+
+class IdleMeters:
+    """See `ports.Meters`."""
+
+    def host(self) -> Reading:
+        """See `Meters`."""
+        return Reading()
+
+    def containers(self, pids: Mapping[str, int]) -> Mapping[str, Reading]:
+        """See `Meters`."""
+        return dict.fromkeys(pids, Reading())
+
+    async def disk(self, path: str) -> DiskSpace:
+        """See `Meters`."""
+        del path
+        return DiskSpace(total_bytes=100 << 30)

@@ -1,0 +1,195 @@
+"""The simulated VolumeFiles and Archive ports.
+
+A volume's content is the list of the writes that it has seen.  A copy takes time, and arrives write
+by write, so one that is interrupted leaves a part.
+"""
+
+import asyncio
+import hashlib
+from collections.abc import Callable, Mapping, Sequence
+
+import msgspec
+
+from swarmd.errors import ProgramError
+from swarmd.ports import Connection, Timestamp
+from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
+from swarmd.sim.fakes.engine_state import EngineState, volume_path
+
+_DUMP = "dump"
+
+
+class Storage:
+    """The repositories that all hosts reach."""
+
+    def __init__(self) -> None:
+        self.is_reachable = True
+        self.passwords: dict[str, str] = {}
+        #: by location, oldest first
+        self.snapshots: dict[str, list[Snapshot]] = {}
+        #: snapshot → volume, or `_DUMP` → content
+        self.contents: dict[str, dict[str, tuple[str, ...] | bytes]] = {}
+
+
+class _Programs:
+    def __init__(self, state: EngineState, is_alive: Callable[[], bool]) -> None:
+        self._state, self._is_alive = state, is_alive
+
+    async def _work(self, most_s: float = 0.02) -> dict[str, tuple[str, ...]]:
+        """The host's directories, after a while."""
+        await asyncio.sleep(self._state.chance.uniform(0.001, most_s))
+        if not self._is_alive():
+            raise asyncio.CancelledError
+        return self._state.directories
+
+    async def _fill(self, path: str, writes: Sequence[str], progress: Progress) -> None:
+        for count in (len(writes) // 2, len(writes)):
+            directories = await self._work(self._state.copy_s)
+            if path not in directories or self._state.is_full:
+                raise ProgramError(
+                    "No space left on device" if self._state.is_full else "No such file"
+                )
+            directories[path] = tuple(writes[:count])
+            progress(count)
+
+
+class SimVolumeFiles(_Programs):
+    """See `ports.volumes.VolumeFiles`."""
+
+    def check_programs(self) -> None:
+        """See `VolumeFiles`."""
+
+    async def has_files(self, path: str) -> bool | None:
+        """See `VolumeFiles`."""
+        writes = (await self._work()).get(path)
+        return None if writes is None else bool(writes)
+
+    async def is_marked(self, path: str) -> bool:
+        """See `VolumeFiles`."""
+        return path in self._state.marked
+
+    async def mark(self, path: str) -> None:
+        """See `VolumeFiles`."""
+        self._state.marked.add(path)
+
+    async def size(self, path: str) -> int:
+        """See `VolumeFiles`."""
+        return len((await self._work()).get(path, ()))
+
+    async def sync(self, path: str) -> None:
+        """See `VolumeFiles`."""
+        del path
+        await self._work()
+
+    async def send(self, path: str, connection: Connection) -> None:
+        """See `VolumeFiles`."""
+        connection.send(msgspec.json.encode((await self._work(self._state.copy_s)).get(path)))
+        await connection.receive()
+
+    async def receive(
+        self, path: str, connection: Connection, progress: Progress, *, live_since: Timestamp | None
+    ) -> None:
+        """See `VolumeFiles`."""
+        del live_since
+        if (writes := msgspec.json.decode(await connection.receive())) is None:
+            raise ProgramError("the sender's directory is gone")
+        await self._fill(path, writes, progress)
+
+    async def rename(self, renames: Sequence[tuple[str, str]]) -> None:
+        """See `VolumeFiles`.  The process may die between two of them."""
+        for old, new in renames:
+            directories = await self._work(0.2)
+            assert not directories.get(new), new
+            directories[new] = directories.pop(old)
+
+
+class SimArchive(_Programs):
+    """See `ports.volumes.Archive`.  A dump is the content of the container's first volume."""
+
+    def __init__(self, state: EngineState, is_alive: Callable[[], bool], storage: Storage) -> None:
+        super().__init__(state, is_alive)
+        self._storage = storage
+
+    async def _opened(self, repository: Repository, *, creates: bool = False) -> list[Snapshot]:
+        await self._work(0.3)
+        storage, password = self._storage, repository.environment["RESTIC_PASSWORD"]
+        if not storage.is_reachable:
+            raise ProgramError(f"{repository.location} cannot be reached")
+        if creates:
+            storage.passwords.setdefault(repository.location, password)
+        if storage.passwords.get(repository.location) != password:
+            raise ProgramError(f"the password does not open {repository.location}")
+        return storage.snapshots.setdefault(repository.location, [])
+
+    async def open(self, repository: Repository, *, creates: bool) -> None:
+        """See `Archive`."""
+        await self._opened(repository, creates=creates)
+
+    async def snapshots(self, repository: Repository) -> Sequence[Snapshot]:
+        """See `Archive`."""
+        is_there = repository.location in self._storage.passwords
+        return list(await self._opened(repository)) if is_there else []
+
+    def _volume_of(self, command: Command) -> str:
+        container = self._state.containers.get(command.container_id)
+        if container is None or container.status != "running":
+            raise ProgramError(f"{command.argv[0]} exited with 137")
+        return volume_path(self._state.volumes_of(container.id)[0])
+
+    async def save(
+        self,
+        repository: Repository,
+        content: Content,
+        progress: Progress,
+        *,
+        host: str,
+        tags: Sequence[str],
+    ) -> Snapshot:
+        """See `Archive`."""
+        listed, directories = await self._opened(repository), await self._work(self._state.copy_s)
+        saved: dict[str, tuple[str, ...] | bytes]
+        if isinstance(content, tuple):
+            saved = {path.split("/")[-2]: directories[path] for path in content}
+        else:
+            saved = {
+                _DUMP: content
+                if isinstance(content, bytes)
+                else directories[self._volume_of(content)]
+            }
+        identity = hashlib.sha256(str(len(self._storage.contents)).encode()).hexdigest()
+        size, now = sum(map(len, saved.values())), self._state.clock.wall()
+        self._storage.contents[identity] = saved
+        listed.append(Snapshot(id=identity, at=now, host=host, tags=tuple(tags), size_bytes=size))
+        progress(size)
+        return listed[-1]
+
+    async def _writes(self, repository: Repository, snapshot_id: str, name: str) -> tuple[str, ...]:
+        await self._opened(repository)
+        found = self._storage.contents[snapshot_id].get(name)
+        if not isinstance(found, tuple):
+            raise ProgramError(f"the backup has no volume {name}")
+        return found
+
+    async def restore(
+        self, repository: Repository, snapshot_id: str, volume: str, path: str, progress: Progress
+    ) -> None:
+        """See `Archive`."""
+        await self._fill(path, await self._writes(repository, snapshot_id, volume), progress)
+
+    async def load(self, repository: Repository, snapshot_id: str, into: Command | None) -> None:
+        """See `Archive`."""
+        writes = await self._writes(repository, snapshot_id, _DUMP)
+        if into is not None:
+            await self._fill(self._volume_of(into), writes, lambda _: None)
+            self._volume_of(into)
+
+    async def read(self, repository: Repository, snapshot_id: str) -> bytes:
+        """See `Archive`."""
+        await self._opened(repository)
+        found = self._storage.contents[snapshot_id][_DUMP]
+        assert isinstance(found, bytes)
+        return found
+
+    async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:
+        """See `Archive`.  A simulation is too short for any snapshot to expire."""
+        del host, keep
+        await self._opened(repository)

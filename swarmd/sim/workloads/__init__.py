@@ -1,0 +1,17 @@
+"""The clients that use a simulated swarm.
+
+Modules:
+
+    client       retries under the same request id
+    workload     changes services and networks
+    fleet        changes scheduled, autoscaled, rebalanced and stateful services
+    data         moves, backs up and restores their data: one writer, on the newest copy
+    application  deploys releases of one stack that uses all features at once
+    tenant       asks for more than the quota of its stack; its invariants
+    operators    changes nodes
+    rivals       clients that compete for one service
+    releases     deploys versions, some of them broken; steers canaries, and sends them requests
+    jobs         clients and invariants of jobs
+    payloads     clients and invariants of secrets and configs
+    wishes       records acknowledged requests
+"""

@@ -1,0 +1,276 @@
+"""Clients that create, change and remove services, networks, secrets and configs."""
+
+import json
+from collections.abc import Mapping
+from random import Random
+
+import msgspec
+
+from swarmd.errors import ConflictError, NotFoundError, SwarmError
+from swarmd.model.container_options import API
+from swarmd.model.routes import ACME_DIRECTORY, ACME_EMAIL, ROUTE, TRAEFIK_LABELS
+from swarmd.model.settings import EARLY_NAMES, PUBLISH_ON
+from swarmd.sim.checks.history import UnansweredError
+from swarmd.sim.fakes.task_probes import PROBED
+from swarmd.sim.workloads.client import Client, Found
+from swarmd.sim.workloads.jobs import JOBS, JobClients
+from swarmd.sim.workloads.payloads import PAYLOADS, PayloadClients, changed
+from swarmd.sim.workloads.releases import RELEASED, ReleaseClients
+from swarmd.sim.workloads.wishes import ServiceWish, Wishes
+from swarmd.sim.world import World
+
+NAMES = ("alpha", "beta", "gamma", "delta")
+NETWORKS = ("front", "back")
+CONSTRAINTS = ("node.role==worker", "node.labels.zone==east", "node.hostname!=h2")
+#: A node has 8 GiB and 4 CPUs.
+MEMORY_BYTES = (0, 1600 << 20, 3000 << 20)
+NANO_CPUS = (0, 1_000_000_000, 2_000_000_000)
+REPLICAS = (1, 2, 3, 5, 5, None)
+#: The swarm's labels with `--routes`.
+ACME = {ACME_EMAIL: "ops@example.com", ACME_DIRECTORY: "https://ca.test/directory"}
+
+
+class _ContainerSpec(msgspec.Struct, rename="pascal"):
+    env: list[str]
+
+
+class _Template(msgspec.Struct, rename="pascal"):
+    container_spec: _ContainerSpec
+
+
+class _Spec(msgspec.Struct, rename="pascal"):
+    task_template: _Template
+
+
+class _Found(Found, rename="pascal"):
+    """A service as its client reads it."""
+
+    spec: _Spec
+
+
+class Workload:
+    """The clients of services and networks."""
+
+    def __init__(
+        self, world: World, client: Client, wishes: Wishes, *, has_routes: bool = False
+    ) -> None:
+        self._has_routes = has_routes
+        self._world, self._client, self._wishes = world, client, wishes
+        self._chance = Random(f"workload {world.seed}")
+        #: objects about which a request is under way: one client each
+        self._busy: set[str] = set()
+        self._number = 0
+        #: container labels.  Probes slow every start down, so most runs do without
+        self._probes = PROBED if world.seed % 4 == 3 else {}
+        self._payloads = PayloadClients(world, client, wishes)
+        self._jobs = JobClients(world, client, wishes)
+        self._releases = ReleaseClients(world, client, wishes)
+
+    async def once(self) -> None:
+        """Send one request about an object that has no request in progress."""
+        chance = self._chance
+        every = (*NAMES, *NAMES, *NETWORKS, *PAYLOADS, *JOBS, RELEASED)
+        every += (TRAEFIK_LABELS,) * 2 * self._has_routes
+        idle = [name for name in every if name not in self._busy]
+        if not idle:
+            return
+        name = chance.choice(idle)
+        self._busy.add(name)
+        try:
+            if name in PAYLOADS:
+                await self._payloads.once(name)
+            elif name in JOBS:
+                await self._jobs.once(name)
+            elif name == TRAEFIK_LABELS:
+                await self._switch()
+            elif name == RELEASED:
+                await self._releases.once()
+            else:
+                await (self._network(name) if name in NETWORKS else self._service(name))
+        except (SwarmError, UnansweredError) as error:
+            self._world.trace("refused", name, type(error).__name__, str(error))
+        finally:
+            self._busy.discard(name)
+
+    async def _switch(self) -> None:
+        """Turn Traefik's labels on, or now and then off.  That gives services another previous spec."""
+        names = [name for name in NAMES[2:] if name not in self._busy]
+        if len(names) < len(NAMES[2:]):
+            return
+        self._busy.update(names)
+        try:
+            version = await self._client.version("swarm_inspect", "")
+            labels = ACME | {TRAEFIK_LABELS: self._chance.choice(("yes", "yes", "no"))}
+            body = json.dumps({"Name": "default", "Labels": labels}).encode()
+            for name in names:
+                self._wishes.previous.pop(name, None)
+            await self._client.write("swarm_update", "POST", "", body, version=version)
+        finally:
+            self._busy.difference_update(names)
+
+    # ---- services
+
+    async def _service(self, name: str) -> None:
+        wishes = self._wishes.services
+        if name not in wishes:
+            wishes[name] = None
+            await self._create(name)
+            return
+        match wishes[name]:
+            case None:
+                await self._settle(name)
+            case ServiceWish(is_removed=True):
+                await self._create(name)
+            case ServiceWish() as wish if self._chance.random() < 0.2:
+                gone = msgspec.structs.replace(wish, is_removed=True)
+                await self._wish(name, gone, "service_remove", "DELETE")
+            case ServiceWish() as wish:
+                await self._update(name, wish)
+
+    async def _settle(self, name: str) -> None:
+        """Nobody knows whether the service is there: remove it if it is, and begin anew."""
+        try:
+            await self._client.write("service_remove", "DELETE", name)
+        except NotFoundError:
+            self._world.trace("not there", name)
+        await self._create(name)
+
+    async def _create(self, name: str) -> None:
+        wish = ServiceWish(replicas=self._chance.choice(REPLICAS), mark=0)
+        await self._wish(name, self._shaped(name, wish), "service_create", "POST")
+
+    async def _update(self, name: str, wish: ServiceWish) -> None:
+        """Now and then the same as before: an update that only scales; or back to what was."""
+        version = await self._client.version("service_inspect", name)
+        previous = self._wishes.previous.get(name)
+        # The leader's own updates, which bring new files, leave another previous spec.
+        if previous and not (previous.files or wish.files) and self._chance.random() < 0.5:
+            await self._wish(
+                name, previous, "service_update", "POST", version=version, rollback="previous"
+            )
+            await self._look_back(name, previous)
+            return
+        if wish.replicas is not None:
+            replicas = self._chance.choice(REPLICAS) or 4
+            wish = msgspec.structs.replace(wish, replicas=replicas)
+        if self._chance.random() < 0.6:
+            wish = self._shaped(name, wish)
+        await self._wish(name, wish, "service_update", "POST", version=version)
+
+    async def _look_back(self, name: str, previous: ServiceWish) -> None:
+        """Nobody else changes it: a rollback that was acknowledged is there."""
+        found = await self._client.read_as(_Found, "service_inspect", name)
+        env = found.spec.task_template.container_spec.env
+        if env != [f"MARK={previous.mark}"]:
+            self._world.violate(f"{name} was rolled back to mark {previous.mark}, and has {env}")
+
+    def _shaped(self, name: str, wish: ServiceWish) -> ServiceWish:
+        """What else its tasks are to be, drawn anew."""
+        chance, position = self._chance, NAMES.index(name)
+        self._number += 1
+        is_dnsrr = chance.random() < 0.2
+        return msgspec.structs.replace(
+            wish,
+            mark=self._number,
+            constraint=chance.choice(("", "", "", *CONSTRAINTS)),
+            memory_bytes=chance.choice(MEMORY_BYTES),
+            nano_cpus=chance.choice(NANO_CPUS),
+            # Two services may want the same one, but not one that a third publishes everywhere.
+            host_port=9000 + position // 2 if chance.random() < 0.25 else 0,
+            published_port=0 if is_dnsrr else 8000 + position,
+            network=chance.choice(("", *(n for n in NETWORKS if self._wishes.networks.get(n)))),
+            is_dnsrr=is_dnsrr,
+            files=changed(wish.files, chance, self._wishes),
+        )
+
+    async def _wish(
+        self, name: str, wish: ServiceWish, handler: str, method: str, **query: str
+    ) -> None:
+        """Ask for it, and be owed it from the acknowledgement on."""
+        before = self._wishes.services[name]
+        reference = "" if handler == "service_create" else name
+        body = b""
+        if not wish.is_removed:
+            files = await self._payloads.references(wish.files)
+            has_route = self._has_routes and wish.mark % 4
+            route = _route(name, wish.mark) if has_route else {}
+            image = "busybox"
+            if self._world.seed % 4 == 2 and name in NAMES[:2]:
+                image = await self._client.ship("made", name, b"base", b"%d" % wish.mark)
+            body = _spec(name, wish, {"Image": image, **files}, self._probes, route)
+        kept = self._wishes.previous.pop(name, None)
+        self._wishes.services[name] = None
+        try:
+            await self._client.write(handler, method, reference, body, **query)
+        except SwarmError:
+            self._wishes.services[name], self._wishes.previous[name] = before, kept
+            raise
+        self._wishes.services[name] = wish
+        if handler == "service_update":
+            self._wishes.previous[name] = before
+
+    # ---- networks
+
+    async def _network(self, name: str) -> None:
+        before = self._wishes.networks.get(name, False)
+        self._wishes.networks[name] = None
+        body = json.dumps({"Name": name, "Driver": "overlay"}).encode()
+        try:
+            if before:
+                await self._client.write("cluster_network_remove", "DELETE", name)
+            else:
+                await self._client.write("cluster_network_create", "POST", "", body)
+        except ConflictError:
+            self._wishes.networks[name] = True
+            raise
+        except SwarmError:
+            self._wishes.networks[name] = before
+            raise
+        self._wishes.networks[name] = not before
+
+
+def _route(name: str, mark: int) -> dict[str, str]:
+    """Half of the names have Traefik's labels, but for every third version."""
+    if name in NAMES[:2] or mark % 3 == 0:
+        return {ROUTE: f"{name}.test/{mark % 2}:80"}
+    return {
+        "traefik.enable": "true",
+        "traefik.http.routers.web.rule": f"Host(`{name}.test`) && PathPrefix(`/{mark % 2}`)",
+        "traefik.http.services.web.loadbalancer.server.port": "80",
+    }
+
+
+def _spec(
+    name: str,
+    wish: ServiceWish,
+    content: Mapping[str, object],
+    probes: Mapping[str, str],
+    route: dict[str, str],
+) -> bytes:
+    mode = {"Global": {}} if wish.replicas is None else {"Replicated": {"Replicas": wish.replicas}}
+    reserved = {"MemoryBytes": wish.memory_bytes, "NanoCPUs": wish.nano_cpus}
+    ports: list[dict[str, object]] = []
+    if wish.published_port:
+        ports.append({"TargetPort": 80, "PublishedPort": wish.published_port})
+    if wish.host_port:
+        ports.append({"TargetPort": 90, "PublishedPort": wish.host_port, "PublishMode": "host"})
+    own = {**probes, API: "discover"} if wish.mark % 3 == 1 else probes if wish.mark % 3 else {}
+    labels = {"Labels": own} if own else {}
+    container = {**content, "Env": [f"MARK={wish.mark}"], **labels}
+    early = {EARLY_NAMES: "yes"} if probes and wish.mark % 2 else {}
+    return json.dumps(
+        {
+            "Name": name,
+            "Labels": route | early | ({PUBLISH_ON: wish.publish_on} if wish.publish_on else {}),
+            "TaskTemplate": {
+                "ContainerSpec": container,
+                "Resources": {"Reservations": reserved},
+                "RestartPolicy": {"Condition": "any", "Delay": 500_000_000},
+                "Placement": {"Constraints": [wish.constraint] if wish.constraint else []},
+                "Networks": [{"Target": wish.network}] if wish.network else [],
+            },
+            "Mode": mode,
+            "UpdateConfig": {"Parallelism": 2, "Monitor": 500_000_000, "FailureAction": "continue"},
+            "EndpointSpec": {"Mode": "dnsrr" if wish.is_dnsrr else "vip", "Ports": ports},
+        }
+    ).encode()

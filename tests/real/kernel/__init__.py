@@ -1,0 +1,1 @@
+"""Rules and netlink in a real kernel, without an engine."""

@@ -1,0 +1,127 @@
+"""Who reaches whom past a node's guards: real packets of both families, in namespaces of their own.
+
+The host has no engine and no other rules, so whatever is dropped, swarmd drops.
+"""
+
+import json
+import subprocess
+import sys
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.ingress.guards import ipv6_guards
+from swarmd.linux.ruleset import changes
+from swarmd.model.ids import NetworkID
+from tests.planes import HostTables, plane
+from tests.real.kernel.test_guards import PRELUDE
+
+pytestmark = pytest.mark.real
+
+#: The host is 1 in each network.  Its uplink is a bridge too.
+_SCRIPT = """
+import json, select
+IS_SIX, WAYS = json.loads(sys.argv[2])
+udp = socket.AF_INET6 if IS_SIX else socket.AF_INET, socket.SOCK_DGRAM
+PREFIXES = {"lan": "192.0.2", "swb4096": "10.0.0", "swb4097": "10.0.1", "swb4098": "10.0.2"}
+def at(bridge, number):
+    return f"fd00:{PREFIXES[bridge].replace('.', ':')}::{number}" if IS_SIX else f"{PREFIXES[bridge]}.{number}"
+def add(bridge, number, link):
+    return f"ip a add {at(bridge, number)}/{64 if IS_SIX else 24} dev {link}{' nodad' * IS_SIX}"
+NO_DAD = "echo 0 | tee /proc/sys/net/ipv6/conf/*/accept_dad /proc/sys/net/ipv4/conf/*/rp_filter >/dev/null"
+run(f"{NO_DAD}; ip link set lo up; echo 1 | tee /proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv6/conf/all/forwarding >/dev/null")
+for bridge in PREFIXES:
+    run(f"ip link add {bridge} type bridge mcast_snooping 0 && ip link set {bridge} up && {add(bridge, 1, bridge)}")
+def attached(link, bridge, number, port=9000):
+    made = behind(link, f"{NO_DAD}; {add(bridge, number, 'eth0')} && ip r add default via {at(bridge, 1)}", *udp)
+    run(f"ip link set {link} master {bridge} up")
+    made.setsockopt(*((41, 75) if IS_SIX else (0, 19)), 1)  # transparent: it may use any source
+    made.bind(port if isinstance(port, tuple) else ("", port))
+    return made
+sockets = {
+    "node": attached("node", "lan", 2, port=4789),
+    "its second address": attached("second", "lan", 22, port=4789),
+    "stranger": attached("stranger", "lan", 9),
+    "task": attached("task", "swb4097", 101),
+    "forger": attached("forger", "swb4097", 103, port=(at("lan", 3), 9000)),
+    "remote task": attached("swx4097", "swb4097", 102),
+    "published task": attached("published", "swb4096", 101),
+    "internal task": attached("internal", "swb4098", 101),
+}
+for port in (4789, 7953, 9000):
+    sockets[port] = socket.socket(*udp)
+    sockets[port].bind(("", port))
+sockets["host"] = sockets[9000]
+def send(name):
+    sender, bridge, number, port, vni = WAYS[name]
+    sockets[sender].sendto(struct.pack("!2I", 0, vni << 8) + name.encode(), (at(bridge, number), port))
+arrived, wanted = set(), set(json.loads(sys.argv[3]))
+# What should arrive is sent until it has, and all else each time too.
+for _ in range(300):
+    is_last = wanted <= arrived
+    for name in WAYS:
+        send(name)
+    while ready := select.select(set(sockets.values()), [], [], 0.1)[0]:
+        arrived.update(one.recv(999)[8:].decode() for one in ready)
+    if is_last:
+        break
+print(json.dumps(sorted(arrived)))
+"""
+#: sender; the receiver's bridge, number and port; a VXLAN id
+OPEN = {
+    "a node's frame": ("node", "lan", 1, 4789, 4097),
+    "a frame of somebody else's network": ("stranger", "lan", 1, 4789, 42),
+    "a task to its own host": ("task", "swb4097", 1, 9000, 0),
+    "a task to its own host's address": ("task", "lan", 1, 9000, 0),
+    "a task to the outside": ("task", "lan", 9, 9000, 0),
+    "a task to one of its network": ("remote task", "swb4097", 101, 9000, 0),
+    "the host to an internal task": (7953, "swb4098", 101, 9000, 0),
+    "an internal task to the resolver": ("internal task", "swb4098", 1, 7953, 0),
+    "another node to the resolver": ("remote task", "swb4097", 1, 7953, 0),
+}
+CLOSED = {
+    "a stranger's frame": ("stranger", "lan", 1, 4789, 4097),
+    "a frame of the host's own user": ("host", "lan", 1, 4789, 4097),
+    "a task's frame in a node's name": ("forger", "swb4097", 1, 4789, 4098),
+    "a task's frame to a node": ("task", "lan", 2, 4789, 4098),
+    "a task's frame to a node's second address": ("task", "lan", 22, 4789, 5000),
+    "another node's task to this host": ("remote task", "swb4097", 1, 9000, 0),
+    "another node's task to this host's address": ("remote task", "lan", 1, 9000, 0),
+    "another node's task through this host": ("remote task", "lan", 9, 9000, 0),
+    "an internal task to its host": ("internal task", "swb4098", 1, 9000, 0),
+    "an internal task to the outside": ("internal task", "lan", 9, 9000, 0),
+    "an internal task to a published one": ("internal task", "swb4096", 101, 9000, 0),
+    "a task to an internal one": ("task", "swb4098", 101, 9000, 0),
+    "a task to one of another network": ("task", "swb4096", 101, 9000, 0),
+    "a stranger to a task": ("stranger", "swb4096", 101, 9000, 0),
+}
+
+
+def rules(*, is_ipv6: bool) -> str:
+    known = plane()
+    internal = replace(
+        known.networks[1],
+        id=NetworkID("inner"),
+        vni=4098,
+        subnets=("10.0.2.0/24",),
+        endpoints=(),
+        is_internal=True,
+    )
+    paths = "fd00:192:0:2::{}" if is_ipv6 else "192.0.2.{}"
+    nodes = (replace(node, data_path=paths.format(i)) for i, node in enumerate(known.nodes, 1))
+    known = replace(known, nodes=tuple(nodes), networks=(*known.networks, internal))
+    tables = (*HostTables().of(known), ipv6_guards(known, ()))
+    return "".join(changes(None, table) for table in tables)
+
+
+def arrived(text: str, expected: set[str], *, is_ipv6: bool) -> set[str]:
+    words = [text, json.dumps([is_ipv6, OPEN | CLOSED]), json.dumps(sorted(expected))]
+    argv = ["unshare", "--net", "sh", "-c", '"$@"; exit $?', "sh", sys.executable, "-c"]
+    done = subprocess.run([*argv, PRELUDE + _SCRIPT, *words], check=True, stdout=subprocess.PIPE)
+    return set(json.loads(done.stdout))
+
+
+@pytest.mark.parametrize("is_ipv6", [False, True], ids=["IPv4", "IPv6"])
+def test_the_guards_close_these_ways_and_no_others(is_ipv6: bool) -> None:
+    assert arrived(rules(is_ipv6=is_ipv6), set(OPEN), is_ipv6=is_ipv6) == set(OPEN)
+    assert arrived("", {*OPEN, *CLOSED}, is_ipv6=is_ipv6) == {*OPEN, *CLOSED}, "without the guards"

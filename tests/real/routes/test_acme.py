@@ -1,0 +1,112 @@
+"""Three managers get one certificate from pebble, a real ACME directory, and renew it."""
+
+import itertools
+import json
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+
+from tests.real.routes.test_routes import OUTSIDE, Client, swarmd
+from tests.real.swarm import SLEEP, RealSwarm
+
+pytestmark = pytest.mark.real
+
+#: Nothing depends on a certificate being valid at some moment, so a slow machine only takes longer.
+LIFE_S = 30
+HMAC = "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W"
+CHALLENGE = "/.well-known/acme-challenge/"
+
+
+def spawn(swarm: RealSwarm, log: Path, *program: str) -> None:
+    """On the host outside, for five minutes at most."""
+    detached = ["setsid", "--fork", "sh", "-c", 'exec "$@" >>"$0" 2>&1 </dev/null', str(log)]
+    swarm.lab.run(swarm.host(OUTSIDE), [*detached, "timeout", "300", *program])
+
+
+@pytest.fixture
+def folder(hosts: RealSwarm):
+    """With the directory's TLS certificate and its log.  Every name leads to the third node."""
+    hosts.reset()
+    hosts.form(managers=3)
+    outside, folder = hosts.ip(OUTSIDE), hosts.lab.host_folder(hosts.host(OUTSIDE))
+    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=pebble -addext"
+    files = ("-out", folder / "tls.pem", "-keyout", folder / "key.pem")
+    subprocess.run([*request.split(), f"subjectAltName=IP:{outside}", *files], check=True)
+    settings = {
+        "listenAddress": f"{outside}:14000",
+        "certificate": str(folder / "tls.pem"),
+        "privateKey": str(folder / "key.pem"),
+        "httpPort": 80,
+        "certificateValidityPeriod": LIFE_S,
+        "externalAccountBindingRequired": True,
+        "externalAccountMACKeys": {"kid": HMAC},
+    }
+    (folder / "pebble.json").write_text(json.dumps({"pebble": settings}))
+    (log := folder / "pebble.log").write_text("")
+    spawn(hosts, log, sys.executable, "-m", "tests.real.nameserver", outside, hosts.ip(3))
+    steady = ("env", "PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0")
+    pebble = ("pebble", "-config", str(folder / "pebble.json"), "-dnsserver", f"{outside}:53")
+    spawn(hosts, log, *steady, *pebble)
+    hosts.eventually("pebble listens", lambda: "Listening on" in log.read_text())
+    yield folder
+    hosts.lab.poweroff(hosts.host(OUTSIDE))
+    hosts.lab.poweron(hosts.host(OUTSIDE))
+
+
+def shown(swarm: RealSwarm, node: int) -> x509.Certificate | None:
+    """The node's certificate for the shop, if it is from pebble."""
+    argv = ["openssl", "s_client", "-connect", f"{swarm.ip(node)}:443", "-servername", "shop.test"]
+    said = swarm.lab.run(swarm.host(OUTSIDE), argv, text="", is_checked=False)
+    return x509.load_pem_x509_certificate(said.encode()) if "Pebble" in said else None
+
+
+def common(swarm: RealSwarm, *, unlike: x509.Certificate | None = None) -> x509.Certificate:
+    def look() -> x509.Certificate | None:
+        found = {shown(swarm, node) for node in swarm.numbers}
+        return found.pop() if len(found) == 1 and found != {unlike} else None
+
+    return swarm.awaited("all nodes show the same new certificate", look, 120)
+
+
+def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwarm, folder: Path):
+    swarm, client = hosts, Client(hosts, folder / "tls.pem")
+    # Its auth secret is missing, so the route is closed; and it has no task.
+    routes = ("--route=shop.test:80", "--route=*.shop.test:80", "--route-auth=missing")
+    create = ("service", "create", "-d", "--no-resolve-image", "--replicas=0")
+    swarmd(swarm, *create, "--name=web", *routes, *SLEEP)
+    swarmd(swarm, *create, "--name=lost", "--route=lost.test:80", "--route-allow=192.0.2.1", *SLEEP)
+    swarmd(swarm, "secret", "create", "root", str(folder / "tls.pem"))
+    swarmd(swarm, "secret", "create", "account", "-", text=f"kid:{HMAC}\n")
+    for node in swarm.numbers:
+        entry = f"echo {swarm.ip(2)} shop.test >>/etc/hosts"
+        swarm.lab.run(swarm.host(node), ["sh", "-c", entry])
+    directory = f"--acme-directory=https://{swarm.ip(OUTSIDE)}:14000/dir"
+    secrets = ("--acme-ca=root", "--acme-binding=account")
+    swarmd(swarm, "swarm", "update", directory, *secrets, "--acme-email=ops@example.com")
+
+    first = common(swarm)
+    listed = swarmd(swarm, "route", "ls")
+    assert re.search(r"\nshop.test .* Pebble Intermediate CA \w+ +\d{4}-\d\d-\d\d ", listed), listed
+    for command in (("route", "ls"), ("service", "explain", "lost"), ("doctor",)):
+        assert "its name has no address" in " ".join(swarmd(swarm, *command).split())
+    status, answer = client.ask(f"http://lost.test{CHALLENGE}to-ken", node=2)
+    assert (status, answer.partition(".")[0]) == (200, "to-ken")
+    assert client.ask(f"http://lost.test{CHALLENGE}%3Cb%3E")[0] == 403
+    assert client.ask(f"http://eu.shop.test{CHALLENGE}to-ken")[0] == 503
+
+    leader = swarm.leader(1)
+    swarm.daemons[leader].end(signal.SIGKILL)
+    other, last = leader % 3 + 1, shown(swarm, leader)
+    swarm.eventually("it is renewed", lambda: shown(swarm, other) not in (None, first, last), 120)
+    swarm.start(leader)
+    common(swarm, unlike=last)
+    log = (folder / "pebble.log").read_text().splitlines()
+    times = [line.split()[2].split(":") for line in log if "Issued certificate" in line]
+    seconds = [int(h) * 3600 + int(m) * 60 + int(s) for h, m, s in times]
+    gaps = [(later - earlier) % 86_400 for earlier, later in itertools.pairwise(seconds)]
+    assert min(gaps) >= LIFE_S // 2, "no certificate was issued before its turn"
