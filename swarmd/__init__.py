@@ -45,6 +45,6 @@ Each package's `__init__.py` lists its modules.
 
 from swarmd import moved
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 moved.install()

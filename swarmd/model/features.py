@@ -4,7 +4,7 @@ A node says its level when it describes itself.  Imports nothing, because the co
 """
 
 #: The release of each level, without the patch number.  Levels 3 and 4 first came with level 5.
-RELEASES = {1: "0.1", 2: "0.1", 5: "0.2", 6: "0.2", 7: "0.2", 8: "0.3"}
+RELEASES = {1: "0.1", 2: "0.1", 5: "0.2", 6: "0.2", 7: "0.2", 8: "0.3", 9: "0.4"}
 
 #: The level of a node that reports none.
 FIRST_LEVEL = 1

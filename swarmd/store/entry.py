@@ -34,7 +34,7 @@ from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys
 #: Layout of the envelope itself.
 FORMAT = 1
 #: The newest records and fields that this code understands.  1: commit 435c6bd.
-FEATURE_LEVEL = 8
+FEATURE_LEVEL = 9
 #: What msgpack puts in front of an array of any length.
 ARRAY_HEAD_BYTES = 5
 #: The most that one key of a secret adds to a command.
