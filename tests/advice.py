@@ -1,0 +1,192 @@
+"""Follows printed advice word for word: finds its commands, and runs them on simulated hosts.
+
+with terminal(swarm) as user:
+    text = user.refused(swarm.first, "swarmd node rm h2")
+    user.follow(swarm.first, text, NODE="h2")
+"""
+
+import asyncio
+import contextlib
+import io
+import json
+import re
+import shlex
+import time
+from collections.abc import Callable, Iterator, Mapping
+from types import SimpleNamespace
+from urllib.parse import urlencode
+
+import pytest
+
+from swarmd.api import respond, routes
+from swarmd.api.extensions.backup import Backups
+from swarmd.api.message import Request, Response
+from swarmd.api.proxy.info import SwarmInfo
+from swarmd.cli.main import run
+from swarmd.client import http
+from swarmd.errors import SwarmError, UnavailableError
+from swarmd.sim.workloads.client import answer
+from swarmd.sim.world import Machine
+from tests.unit.cli.conftest import Ran
+from tests.unit.daemon.swarm import API, Swarm
+
+#: A command stands in quotes, or ends a line: alone, or after a colon.
+_COMMAND = re.compile(
+    r"""([`'"])(?P<quoted>(?:swarmd|docker) .+?)\1"""
+    r"|(?:^ *|: +)(?P<bare>(?:swarmd|docker) [^`\n]+)$",
+    re.MULTILINE,
+)
+#: The modules in which a command waits.
+_WAITING = (
+    "cli.wait",
+    "cli.commands.rebuild",
+    "cli.commands.stack.manage",
+    "cli.commands.stack.wait",
+    "cli.commands.swarm.ca",
+    "cli.commands.swarm.manage",
+    "cli.commands.volume_operations",
+    "client.operations",
+    "deploy.down",
+)
+_MAX_WAIT_S = 300.0
+
+
+def find_commands(text: str, **placeholders: str) -> list[str]:
+    """The commands of a message in their order, with words such as NODE filled in."""
+    lines = (match["quoted"] or match["bare"] for match in _COMMAND.finditer(text))
+    return [
+        re.sub(r"\b[A-Z]+\b", lambda word: placeholders.get(word[0], word[0]), command.strip())
+        for line in lines
+        for command in line.split(" && ")
+    ]
+
+
+class Terminal:
+    """The real command line on any host of a simulated swarm, in virtual time."""
+
+    def __init__(self, swarm: Swarm) -> None:
+        self.swarm = swarm
+        self._machine, self._deadline = swarm.first, 0.0
+
+    def run(self, machine: Machine, command: str, typed: str = "") -> Ran:
+        """Run one command on a host; `typed` is its standard input."""
+        program, *args = shlex.split(command)
+        assert program == "swarmd", f"only swarmd runs on a simulated host: {command}"
+        self._machine, self._deadline = machine, self.swarm.loop.now + _MAX_WAIT_S
+        out, err, stdin = (
+            io.TextIOWrapper(io.BytesIO(data), "utf-8", newline="")
+            for data in (b"", b"", typed.encode())
+        )
+        with pytest.MonkeyPatch.context() as patch:
+            for name, stream in (("stdin", stdin), ("stdout", out), ("stderr", err)):
+                patch.setattr(f"sys.{name}", stream)
+            code = run(["-H", "unix:///simulated", *args])
+        out.seek(0)
+        err.seek(0)
+        return Ran(code, out.read(), err.read())
+
+    def ok(self, machine: Machine, command: str, typed: str = "") -> str:
+        """The output of a command that must succeed."""
+        ran = self.run(machine, command, typed)
+        assert ran.code == 0, (command, ran)
+        return ran.out
+
+    def refused(self, machine: Machine, command: str) -> str:
+        """The message of a command that must fail."""
+        ran = self.run(machine, command)
+        assert ran.code != 0, (command, ran)
+        return ran.err
+
+    def follow(self, machine: Machine, text: str, **placeholders: str) -> str:
+        """Run all commands of a message without a pause.  None may fail."""
+        commands = find_commands(text, **placeholders)
+        assert commands, f"no command in {text!r}"
+        return "".join(self.ok(machine, command) for command in commands)
+
+    def wait(self, seconds: float) -> None:
+        self.swarm.loop.run_until_complete(asyncio.sleep(seconds))
+
+    def wait_until(self, holds: Callable[[], bool], within_s: float = 60) -> None:
+        assert self.swarm.loop.run_until_complete(self.swarm.world.until(holds, within_s))
+
+    def _sleep(self, seconds: float) -> None:
+        assert self.swarm.loop.now < self._deadline, "the command does not end"
+        self.wait(max(seconds, 0.4))
+
+    def _call(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: object = None,
+    ) -> http.Response:
+        if self._machine.daemon is None:
+            raise UnavailableError(f"swarmd does not run on {self._machine.name}")
+        match = routes.find(method, path)
+        given = {name.lower(): value for name, value in (headers or {}).items()}
+        request = Request(
+            method=method,
+            target=f"{path}?{urlencode(query)}" if query else path,
+            params=match.params,
+            version=API,
+            query=query or {},
+            headers={"content-type": "application/json", **given},
+            body=http._encoded(body),
+            origin="unix",
+        )
+        work = answer(self._machine, _serve(self._machine, match.name, request))
+        stream = io.BytesIO(self.swarm.loop.run_until_complete(work))
+        response = http.Response(stream, stream)
+        if response.status >= 400:
+            raise http.ApiError(response.status, http._message(response))
+        return response
+
+
+async def _serve(machine: Machine, route: str, request: Request) -> bytes:
+    try:
+        response = await _handle(machine, route, request)
+    except SwarmError as error:
+        response = respond.refusal(error)
+    body = response.body
+    if not isinstance(body, bytes):
+        body = b"".join([chunk async for chunk in body])
+    headers = "".join(f"{name}: {value}\r\n" for name, value in response.headers.items())
+    return f"HTTP/1.1 {response.status} -\r\n{headers}\r\n".encode() + body
+
+
+async def _handle(machine: Machine, route: str, request: Request) -> Response:
+    """The daemon's answer.  Routes that it shares with the engine get only the daemon's part."""
+    daemon = machine.daemon
+    assert daemon is not None
+    documents = {
+        "info": lambda: {"Name": machine.name, "Swarm": SwarmInfo(daemon).section()},
+        "version": lambda: {"Components": [{"Name": "swarmd"}]},
+        "distribution": lambda: {"Descriptor": {"digest": "sha256:" + "0" * 64}, "Platforms": []},
+        "": dict,  # the lookup of an image
+    }
+    if route in documents:
+        return respond.json(documents[route]())
+    networks = daemon.nouns.networks
+    if route == "network_list":
+        return respond.json([json.loads(network) for network in await networks.list(request)])
+    if route == "network_remove":
+        return await networks.remove(request.params["id"], request)
+    handlers = {"network_create": networks.create}
+    for part in (Backups(daemon), daemon.usage, daemon.volumes, daemon.routes, daemon.nouns):
+        handlers.update(part.handlers())
+    return await handlers[route](request)
+
+
+@contextlib.contextmanager
+def terminal(swarm: Swarm) -> Iterator[Terminal]:
+    """While it lasts, the command line talks to `swarm`, and waits in its time."""
+    user = Terminal(swarm)
+    clock = SimpleNamespace(**vars(time))
+    clock.sleep, clock.monotonic, clock.perf_counter = user._sleep, swarm.loop.time, swarm.loop.time
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(http.Client, "call", user._call)
+        for module in _WAITING:
+            patch.setattr(f"swarmd.{module}.time", clock)
+        yield user
+    assert (swarm.world.violations, swarm.loop.unhandled) == ([], [])
