@@ -9,7 +9,7 @@ import msgspec
 from swarmd.dataplane.loop import DataPlanes
 from swarmd.dataplane.nameservers import nameservers
 from swarmd.doctor.collect import collect_facts
-from swarmd.doctor.echo import comes_back, connects, largest_size
+from swarmd.doctor.echo import SocketEcho
 from swarmd.doctor.facts import Answered, Asked, Examined, HostFacts, Reach, Way
 from swarmd.engine.client import DockerEngine
 from swarmd.errors import SwarmError
@@ -89,17 +89,20 @@ class Checker:
             connection.close()
         except OSError as refused:
             error = str(refused) or "no answer"
+        echo = self._ports.echo or SocketEcho()
         small, full, size, has_tcp = None, None, 0, None
         if way.overlay and not error:
-            has_tcp = await connects(way.overlay, RESOLVER_PORT)
-            small, _ = await comes_back(way.overlay, _SMALL_BYTES)
+            has_tcp = await echo.connects(way.overlay, RESOLVER_PORT)
+            small, _ = await echo.ping(way.overlay, _SMALL_BYTES)
             # On a node that has just joined, the network may have come up since the first try.
-            has_tcp = has_tcp or await connects(way.overlay, RESOLVER_PORT)
+            has_tcp = has_tcp or await echo.connects(way.overlay, RESOLVER_PORT)
             if small:
-                full, size = await comes_back(way.overlay)
+                full, size = await echo.ping(way.overlay)
             elif has_tcp:
                 small = None  # a firewall there drops pings alone
-        largest = await largest_size(way.overlay, _SMALL_BYTES, size) if full is False else 0
+        largest = (
+            await echo.find_largest_size(way.overlay, _SMALL_BYTES, size) if full is False else 0
+        )
         return Reach(
             node_id=way.node_id,
             hostname=way.hostname,

@@ -64,6 +64,14 @@ async def connects(host: str, port: int) -> bool:
     return True
 
 
+class SocketEcho:
+    """The `Echo` port of a real host."""
+
+    connects = staticmethod(connects)
+    ping = staticmethod(comes_back)
+    find_largest_size = staticmethod(largest_size)
+
+
 def _raw_socket() -> socket.socket:
     raw = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
     raw.setblocking(False)

@@ -9,6 +9,7 @@ prometheus  queries for the autoscaler   resolver  the sockets of DNS
 volumes  the files of local volumes, and their backups
 log_files    the kept logs of ended tasks, and grep
 task_probes  requests to the servers in tasks
+echo         the doctor's pings and test connections
 notifier     mail, chat and webhooks, for notifications
 registries   logins at image registries, and credential programs
 proxy    the HTTP proxy of routes     acme     the CAs of their certificates

@@ -20,6 +20,7 @@ from swarmd.ports import (
     Signers,
 )
 from swarmd.ports.acme import Acme
+from swarmd.ports.echo import Echo
 from swarmd.ports.log_files import LogFiles
 from swarmd.ports.notifier import Notifier
 from swarmd.ports.proxy import Proxy
@@ -58,6 +59,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     #: answers containers' queries while no daemon does; None where the daemon is no process
     standby: StandbyResolver | None = None
     crashes: Crashes = msgspec.field(default_factory=Crashes)
+    #: None means this host's own sockets
+    echo: Echo | None = None
 
     async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
         """Run a loop, and start it again whenever it crashes (`lib.tasks`)."""

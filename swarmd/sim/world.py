@@ -169,6 +169,7 @@ class World:
             acme=self.acme,
             resolver_sockets=kernel.listen,
             probe=self.probe_from(host),
+            echo=Probes(self.fabric, host),
         )
         settings = NodeSettings(facts=NodeFacts(hostname=host.name, grants=self.grants), raft=RAFT)
         machine.daemon = Daemon(ports, settings)

@@ -11,7 +11,7 @@ _TRIES, _PAUSE_S = 3, 1.0
 
 
 class Probes:
-    """Simulates one host's probes of other nodes."""
+    """Simulates one host's probes of other nodes, and is its `Echo` port."""
 
     def __init__(self, fabric: Fabric, host: Host) -> None:
         self._fabric, self._host = fabric, host
@@ -19,14 +19,30 @@ class Probes:
     async def is_answered(self, address: str) -> bool:
         """As `Ports.probe`."""
         for _ in range(_TRIES):
-            if self._comes_back(address):
+            if self._find_mtus(address):
                 await asyncio.sleep(0.001)
                 return True
             await asyncio.sleep(_PAUSE_S)
         return False
 
-    def _comes_back(self, address: str) -> bool:
-        """Whether a packet gets there and its answer here: the swarmd there need not run."""
+    async def connects(self, host: str, port: int) -> bool:
+        """As `Echo.connects`: a kernel answers on every port."""
+        assert port
+        return await self.is_answered(host)
+
+    async def ping(self, host: str, size: int = 0) -> tuple[bool, int]:
+        """As `Echo.ping`: a packet is lost if it exceeds the MTU at either end."""
+        if not await self.is_answered(host) or not (mtus := self._find_mtus(host)):
+            return False, size
+        size = size or mtus[0]
+        return size <= min(mtus), size
+
+    async def find_largest_size(self, host: str, fits: int, too_large: int) -> int:
+        """As `Echo.find_largest_size`."""
+        return min(too_large - 1, max(fits, min(self._find_mtus(host), default=0)))
+
+    def _find_mtus(self, address: str) -> tuple[int, ...]:
+        """The MTUs here and there; empty if no answer comes back.  No swarmd need run there."""
         kernel, passes = self._host.kernel, self._fabric.passes
         for (device, known), mac in kernel.neighbours.items():
             target = kernel.forwarding.get((device, mac))
@@ -35,5 +51,7 @@ class Probes:
                 is_open = passes(self._host.name, there.name) and passes(
                     there.name, self._host.name
                 )
-                return is_open and there.has_power and device in there.kernel.links
-        return False
+                if is_open and there.has_power and device in there.kernel.links:
+                    return kernel.links[device].mtu, there.kernel.links[device].mtu
+                break
+        return ()
