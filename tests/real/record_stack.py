@@ -10,10 +10,18 @@ import subprocess
 import sys
 from pathlib import Path
 
-from swarmd.model.features import LOCK_LEVEL, STACKS_LEVEL, TERMINALS_LEVEL, USER_VERSIONS_LEVEL
-from tests.real.swarm import COMMAND_S, RealSwarm
+from swarmd.model.features import (
+    LOCK_LEVEL,
+    OPERATIONS_LEVEL,
+    STACKS_LEVEL,
+    TERMINALS_LEVEL,
+    USER_VERSIONS_LEVEL,
+)
+from tests.real.registry import PASSWORD, USER, registry
+from tests.real.swarm import COMMAND_S, SLEEP, RealSwarm
 from tools.lab.unix_http import call
 
+RECEIVER = "json://127.0.0.1:9/hook"
 _STACK = """
 services:
   web:
@@ -80,7 +88,33 @@ def use_stack(swarm: RealSwarm, code: Path) -> list[str]:
         assert (
             call(swarm.daemons[1].socket_path, "POST", terminal, longest_s=COMMAND_S).status == 204
         )
+    if level >= OPERATIONS_LEVEL:
+        _use_level_8(swarm, code)
+        targets += [f"swarmd/{kind}" for kind in ("quotas", "tokens", "logins", "operations")]
     return targets
+
+
+def _use_level_8(swarm: RealSwarm, code: Path) -> None:
+    """A quota, a token, a login, a receiver, and a routed slot that was backed up and restored."""
+
+    def run(command: str, *argv: str, stdin: bytes = b"") -> None:
+        _cli(swarm, code, *command.split(), *argv, stdin=stdin)
+
+    run("stack limit shop --tasks 10")
+    run("token create --role deploy --stack shop --grant port=8088 ci")
+    with registry(swarm, code) as address:
+        run(f"registry login -u {USER} --password-stdin {address}", stdin=PASSWORD.encode())
+    run(f"notify add ops {RECEIVER}")
+    (code / "backups").mkdir()
+    run("secret create backup_password -", stdin=data_of("backup_password"))
+    run("swarm update --backup-secret backup_password --backup-to", str(code / "backups"))
+    flags = "--mount source=data,target=/data,per=slot --route db.test:80 --backup @yearly"
+    run(f"service create -d --no-resolve-image --name db {flags}", *SLEEP)
+    (task,) = swarm.settled("db", 1)
+    swarm.docker(1, "exec", task.container_id, "touch", "/data/row")
+    run("volume backup db")
+    run("volume restore db.1")
+    swarm.settled("db", 1)
 
 
 def _deploy(swarm: RealSwarm, code: Path, number: int) -> None:

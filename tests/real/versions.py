@@ -9,8 +9,10 @@ FIXTURES = Path(__file__).parents[1] / "fixtures"
 FIRST = FIXTURES / "435c6bd"
 #: The last version of feature level 5.
 PREVIOUS = FIXTURES / "8c0fe60"
-#: The latest release, of feature level 7.
-LATEST = FIXTURES / "2a29bf8"
+#: Version 0.2.0.
+LEVEL_7 = FIXTURES / "2a29bf8"
+#: The latest release, 0.3.0, of feature level 8.
+LATEST = FIXTURES / "ca2234b0"
 #: Every recorded version: one for each feature level that was released.
 RECORDED = sorted(folder for folder in FIXTURES.iterdir() if folder.is_dir())
 #: The package `swarmd`; the state directories of the hosts `manager` and `worker`; what the API said.
@@ -20,10 +22,10 @@ WITH_STACK = "stack"
 
 
 def upgraded_from() -> list[Path]:
-    """The versions that $SWARMD_TEST_FROM names: a recorded commit, or `all`; or else the first and the latest."""
+    """The versions that $SWARMD_TEST_FROM names: a recorded commit, or `all`; or else one of each release."""
     name = os.environ.get("SWARMD_TEST_FROM")
     if name is None:
-        return [FIRST, LATEST]
+        return [FIRST, LEVEL_7, LATEST]
     chosen = [folder for folder in RECORDED if name in (folder.name, "all")]
     if not chosen:
         names = ", ".join(folder.name for folder in RECORDED)

@@ -12,13 +12,16 @@ from swarmd.agent import state as agent_state
 from swarmd.api import routes
 from swarmd.ca.crypto import X509Crypto
 from swarmd.ca.locks import KEY_BYTES, parse_unlock_key
+from swarmd.dispatcher.swarm_logins import account_of
 from swarmd.errors import WrongKeyError
 from swarmd.linux.disk import FileDisk
-from swarmd.model.features import LOCK_LEVEL
+from swarmd.model.features import LOCK_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.payload import payload_ids, unseal
+from swarmd.notify.addresses import address_of
 from swarmd.peers.sealed_keys import opened
-from tests.real.record_stack import data_of
-from tests.real.versions import FIRST, LATEST, RECORDED, SAID, STATE, WITH_STACK, unpacked
+from tests.real.record_stack import RECEIVER, data_of
+from tests.real.registry import PASSWORD
+from tests.real.versions import FIRST, LATEST, LEVEL_7, RECORDED, SAID, STATE, WITH_STACK, unpacked
 from tests.unit.api.fake_cluster import Api, request
 from tests.unit.daemon.test_earlier_state import Json, Reopened, changed, identity_on, replayed
 
@@ -55,6 +58,8 @@ def test_secrets_and_configs_keep_their_data(manager: Manager) -> None:
     found = {one.spec.name: unseal(X509Crypto(), one) for one in view.secrets().values()}
     found |= {one.spec.name: one.data for one in view.configs().values()}
     names = ("shop_password1", "shop_password2", "shop_site1", "shop_site2")
+    if view.cluster.feature_level >= OPERATIONS_LEVEL:
+        names += ("backup_password",)
     assert found == {name: data_of(name) for name in names}
 
 
@@ -68,12 +73,20 @@ def test_the_agent_still_knows_the_files_of_its_task(manager: Manager) -> None:
     assert view.config(config).spec.name == "shop_site2"
 
 
-@pytest.mark.parametrize("manager", [LATEST], indirect=True, ids=["level 7"])
+@pytest.mark.parametrize("manager", [LEVEL_7, LATEST], indirect=True, ids=["level 7", "level 8"])
 async def test_a_terminal_and_the_change_of_a_user_are_remembered(manager: Manager) -> None:
     (user,) = manager.api.cluster.view().cluster.users
     assert (user.name, user.version) == ("ada", 1)
     events = (await manager.api.get("history"))["Events"]
     assert [event["Action"] for event in events].count("terminal") == 1
+
+
+@pytest.mark.parametrize("manager", [LATEST], indirect=True, ids=["level 8"])
+def test_logins_receivers_and_the_ca_of_routes_keep_their_secrets(manager: Manager) -> None:
+    view, crypto = manager.api.cluster.view(), X509Crypto()
+    assert [account_of(crypto, login).password for login in view.logins().values()] == [PASSWORD]
+    assert [address_of(crypto, receiver) for receiver in view.receivers().values()] == [RECEIVER]
+    assert "PRIVATE KEY" in view.cluster.route_ca.key
 
 
 def test_a_locked_manager_needs_its_key(manager: Manager) -> None:
