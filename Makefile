@@ -4,6 +4,8 @@
 PYTHON ?= python3
 VENV ?= .venv
 BIN = $(VENV)/bin
+# The latest release.
+RELEASED = ca2234b0
 
 .PHONY: demo demo-down package package-arm64 check test test-tools booted lint seeds setup system clean
 
@@ -43,6 +45,7 @@ lint: setup
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+	$(BIN)/python -m tools.public_api tests/fixtures/$(RELEASED)/swarmd.tar.xz
 
 seeds: setup
 	$(BIN)/python -m swarmd.sim --seeds 50
@@ -57,7 +60,6 @@ booted: system setup package .engine/bin/docker-compose .machine/trixie/disk .ma
 	tools/get-machine $(@D)
 
 # The package of the latest release, which the machine is upgraded from.
-RELEASED = 2a29bf8
 .machine/released/built: | package
 	rm -rf $(@D) && mkdir -p $(@D)
 	git archive $(RELEASED) | tar -C $(@D) -x
