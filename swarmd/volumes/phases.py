@@ -107,7 +107,7 @@ def _begun(view: View, operation: Operation, leader: NodeID) -> Operation:
     running = [one for one in view.open_operations().values() if one.is_under_way]
     for other in running:
         if other.service == operation.service or other.action is operation.action is Action.PRUNE:
-            raise WaitError(f"the {other.title} comes first")
+            raise _wait_behind(operation, other)
     if not operation.service:
         return replace(operation, node_id=leader, mode=Mode.DUMP, ahead=(Phase.ONLINE,))
     operation = planned(view, operation)
@@ -118,8 +118,14 @@ def _begun(view: View, operation: Operation, leader: NodeID) -> Operation:
         is_alike = other.is_requested and other.action is operation.action
         is_near = {other.node_id, other.source} & {operation.node_id, operation.source} - {""}
         if is_near and other.service and (is_alike or not operation.is_requested):
-            raise WaitError(f"the {other.title} comes first")
+            raise _wait_behind(operation, other)
     return replace(operation, ahead=_phases(operation))
+
+
+def _wait_behind(operation: Operation, other: Operation) -> WaitError:
+    """Name no other service: callers and receivers that are limited to a stack read this."""
+    title = f"the {other.title}" if other.service == operation.service else "another operation"
+    return WaitError(f"{title} comes first")
 
 
 def _phases(operation: Operation) -> tuple[Phase, ...]:

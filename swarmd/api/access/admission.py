@@ -16,6 +16,7 @@ from swarmd.lib.memo import Memo
 from swarmd.model import container_options as options
 from swarmd.model import routes, settings
 from swarmd.model.capabilities import capabilities
+from swarmd.model.constraints import OF_ANOTHER, topology_terms
 from swarmd.model.dependencies import dependencies
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, PREDEFINED_NETWORKS, built_prefix
 from swarmd.model.network import ENCRYPTED, MTU_OPTION, NetworkSpec
@@ -324,14 +325,31 @@ def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]
     sharing = filter(labels.get, options.PARTNER_LABELS)
     named = {
         f"Labels.{settings.DEPENDS_ON}": dependencies(spec),
-        f"Labels.{SHARED_HOME}": [name for name in [spec.labels.get(SHARED_HOME)] if name],
         f"{_CONTAINER}.Labels.{' or '.join(sharing)}": options.options_of(spec).shared,
     }
     for field, names in named.items():
         for name in names:
-            found = live(view, (Kind.SERVICE, name))
-            if not (rights.owns(found.stack) if found else _is_own(view, rights, spec, name)):
+            if not _is_own_service(view, rights, spec, name):
                 yield Need(field, f"service={name}")
+    # A sharer's volumes and constraints become part of the owner's moves and backups.
+    if (owner := spec.labels.get(SHARED_HOME)) and not _is_own_service(view, rights, spec, owner):
+        yield Need(f"Labels.{SHARED_HOME} (it names a service outside your stacks)", "")
+    yield from _neighbour_needs(view, rights, spec)
+
+
+def _is_own_service(view: View, rights: Rights, spec: ServiceSpec, name: str) -> bool:
+    found = live(view, (Kind.SERVICE, name))
+    return rights.owns(found.stack) if found else _is_own(view, rights, spec, name)
+
+
+def _neighbour_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+    """NEAR and APART mean the service of that name, or else the one in the spec's stack."""
+    for name in (term.value for term in topology_terms(spec) if term.operator in OF_ANOTHER):
+        full_name = f"{stack_of(spec)}_{name}"
+        found = live(view, (Kind.SERVICE, name)) or live(view, (Kind.SERVICE, full_name))
+        stack = found.stack if found else stack_of_name(view, name) or stack_of(spec)
+        if not rights.owns(stack):
+            yield Need("TaskTemplate.Placement.Constraints", f"service={name}", not found)
 
 
 def name_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:

@@ -21,6 +21,7 @@ from swarmd.model.node import Node
 from swarmd.model.payload import PayloadSpec
 from swarmd.model.settings import home_service
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.model.task import Task
 from swarmd.model.user import Rights
 from swarmd.stacks.content import KINDS, live
@@ -72,6 +73,11 @@ def sees_named(view: View, rights: Rights, kind: str, name: str) -> bool:
     return rights.sees(found.stack if found else stack_of_name(view, name, rights.stacks))
 
 
+def sees_volume(view: View, rights: Rights, name: str) -> bool:
+    """Whether the volume has a name of the caller's stacks, or is granted."""
+    return sees_named(view, rights, "volume", name) or covers(rights.grants, f"volume={name}")
+
+
 def sees_task(view: View, rights: Rights, task: Task) -> bool:
     """Whether the task is shown, by the spec that it was made from."""
     return not rights.stacks or rights.sees(stack_of(view.spec_of(task)))
@@ -92,13 +98,14 @@ def sees_event(view: View, rights: Rights, event: Event) -> bool:
 
 
 def seen_node(view: View, rights: Rights, node: Node) -> Node:
-    """The node without the labels that name the slots of other stacks."""
+    """The node without the labels that name the slots and volumes of other stacks."""
     if not rights.stacks:
         return node
     labels = {
         label: value
         for label, value in node.spec.labels.items()
         if not (name := home_service(label)) or sees_named(view, rights, Kind.SERVICE, name)
+        if not label.startswith(OLD_COPY) or sees_volume(view, rights, label.removeprefix(OLD_COPY))
     }
     return replace(node, spec=replace(node.spec, labels=labels))
 

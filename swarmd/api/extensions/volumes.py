@@ -6,19 +6,20 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from swarmd.api import respond
-from swarmd.api.access.ownership import check_slot, sees_named
+from swarmd.api.access.ownership import check_slot, sees_task, sees_volume, stack_of
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import ConflictError
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.node import Node, NodeState
+from swarmd.model.user import Rights
 from swarmd.ports import Volume
 from swarmd.store.find import find_node
 from swarmd.store.view import View
 from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.report import VolumeReports
-from swarmd.volumes.states import State, node_volumes
+from swarmd.volumes.states import NodeVolume, State, node_volumes
 from swarmd.volumes.status import shown_backup
 
 
@@ -57,10 +58,11 @@ class VolumeHandlers:
             for node in view.nodes().values()
             if node.id not in found and not node.status.has_left
         ]
-        volumes = []
+        volumes, rights = [], request.rights
+        own_tasks = _own_task_names(view, rights)
         for volume in node_volumes(view, found):
-            if sees_named(view, request.rights, "volume", volume.name):
-                volumes.append(volume)
+            if sees_volume(view, rights, volume.name) or own_tasks.intersection(volume.used_by):
+                volumes.append(_hide_other_users(view, rights, volume))
             await asyncio.sleep(0)  # there may be thousands, each with templates to expand
         return respond.json({"Volumes": volumes, "Missing": missing})
 
@@ -88,6 +90,26 @@ class VolumeHandlers:
         asked = read_json(request, msgspec.json.Decoder(_Repository).decode, _Repository())
         await self._catalog.create(view, asked.location, asked.secret_name)
         return respond.empty()
+
+
+def _own_task_names(view: View, rights: Rights) -> set[str]:
+    return {
+        task.short_name(service.name)
+        for stack in rights.stacks
+        for service in view.services_in(stack)
+        for task in view.tasks_of(service.id).values()
+        if sees_task(view, rights, task)
+    }
+
+
+def _hide_other_users(view: View, rights: Rights, volume: NodeVolume) -> NodeVolume:
+    """Leave out the services and tasks of stacks that the caller does not see."""
+
+    def is_shown(user: str) -> bool:
+        service = view.service_named(user.partition(".")[0])
+        return service is None or rights.sees(stack_of(view.spec(service)))
+
+    return msgspec.structs.replace(volume, used_by=tuple(filter(is_shown, volume.used_by)))
 
 
 def _why(node: Node) -> str:

@@ -94,6 +94,9 @@ DOORS = [
     ("label=swarmd.ipc", "swarmd.ipc", _with(Labels={"swarmd.ipc": "host"})),
     ("network=proxy alias=postgres", "Aliases", _in("proxy", "postgres")),
     ("service=bank_db", "depends-on", spec(labels={"swarmd.depends-on": "bank_db"})),
+    ("service=bank_db", "Constraints", _on("node.hostname NEAR bank_db")),
+    ("service=BANK_db", "Constraints", _on("node.hostname APART BANK_db")),
+    ("service=bank_later", "Constraints", _on("node.hostname NEAR bank_later")),
     ("host=*.shop.test", "route", spec(labels={"swarmd.route": "*.shop.test:80"})),
     ("host=a.test", "traefik", spec(labels={"Traefik.http.routers.a.Rule": "Host(`a.test`)"})),
     ("host=shop.test", "route", spec(labels={"swarmd.route": "Shop.test/api:80"})),
@@ -139,12 +142,25 @@ async def test_a_file_of_another_stack_needs_its_grant(root: Client, kind: str) 
         ("names another stack", _with(Labels={NAMESPACE_LABEL: "bank"})),
         ("Mounts[0] needs the role", _mount(Type="bind", Source="/{{.Node.ID}}")),
         ("Mounts[0].Type needs the role", _mount(Type="image", Source="web:1")),
+        (
+            "outside your stacks",
+            spec(labels={"swarmd.sticky": "yes", "swarmd.shared-home": "bank_db"}),
+        ),
         ("service bank_web is not in it", spec("bank_web")),
         ("service web is not in it", {**spec("web"), "Labels": {}}),
     ],
 )
 async def test_no_grant_opens_these(root: Client, said: str, body: dict) -> None:
     assert said in await root.of(grants="privileged label=* service=*").refused(CREATE, body)
+
+
+@pytest.mark.parametrize("name", ["db", "shop_db", "later"])
+async def test_a_neighbour_and_a_home_in_the_own_stack_need_no_grant(
+    root: Client, name: str
+) -> None:
+    body = _on(f"node.hostname NEAR {name}")
+    body["Labels"] |= {"swarmd.sticky": "yes", "swarmd.shared-home": "shop_db"}
+    await root.of().ok(CREATE, body)
 
 
 async def test_an_ordinary_service_needs_no_grant_and_stays_off_the_managers(root: Client) -> None:
