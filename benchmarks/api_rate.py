@@ -1,6 +1,7 @@
 """Reads and writes per second: swarmd on one and three managers, and the engine's own swarm mode.
 
     python -m benchmarks.api_rate [--seconds 1] [--rounds 5] [--sync 0]
+        [--managers 3] [--clients 16]
 
 Each client is a process with one connection; clients are dealt out over the managers, of which two
 of three pass writes on to the leader.  `inspect` reads one service, `list` reads 20, `update` is
@@ -43,7 +44,6 @@ from benchmarks.peers import (
 from benchmarks.slow_disk import with_slow_syncs
 
 SERVICES = 20
-CLIENTS = (1, 16)
 CALLS = ("inspect", "list", "update")
 
 
@@ -165,9 +165,11 @@ def prepared(members: list[Member]) -> list[Member]:
     return members
 
 
-def compare(ours: list[Member], theirs: list[Member], seconds: float, rounds: int) -> None:
+def compare(
+    ours: list[Member], theirs: list[Member], seconds: float, rounds: int, max_clients: int
+) -> None:
     """Print a row for each call and number of clients."""
-    for call, clients in itertools.product(CALLS, CLIENTS):
+    for call, clients in itertools.product(CALLS, sorted({1, max_clients})):
         our: list[Round] = []
         their: list[Round] = []
         turns = [(ours, our), (theirs, their)]
@@ -191,14 +193,14 @@ def _medians(rounds: list[Round], width: int) -> str:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, seconds=1, rounds=5, sync=0)
+    options = arguments(__doc__, seconds=1.0, rounds=5, sync=0, managers=3, clients=16)
     print("managers call    clients swarmd/s CPU µs swarm mode/s CPU µs refused ratio")
     with tempfile.TemporaryDirectory() as folder:
         ours = engine = None
         if ms := options.sync:
             ours = with_slow_syncs(Path(folder, "swarmd"), ms, sys.executable, "-m", "swarmd")
             engine = with_slow_syncs(Path(folder, "dockerd"), ms, dockerd())
-        for count in (1, 3):
+        for count in sorted({1, options.managers}):
             with hosts(2 * count, engine) as lab:
                 numbers = range(1, count + 1)
                 compare(
@@ -206,6 +208,7 @@ def main() -> None:
                     prepared([engine_on(lab, count + n) for n in numbers]),
                     options.seconds,
                     options.rounds,
+                    options.clients,
                 )
 
 

@@ -1,6 +1,6 @@
 """What a command costs before it has done anything: CPU of a whole process, start to end.
 
-    python -m benchmarks.cli_startup [--program /usr/bin/swarmd]
+    python -m benchmarks.cli_startup [--program /usr/bin/swarmd] [--rounds 15]
 
 The daemon is a canned server in this process, so only the command is measured.  Bytecode is
 compiled first, as an installation does.  The limit is 150 ms for each.  On a machine that others
@@ -23,7 +23,6 @@ import swarmd
 from tests.unit.cli.canned import Answer, Canned, serving
 from tests.unit.cli.objects import node, service, task
 
-ROUNDS = 15
 COMPOSE_FILE = """\
 version: "3.9"
 services:
@@ -39,16 +38,18 @@ networks: {back: {}}
 """
 
 
-def milliseconds(command: list[str], environment: dict[str, str]) -> tuple[float, float]:
+def milliseconds(
+    command: list[str], environment: dict[str, str], rounds: int
+) -> tuple[float, float]:
     """CPU of a command: the least and the median of several runs."""
     taken = []
-    for _ in range(ROUNDS):
+    for _ in range(rounds):
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
         subprocess.run(command, env=environment, check=True, capture_output=True)
         after = resource.getrusage(resource.RUSAGE_CHILDREN)
         spent = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
         taken.append(spent * 1e3)
-    return min(taken), sorted(taken)[ROUNDS // 2]
+    return min(taken), sorted(taken)[rounds // 2]
 
 
 def answers() -> dict[str, Answer]:
@@ -70,7 +71,7 @@ def answers() -> dict[str, Answer]:
     }
 
 
-def report(canned: Canned, compose_file: Path, program: list[str]) -> None:
+def report(canned: Canned, compose_file: Path, program: list[str], rounds: int) -> None:
     """Measure and print a row for each command of `program`."""
     environment = {**os.environ, "SWARMD_HOST": canned.host}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -91,7 +92,7 @@ def report(canned: Canned, compose_file: Path, program: list[str]) -> None:
     ]
     print(f"{'CPU ms':24} {'least':>8} {'median':>8}")
     for name, command in rows:
-        least, median = milliseconds(command, environment)
+        least, median = milliseconds(command, environment, rounds)
         print(f"{name:24} {least:8.0f} {median:8.0f}")
 
 
@@ -99,8 +100,9 @@ def main() -> None:
     """Run and print."""
     parser = argparse.ArgumentParser(description="CPU of a whole command")
     parser.add_argument("--program", help="an installed swarmd instead of this checkout")
-    given = parser.parse_args().program
-    program = [given] if given else [sys.executable, "-m", "swarmd"]
+    parser.add_argument("--rounds", type=int, default=15)
+    options = parser.parse_args()
+    program = [options.program] if options.program else [sys.executable, "-m", "swarmd"]
     for package in (swarmd, click, yaml):
         assert package.__file__ is not None
         compileall.compile_dir(Path(package.__file__).parent, quiet=1)
@@ -108,7 +110,7 @@ def main() -> None:
         compose_file = Path(folder) / "compose.yml"
         compose_file.write_text(COMPOSE_FILE)
         with serving(Path(folder), answers()) as canned:
-            report(canned, compose_file, program)
+            report(canned, compose_file, program, options.rounds)
 
 
 if __name__ == "__main__":

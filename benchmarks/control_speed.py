@@ -1,12 +1,13 @@
 """What the leader's mind costs: placing 10,000 tasks on 1,000 nodes, and one change among 100,000.
 
-    python -m benchmarks.control_speed
+    python -m benchmarks.control_speed [--nodes 1000] [--services 1000] [--tasks 100]
 
 Prints CPU milliseconds, and the longest single round: the longest time the loop would be held.
 """
 
 import time
 
+from benchmarks.peers import arguments
 from swarmd.daemon.main import calm_collector
 from swarmd.dispatcher.control.passes import control
 from swarmd.model.task import TaskState
@@ -44,28 +45,30 @@ class Unthinking(Cluster):
 
 def main() -> None:
     """Run and print."""
+    options = arguments(__doc__, nodes=1000, services=1000, tasks=100)
+    nodes, services, tasks = options.nodes, options.services, options.tasks
     calm_collector()
     print(f"{'CPU ms':44} {'control':>8} {'apply':>8} {'longest':>9} {'rounds':>7}")
-    cluster = Unthinking(nodes=1_000)
+    cluster = Unthinking(nodes=nodes)
     rounds(cluster)
-    cluster.deploy(spec(10_000))
-    report("10,000 tasks on 1,000 nodes, one service", rounds(cluster))
+    cluster.deploy(spec(10 * nodes))
+    report(f"{10 * nodes:,} tasks on {nodes:,} nodes, one service", rounds(cluster))
 
-    cluster = Unthinking(nodes=1_000)
-    for number in range(1_000):
-        cluster.deploy(spec(100, name=f"s{number}"))
-    report("1,000 services of 100 tasks, all new", rounds(cluster))
+    cluster = Unthinking(nodes=nodes)
+    for number in range(services):
+        cluster.deploy(spec(tasks, name=f"s{number}"))
+    report(f"{services:,} services of {tasks} tasks, all new", rounds(cluster))
     for task in list(cluster.tables.tasks()):
         cluster.set_status(task, TaskState.RUNNING)
     report("all of them running", rounds(cluster))
-    cluster.set_status(cluster.tasks("s500")[0], TaskState.FAILED)
-    report("one task fails among 100,000", rounds(cluster))
-    cluster.deploy(spec(101, name="s501"))
-    report("one service scaled among 1,000", rounds(cluster))
+    cluster.set_status(cluster.tasks(f"s{services // 2}")[0], TaskState.FAILED)
+    report(f"one task fails among {services * tasks:,}", rounds(cluster))
+    cluster.deploy(spec(tasks + 1, name="s0"))
+    report(f"one service scaled among {services:,}", rounds(cluster))
     cluster.work_queue.everything(cluster.tables)
     report("taking office: everything is looked at", rounds(cluster))
-    cluster.down("n7")
-    report("a node dies with its 100 tasks", rounds(cluster))
+    cluster.down("n1")
+    report("a node dies with its tasks", rounds(cluster))
 
 
 if __name__ == "__main__":

@@ -1,13 +1,13 @@
 """What inputs at and beyond the limits cost, in CPU milliseconds.
 
-    python -m benchmarks.limits [specs] [files]
+    python -m benchmarks.limits [specs] [files] [--rows N]
 
 For a spec: the API's decoding and check, and the longest of the leader's rounds and autoscaling decisions.
 Specs that are refused run too, as if an older version had stored them.
 """
 
+import argparse
 import contextlib
-import sys
 import time
 from collections.abc import Callable
 from functools import partial
@@ -81,11 +81,12 @@ def _admit(body: bytes) -> None:
     pitfalls(wanted)
 
 
-def specs() -> None:
+def specs(rows: int | None) -> None:
     """Print a row for each spec."""
     print(f"{'':42} {'check':>7} {'3 nodes':>8} {'100':>8}")
+    accepted = {"a plain spec": spec(), **largest_specs()}
     refused = {f"refused: {name}": one for name, one in large.TOO_LARGE.items()}
-    for name, wanted in {"a plain spec": spec(), **largest_specs(), **refused}.items():
+    for name, wanted in list(accepted.items())[:rows] + list(refused.items())[:rows]:
         row = f"{name:42} {timed(partial(_admit, msgspec.json.encode(wanted))):7.0f}"
         for nodes in (3, 100):
             cluster = Unthinking(nodes=nodes)
@@ -114,19 +115,28 @@ def _import(count: int) -> None:
     stack_file(stack)
 
 
-def files() -> None:
+def files(rows: int | None) -> None:
     """Print how long refusals take, and how the time grows."""
-    for name, texts in MULTIPLYING.items():
+    for name, texts in list(MULTIPLYING.items())[:rows]:
         print(f"{'refused: ' + name:42} {timed(partial(load, texts)):7.0f}")
     for what, work, counts in (
         ("stack check", _check_stack, (500, 5000)),
         ("import", _import, (150, 1500)),
     ):
-        for count in counts:
+        for count in counts[:rows]:
             print(f"{f'{what}, {count} services':42} {timed(partial(work, count)):7.0f}")
 
 
-if __name__ == "__main__":
+def main() -> None:
+    """Run and print."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("parts", nargs="*", default=("specs", "files"))
+    parser.add_argument("--rows", type=int, help="only the first rows of each kind")
+    options = parser.parse_args()
     calm_collector()
-    for part in sys.argv[1:] or ("specs", "files"):
-        {"specs": specs, "files": files}[part]()
+    for part in options.parts:
+        {"specs": specs, "files": files}[part](options.rows)
+
+
+if __name__ == "__main__":
+    main()

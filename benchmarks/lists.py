@@ -1,6 +1,6 @@
 """What `GET /services` costs for each service, at 1,000 and at 10,000 of them.
 
-    python -m benchmarks.lists
+    python -m benchmarks.lists [--services 10000]
 
 Prints CPU microseconds for each service: of the first list, which puts every spec into JSON, and of
 those after it.
@@ -9,6 +9,7 @@ those after it.
 import asyncio
 import time
 
+from benchmarks.peers import arguments
 from swarmd.daemon.main import calm_collector
 from swarmd.model.ids import ServiceID, Version
 from swarmd.model.service import Service, StoredSpec
@@ -17,7 +18,6 @@ from swarmd.wire.swarm import Standing
 from tests.unit.api.fake_cluster import Api, FakeCluster
 from tests.unit.dispatcher.cluster import Cluster, spec
 
-SIZES = (1_000, 10_000)
 LISTS = 5
 
 
@@ -47,9 +47,10 @@ def _new(number: int) -> tuple[PutSpec, PutService]:
 
 def main() -> None:
     """Run and print."""
+    services = arguments(__doc__, services=10_000).services
     calm_collector()
     print(f"{'services':>8} {'first':>8} {'then':>8}")
-    for count in SIZES:
+    for count in (max(1, services // 10), services):
         first, then = listed(count)
         print(f"{count:8} {first:8.1f} {then:8.1f}")
 

@@ -40,9 +40,9 @@ CLUSTER = ClusterID("cluster")
 _HOUR = 3600 * SECOND
 
 
-def hour_of_lines(chance: random.Random) -> Iterator[bytes]:
-    """About one part, in the first hour of 1970."""
-    count = PART_BYTES // 140
+def hour_of_lines(chance: random.Random, size_bytes: int) -> Iterator[bytes]:
+    """About so many bytes, in the first hour of 1970."""
+    count = size_bytes // 140
     for number in range(count):
         at = _HOUR * number // count + chance.randrange(1_000_000)
         verb = "POST" if chance.random() < 0.1 else "GET"
@@ -59,7 +59,7 @@ def write_logs(folder: Path, size_bytes: int) -> int:
     """Returns the size of their text."""
     total = 0
     for task in range(TASKS):
-        text = b"".join(hour_of_lines(random.Random(task)))
+        text = b"".join(hour_of_lines(random.Random(task), min(PART_BYTES, size_bytes // TASKS)))
         origin = Origin(
             stack="shop",
             service="shop_web",

@@ -1,6 +1,6 @@
 """Resident memory of an idle manager and an idle worker, and after churn.
 
-    python -m benchmarks.memory [--updates 3000] [--services 300] [--tasks 60]
+    python -m benchmarks.memory [--updates 3000] [--services 300] [--tasks 60] [--idle 10]
 
 One manager and one worker.  Idle is ten seconds after the worker has joined.  Then come so many
 updates of one service's labels, services created and removed, and containers started and ended on
@@ -76,12 +76,12 @@ def row(what: str, members: list[Member]) -> None:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, updates=3_000, services=300, tasks=60)
+    options = arguments(__doc__, updates=3_000, services=300, tasks=60, idle=IDLE_S)
     print(f"{'MiB':56}{'manager':>9}{'peak':>9}{'worker':>9}{'peak':>9}")
     with hosts(2) as lab:
         members = [swarmd_on(lab, number) for number in (1, 2)]
         form(members, managers=1)
-        time.sleep(IDLE_S)
+        time.sleep(options.idle)
         row("swarmd, idle", members)
         api = members[0].api()
         api.ask("POST", "/services/create", sleeper("updated", 0))
@@ -89,14 +89,14 @@ def main() -> None:
         row(f"after {options.updates} updates", members)
         come_and_go(api, options.services, 0)
         row(f"after {options.services} services created and removed", members)
-        come_and_go(api, options.tasks // TASKS, TASKS)
+        come_and_go(api, max(1, options.tasks // TASKS), min(options.tasks, TASKS))
         row(f"after {options.tasks} containers started and ended", members)
-        time.sleep(IDLE_S)
+        time.sleep(options.idle)
         row("idle again", members)
     with hosts(2) as lab:
         members = [engine_on(lab, number) for number in (1, 2)]
         form(members, managers=1)
-        time.sleep(IDLE_S)
+        time.sleep(options.idle)
         row("the engine in swarm mode, idle (the engine included)", members)
 
 

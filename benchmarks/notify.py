@@ -1,6 +1,6 @@
 """How long after a problem's grace time its message arrives, and the memory of an idle manager.
 
-    python -m benchmarks.notify [--rounds 5]
+    python -m benchmarks.notify [--rounds 5] [--idle 10]
 
 One manager, and a webhook on its loopback.  In each round a job fails.  The time runs from the first
 answer of `/swarmd/problems` that lists it.  The memory is read before the first receiver is added,
@@ -37,11 +37,11 @@ def delay_s(api: Api, inbox: Inbox, name: str) -> float:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, rounds=5)
+    options = arguments(__doc__, rounds=5, idle=IDLE_S)
     with hosts(1) as lab, contextlib.ExitStack() as stack:
         manager = swarmd_on(lab, 1)
         form([manager], managers=1)
-        time.sleep(IDLE_S)
+        time.sleep(options.idle)
         print(f"idle, without a receiver: {mebibytes(manager)[0]:.1f} MiB")
         there = (f"/run/netns/{PREFIX}1", CLONE_NEWNET)
         with ThreadPoolExecutor(1, initializer=setns, initargs=there) as thread:
@@ -53,7 +53,7 @@ def main() -> None:
         print(
             f"after the grace time: {statistics.median(delays):.1f} s, at most {max(delays):.1f} s"
         )
-        time.sleep(IDLE_S)
+        time.sleep(options.idle)
         print(f"idle, after the messages: {mebibytes(manager)[0]:.1f} MiB")
 
 

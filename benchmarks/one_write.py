@@ -1,6 +1,6 @@
 """What one change of a service costs a real manager, by how many services there are.
 
-    python -m benchmarks.one_write [--writes 300]
+    python -m benchmarks.one_write [--writes 300] [--services 10000]
 
 One client makes the changes one after the other.  Prints milliseconds for each: how long the client
 waits (median), and the daemon's CPU time.  Every service is in a stack of ten; the first publishes a
@@ -19,7 +19,6 @@ from benchmarks.api_rate import Connection
 from benchmarks.peers import Member, arguments, form, hosts, processor_s, sleeper, swarmd_on
 from swarmd.model.names import NAMESPACE_LABEL
 
-SIZES = (100, 1_000, 10_000)
 _CLIENTS = 16
 
 
@@ -63,11 +62,12 @@ def measure(member: Member, change: str, writes: int) -> str:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, writes=300)
+    options = arguments(__doc__, writes=300, services=10_000)
+    sizes = sorted({max(2, options.services // divisor) for divisor in (100, 10, 1)})
     with hosts(1) as lab, ThreadPoolExecutor(_CLIENTS) as pool:
         member = swarmd_on(lab, 1)
         form([member], managers=1)
-        for have, size in zip((0, *SIZES), SIZES, strict=False):
+        for have, size in zip((0, *sizes), sizes, strict=False):
             shares = [range(have + one, size, _CLIENTS) for one in range(_CLIENTS)]
             list(pool.map(partial(fill, member), shares))
             for change in CHANGES:

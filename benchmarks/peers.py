@@ -25,8 +25,8 @@ from urllib.parse import quote
 from tools.lab.lab import EngineOptions, Lab
 from tools.lab.swarmd import HostSwarmd
 
-#: The lab's prefix; a benchmark has the machine for itself.
-PREFIX = "bench"
+#: The lab's prefix.  It differs from that of the tests' own lab, which may be up meanwhile.
+PREFIX = f"{os.environ['SWARMD_TEST_LAB']}b" if "SWARMD_TEST_LAB" in os.environ else "bench"
 IMAGE = "busybox"
 _CALL_S = 60.0
 _READY_S = 60.0
@@ -287,11 +287,11 @@ def hosts(count: int, engine: Path | None = None) -> Iterator[Lab]:
         lab.destroy()
 
 
-def arguments(essay: str | None, **defaults: int) -> argparse.Namespace:
+def arguments(essay: str | None, **defaults: float) -> argparse.Namespace:
     """The command line: `--name NUMBER` for each default, and the module's essay as its help."""
     parser = argparse.ArgumentParser(
         description=essay, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     for name, default in defaults.items():
-        parser.add_argument(f"--{name}", type=int, default=default)
+        parser.add_argument(f"--{name}", type=type(default), default=default)
     return parser.parse_args()

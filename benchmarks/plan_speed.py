@@ -1,6 +1,6 @@
 """What an answer to "what would change?" costs on 1,000 nodes with 10,000 tasks.
 
-    python -m benchmarks.plan_speed
+    python -m benchmarks.plan_speed [--nodes 1000] [--tasks 100]
 
 Prints CPU milliseconds of `POST /swarmd/plan`, the longest time for which it held the leader's loop, and
 how many tasks it found to start or stop.
@@ -10,18 +10,19 @@ import asyncio
 import json
 import time
 
+from benchmarks.peers import arguments
 from swarmd.daemon.main import calm_collector
 from tests.unit.api.fake_cluster import Api, FakeCluster, service
 from tests.unit.dispatcher.cluster import Cluster, spec
 
-SERVICES, TASKS = 100, 100
+NODES, SERVICES, TASKS = 1_000, 100, 100
 
 
-def grown() -> Cluster:
+def grown(nodes: int, tasks: int) -> Cluster:
     """All tasks run, and nothing is left to do."""
-    cluster = Cluster(nodes=1_000)
+    cluster = Cluster(nodes=nodes)
     for number in range(SERVICES):
-        cluster.deploy(spec(TASKS, name=f"s{number}"))
+        cluster.deploy(spec(tasks, name=f"s{number}"))
     cluster.pass_time(60)
     return cluster
 
@@ -65,21 +66,23 @@ async def measure(api: Api, what: str, requests: list[object]) -> None:
 
 async def main() -> None:
     """Run and print."""
+    options = arguments(__doc__, nodes=NODES, tasks=TASKS)
+    nodes, tasks = options.nodes, options.tasks
     calm_collector()
-    cluster = grown()
+    cluster = grown(nodes, tasks)
     fake = FakeCluster()
     await fake.found()
     fake.tables, fake.now = cluster.tables, cluster.now
     api = Api(fake)
-    new = {"Method": "POST", "Path": "/services/create", "Body": service("new", 500)}
+    new = {"Method": "POST", "Path": "/services/create", "Body": service("new", 5 * tasks)}
     print(f"{'CPU ms':44} {'plan':>8} {'longest':>8} {'tasks':>8}")
     await measure(api, "nothing", [])
-    await measure(api, "a new service of 500 tasks", [new])
-    huge = {"Method": "POST", "Path": "/services/create", "Body": service("huge", 10_000)}
-    await measure(api, "a new service of 10,000 tasks", [huge])
-    await measure(api, "another image for a service of 100", updates(cluster, 1, TASKS))
-    await measure(api, "another image for 10 services of 100", updates(cluster, 10, TASKS))
-    await measure(api, "another image for 50 services of 100", updates(cluster, 50, TASKS))
+    await measure(api, f"a new service of {5 * tasks} tasks", [new])
+    huge = {"Method": "POST", "Path": "/services/create", "Body": service("huge", 100 * tasks)}
+    await measure(api, f"a new service of {100 * tasks:,} tasks", [huge])
+    await measure(api, f"another image for a service of {tasks}", updates(cluster, 1, tasks))
+    await measure(api, f"another image for 10 services of {tasks}", updates(cluster, 10, tasks))
+    await measure(api, f"another image for 50 services of {tasks}", updates(cluster, 50, tasks))
 
 
 if __name__ == "__main__":

@@ -129,16 +129,16 @@ def main() -> None:
     print(f"{'CPU ms':52} {'all':>9} {'longest':>9} {'KiB sent':>12}")
     leader.told("taking office: the plane is learned", leader.log.learn(cluster.tables.view()))
     cluster.watchers.append(leader.follow)
-    for number, count in enumerate(SESSIONS):
+    for number, count in enumerate(min(count, options.nodes) for count in SESSIONS):
         leader.told(f"{count} sessions begin", leader.begin(count))
-        reporting = tasks[1_000 * (number + 1)]
+        reporting = tasks[len(tasks) * (number + 1) // 100]
         running = TaskStatus(state=TaskState.RUNNING, message="as before")
         leader.write(f"{count} sessions: a report that is no news", [patch(reporting.id, running)])
         failed = TaskStatus(state=TaskState.FAILED)
         leader.write(f"{count} sessions: a task fails", [patch(reporting.id, failed)])
-        batch = tasks[10_000 * (number + 1) :][:TOGETHER]
-        leader.write(f"{count} sessions: {TOGETHER} do", [patch(t.id, failed) for t in batch])
-        node = cluster.tables.node(f"n{500 + number}")
+        batch = tasks[len(tasks) * (number + 1) // 10 :][:TOGETHER]
+        leader.write(f"{count} sessions: {len(batch)} do", [patch(t.id, failed) for t in batch])
+        node = cluster.tables.node(f"n{options.nodes // 2 + number}")
         assert node is not None
         status = msgspec.structs.replace(node.status, state=NodeState.DOWN)
         down = PutNode(record=msgspec.structs.replace(node, status=status))

@@ -1,6 +1,6 @@
 """What probes cost a node, and how soon a task that has become ready gets requests.
 
-    python -m benchmarks.probes [--containers 100]
+    python -m benchmarks.probes [--containers 100] [--trials 5] [--idle 30]
 
 The daemon's CPU time is measured with the same tasks, first without probes and then with HTTP probes
 of readiness and liveness at their default intervals.
@@ -27,7 +27,7 @@ from benchmarks.peers import (
 )
 from swarmd.model.container_options import LIVE, READY
 
-IDLE_S, TRIALS, PORT = 30, 5, 8080
+PORT = 8080
 _START_S = 600
 _PROBES = {READY: "http://:80/", LIVE: "http://:80/"}
 
@@ -44,13 +44,13 @@ def server(
     return spec
 
 
-def _share(node: Member, api: Api, replicas: int, labels: dict[str, str]) -> float:
+def _share(node: Member, api: Api, replicas: int, labels: dict[str, str], idle_s: float) -> float:
     api.ask("POST", "/services/create", server("many", replicas, labels))
     until(lambda: running_count(api, "many") == replicas, _START_S, poll_s=1)
-    time.sleep(10)
+    time.sleep(idle_s / 3)
     before = processor_s(node)
-    time.sleep(IDLE_S)
-    share = (processor_s(node) - before) / IDLE_S
+    time.sleep(idle_s)
+    share = (processor_s(node) - before) / idle_s
     assert running_count(api, "many") == replicas
     api.ask("DELETE", "/services/many")
     until(partial(_is_empty, api), _START_S, poll_s=1)
@@ -79,19 +79,21 @@ def main() -> None:
     if sys.argv[1:] == ["inside"]:
         first_request()
         return
-    options = arguments(__doc__, containers=100)
+    options = arguments(__doc__, containers=100, trials=5, idle=30.0)
     with hosts(1) as lab:
         node = swarmd_on(lab, 1)
         form([node], managers=1)
         api, inside = node.api(), [sys.executable, "-m", "benchmarks.probes", "inside"]
         print("from listening to the first request at a published port:", flush=True)
-        for trial in range(TRIALS):
+        for trial in range(options.trials):
             ports = {"EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishedPort": PORT}]}}
             api.ask("POST", "/services/create", server("one", 1, _PROBES, 3 + trial / 10) | ports)
             subprocess.run(lab.command(node.host, inside), check=True)
             api.ask("DELETE", "/services/one")
             until(partial(_is_empty, api))
-        plain, probed = (_share(node, api, options.containers, one) for one in ({}, _PROBES))
+        plain, probed = (
+            _share(node, api, options.containers, one, options.idle) for one in ({}, _PROBES)
+        )
         print(f"the daemon without probes: {plain:.2%} of a core; with them: {probed:.2%}")
 
 

@@ -1,8 +1,9 @@
 """What explain, whatif and history cost on 1,000 nodes with 10,000 tasks and a full history.
 
-    python -m benchmarks.question_speed
+    python -m benchmarks.question_speed [--nodes 1000] [--tasks 100] [--full 1]
 
 Prints the CPU milliseconds of each request, and the longest time for which it held the leader's loop.
+`--full 0` does not fill the history first.
 """
 
 import asyncio
@@ -12,7 +13,8 @@ from typing import Unpack
 
 import msgspec
 
-from benchmarks.plan_speed import TASKS, grown, updates, watch
+from benchmarks.peers import arguments
+from benchmarks.plan_speed import NODES, TASKS, grown, updates, watch
 from swarmd.daemon.main import calm_collector
 from swarmd.store.history import History
 from swarmd.wire.times import rfc3339
@@ -48,30 +50,33 @@ async def measure(api: Api, what: str, route: str, **parts: Unpack[Parts]) -> No
 
 async def main() -> None:
     """Run and print."""
+    options = arguments(__doc__, nodes=NODES, tasks=TASKS, full=1)
+    nodes, tasks = options.nodes, options.tasks
     calm_collector()
-    cluster, fake = grown(), FakeCluster()
+    cluster, fake = grown(nodes, tasks), FakeCluster()
     cluster.deploy(spec(10, name="picky", placement=constraints("node.labels.zone==b")))
     tables = cluster.tables
-    tables.object_history = filled(tables.object_history, cluster.now)
-    tables.task_history = filled(tables.task_history, cluster.now)
+    if options.full:
+        tables.object_history = filled(tables.object_history, cluster.now)
+        tables.task_history = filled(tables.task_history, cluster.now)
     await fake.found()
     fake.tables, fake.now = tables, cluster.now
     api = Api(fake)
-    tenth = ",".join(f"n{number}" for number in range(1, 1_001, 10))
-    stack = {"Requests": updates(cluster, 10, TASKS)}
+    tenth = ",".join(f"n{number}" for number in range(1, nodes + 1, 10))
+    stack = {"Requests": updates(cluster, 10, tasks)}
     oldest = rfc3339(tables.task_history.complete_since)
     print(f"{'CPU ms':44} {'request':>8} {'longest':>8}")
     await measure(api, "explain a service that every node refuses", "service_explain", id="picky")
-    await measure(api, "explain a task", "task_explain", id="s50.3")
+    await measure(api, "explain a task", "task_explain", id="s50.1")
     await measure(api, "whatif: a node is down", "whatif", query={"down": "n3"})
-    await measure(api, "whatif: 100 nodes are down", "whatif", query={"down": tenth})
+    await measure(api, f"whatif: {nodes // 10} nodes are down", "whatif", query={"down": tenth})
     await measure(
         api,
-        "whatif: 100 more nodes, 900 more tasks",
+        f"whatif: {nodes // 10} more nodes, {9 * tasks} more tasks",
         "whatif",
-        query={"add": "n1=100", "scale": "s1=1000"},
+        query={"add": f"n1={nodes // 10}", "scale": f"s1={10 * tasks}"},
     )
-    await measure(api, "whatif: a stack updates 1,000 tasks", "whatif", body=stack)
+    await measure(api, f"whatif: a stack updates {10 * tasks:,} tasks", "whatif", body=stack)
     await measure(api, "history: the last 100 events", "history")
     await measure(
         api,
@@ -79,7 +84,7 @@ async def main() -> None:
         "history",
         query={"kind": "service", "limit": 1_000},
     )
-    await measure(api, "history: of one node", "history", query={"node": "host-n500"})
+    await measure(api, "history: of one node", "history", query={"node": f"host-n{nodes // 2}"})
     await measure(api, "history: a search that reads every event", "history", query={"object": "s"})
     await measure(api, "history: the oldest state", "history_state", query={"at": oldest})
 

@@ -1,6 +1,7 @@
 """All managers are killed and start on a long log: when they answer again, and whom they take for dead.
 
     python -m benchmarks.restart [--managers 3] [--services 6000] [--writes 1500] [--label 0] [--rounds 3]
+        [--idle 25]
 
 `services` are made by sixteen clients at once, then `writes` more one by one, each with a label of so
 many bytes; none has a task.  Beside them a service of six tasks runs, and none of these may be
@@ -70,7 +71,9 @@ def tasks(api: Api) -> set[str]:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, managers=3, services=6000, writes=1500, label=0, rounds=3)
+    options = arguments(
+        __doc__, managers=3, services=6000, writes=1500, label=0, rounds=3, idle=_AFTER_S
+    )
     with hosts(options.managers) as lab:
         members = [swarmd_on(lab, number) for number in range(1, options.managers + 1)]
         form(members, managers=len(members))
@@ -84,7 +87,7 @@ def main() -> None:
         print(f"a new service: {many:.1f} ms with {CLIENTS} clients, {single:.1f} ms with one")
         for number in range(1, options.rounds + 1):
             took, processor = restart(members)
-            time.sleep(_AFTER_S)
+            time.sleep(options.idle)
             replaced = len(tasks(members[0].api()) - before)
             print(
                 f"restart {number}: reads after {took:.1f} s, {processor:.1f} s of a processor, "

@@ -170,10 +170,12 @@ async def run(services: int, tasks: int, nodes: int) -> None:
         assert made.tables.cluster is not None
         await leader.write([PutCluster(record=made.tables.cluster)])
         await leader.write([PutNode(record=node) for node in made.tables.nodes().values()])
-        await leader.measured("one service of 10,000 tasks, new", deploy("large", 10_000))
+        await leader.measured(
+            f"one service of {10 * nodes:,} tasks, new", deploy("large", 10 * nodes)
+        )
         await leader.report("each of its tasks running", TaskState.RUNNING)
         await leader.measured("one of them fails", [leader.failure()])
-        await leader.measured("all of it updated at once", deploy("large", 10_000, 2))
+        await leader.measured("all of it updated at once", deploy("large", 10 * nodes, 2))
         await leader.report("old tasks ended, new ones running", TaskState.RUNNING)
         await leader.measured("it is scaled to none", deploy("large", 0, 3))
         await leader.report("each of its tasks ended", TaskState.SHUTDOWN)

@@ -1,6 +1,6 @@
 """Seconds from a surge of load to steady answers, and from zero replicas to the first answer.
 
-    python -m benchmarks.surge [--seconds 40]
+    python -m benchmarks.surge [--seconds 40] [--rate 8]
 
 A task takes 0.3 s for a request and refuses others meanwhile.  The service has one task when eight
 requests per second begin to arrive.  It is steady from the first of two seconds without a refusal.
@@ -43,13 +43,14 @@ def ask(at):
 began = time.monotonic()
 while (at := time.monotonic() - began) < int(sys.argv[2]):
     threading.Thread(target=ask, args=(at,)).start()
-    time.sleep(1 / 8)
+    time.sleep(1 / int(sys.argv[3]))
 """
 
 
 def main() -> int:
     """Run and print; status 1 if the answers never became steady."""
-    seconds = arguments(__doc__, seconds=40).seconds
+    options = arguments(__doc__, seconds=40, rate=8)
+    seconds, rate = options.seconds, options.rate
     with hosts(3) as lab, tempfile.TemporaryDirectory() as folder:
         swarm = RealSwarm(lab, Path(dockerd()).with_name("docker"), Path(folder))
         swarm.form(managers=1)
@@ -62,7 +63,9 @@ def main() -> int:
         lab.run(swarm.host(2), ["curl", "-sf", "-m", "30", f"{swarm.ip(3)}:8080"])
         print(f"from zero to the first answer: {time.perf_counter() - began:.1f} s")
         surge = SystemClock().wall() / 1e9
-        said = lab.run(swarm.host(2), [sys.executable, "-c", _CLIENT, swarm.ip(3), str(seconds)])
+        said = lab.run(
+            swarm.host(2), [sys.executable, "-c", _CLIENT, swarm.ip(3), str(seconds), str(rate)]
+        )
         refused = sorted(map(float, said.split()))
         print(f"{len(refused)} requests refused, {len(swarm.running('web'))} tasks in the end")
         started = map(datetime.fromisoformat, swarm.containers("web").values())

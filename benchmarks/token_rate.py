@@ -70,7 +70,7 @@ def microseconds(api: Connection, call: str, seconds: float) -> float:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, seconds=1, rounds=7)
+    options = arguments(__doc__, seconds=1.0, rounds=7)
     with hosts(1) as lab:
         member = swarmd_on(lab, 1)
         token, root = prepared(member)

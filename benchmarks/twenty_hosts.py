@@ -1,6 +1,6 @@
 """Twenty hosts, each with an engine and a swarmd: they join, serve, lose hosts and a leader, and heal.
 
-    python -m benchmarks.twenty_hosts [--hosts 20]
+    python -m benchmarks.twenty_hosts [--hosts 20] [--tasks 10]
 
 Three are managers.  A web server with ten tasks for each host runs behind a published port.  A quarter
 of the hosts lose their power at once, then the leader does.  A step ends when all tasks run on living
@@ -42,7 +42,6 @@ from tools.lab.lab import Lab
 from tools.lab.linux import CLONE_NEWNET, setns
 
 MANAGERS = 3
-TASKS_PER_HOST = 10
 PORT = 8080
 _FEWEST_HOSTS = 4
 _REQUEST_S = 5.0
@@ -94,10 +93,12 @@ def is_answered(member: Member) -> bool:
 class Story:
     """The swarm, what happens to it, and what went wrong."""
 
-    def __init__(self, lab: Lab, members: list[Member], client: ThreadPoolExecutor) -> None:
+    def __init__(
+        self, lab: Lab, members: list[Member], client: ThreadPoolExecutor, tasks_per_host: int
+    ) -> None:
         self._lab, self._client = lab, client
         self._living = members
-        self._tasks = TASKS_PER_HOST * len(members)
+        self._tasks = tasks_per_host * len(members)
         #: hostname by node id
         self._names: dict[str, str] = {}
         self.faults = 0
@@ -156,21 +157,23 @@ def step(what: str) -> Iterator[None]:
 
 def main() -> int:
     """Run and print."""
-    count = arguments(__doc__, hosts=20).hosts
+    options = arguments(__doc__, hosts=20, tasks=10)
+    count = options.hosts
     if count < _FEWEST_HOSTS:
         raise SystemExit(f"--hosts must be at least {_FEWEST_HOSTS}: three managers and a worker")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that it cleans up then too
     with contextlib.ExitStack() as stack:
         with step(f"{count} hosts start an engine and a swarmd"):
             lab = stack.enter_context(hosts(count))
-            stack.enter_context(room_for(count))
+            if count > _FEWEST_HOSTS:  # the kernel's defaults suffice for the smallest run
+                stack.enter_context(room_for(count))
             with ThreadPoolExecutor(4) as pool:
                 members = list(pool.map(partial(swarmd_on, lab), range(1, count + 1)))
         (outside,) = lab.create(count + 1)
         netns = f"/run/netns/{outside.host}"
         client = ThreadPoolExecutor(8, initializer=setns, initargs=(netns, CLONE_NEWNET))
         stack.callback(client.shutdown, cancel_futures=True)
-        story = Story(lab, members, client)
+        story = Story(lab, members, client, options.tasks)
         try:
             story.play()
         except TimeoutError:

@@ -1,6 +1,6 @@
 """What the usage figures cost a node: CPU time for each sample, and memory for a day.
 
-    python -m benchmarks.usage [--containers 100] [--services 10]
+    python -m benchmarks.usage [--containers 100] [--services 10] [--samples 20] [--idle 30]
 
 The services share a network, are published and may scale to zero, so each container has counters
 for all of them.  A second process on the node reads what the daemon reads.  For memory, each
@@ -37,8 +37,6 @@ from swarmd.model.usage import POINTS, STEP_S
 from swarmd.usage.collector import SAMPLE_S
 from swarmd.usage.recorder import Recorder, Sample, TaskReading
 
-SAMPLES = 20
-IDLE_S = 30
 _START_S = 600
 
 
@@ -70,15 +68,15 @@ def _pid(engine: Api, container_id: object) -> int:
     return int(state["Pid"])
 
 
-async def _cpu_s(read: Callable[[int], Awaitable[None]]) -> float:
+async def _cpu_s(read: Callable[[int], Awaitable[None]], samples: int) -> float:
     began = time.process_time()
-    for number in range(SAMPLES):
+    for number in range(samples):
         await read(number)
         await asyncio.sleep(0.2)  # caches go cold, as between real samples
-    return (time.process_time() - began) / SAMPLES
+    return (time.process_time() - began) / samples
 
 
-async def measure(services: int) -> None:
+async def measure(services: int, samples: int) -> None:
     """Runs inside the host."""
     engine, meters, recorder = Api(Path("/run/docker.sock")), LinuxMeters(), Recorder()
     pids = {str(one["Id"]): _pid(engine, one["Id"]) for one in engine.rows("/containers/json")}
@@ -100,9 +98,9 @@ async def measure(services: int) -> None:
         assert sum(len(counters) >= services for counters in found.values()) == len(pids)
 
     costs = {
-        "CPU and memory": await _cpu_s(cgroups),
-        "counters of published ports": await _cpu_s(published),
-        "counters in containers": await _cpu_s(inner),
+        "CPU and memory": await _cpu_s(cgroups, samples),
+        "counters of published ports": await _cpu_s(published, samples),
+        "counters in containers": await _cpu_s(inner, samples),
     }
     print(f"a sample of {len(pids)} containers")
     for what, each in {**costs, "in all": sum(costs.values())}.items():
@@ -112,19 +110,19 @@ async def measure(services: int) -> None:
     print(f"a day of {len(pids)} services: {tracemalloc.get_traced_memory()[0] / 2**20:.1f} MiB")
 
 
-def _watch(what: str, node: Member) -> None:
+def _watch(what: str, node: Member, idle_s: float) -> None:
     time.sleep(2 * SAMPLE_S)  # the last tables are written
     before = processor_s(node)
-    time.sleep(IDLE_S)
-    print(f"{what}: {(processor_s(node) - before) / IDLE_S:.2%} of a core", flush=True)
+    time.sleep(idle_s)
+    print(f"{what}: {(processor_s(node) - before) / idle_s:.2%} of a core", flush=True)
 
 
 def main() -> None:
     """Run and print."""
     if sys.argv[1:2] == ["inside"]:
-        asyncio.run(measure(int(sys.argv[2])))
+        asyncio.run(measure(*map(int, sys.argv[2:])))
         return
-    options = arguments(__doc__, containers=100, services=10)
+    options = arguments(__doc__, containers=100, services=10, samples=20, idle=30.0)
     replicas = options.containers // options.services
     with hosts(1) as lab:
         node = swarmd_on(lab, 1)
@@ -134,11 +132,16 @@ def main() -> None:
         for name in (f"app{number}" for number in range(options.services)):
             api.ask("POST", "/services/create", counted(name, replicas))
             until(partial(_runs, api, name, replicas), _START_S, poll_s=0.5)
-        _watch("the whole daemon, which also leads and autoscales", node)
-        inside = [sys.executable, "-m", "benchmarks.usage", "inside", str(options.services)]
+        _watch("the whole daemon, which also leads and autoscales", node, options.idle)
+        sizes = map(str, (options.services, options.samples))
+        inside = [sys.executable, "-m", "benchmarks.usage", "inside", *sizes]
         subprocess.run(lab.command(node.host, inside), check=True)
         api.ask("POST", "/services/create", counted("asleep", 0))
-        _watch("the whole daemon while a service is at zero, and counters are polled", node)
+        _watch(
+            "the whole daemon while a service is at zero, and counters are polled",
+            node,
+            options.idle,
+        )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """A move and a backup of a volume, against the bare programs.
 
-    python -m benchmarks.volumes [--mebibytes 2048] [--files 20000] [--rounds 3]
+    python -m benchmarks.volumes [--mebibytes 2048] [--files 20000] [--rounds 3] [--changes 1]
 
 A manager and a worker pass a sticky slot with random data back and forth.  Bare rsync has swarmd's
 options, pulls the same files between the same hosts, and syncs.  Each backup is the first in its
@@ -8,9 +8,10 @@ repository; bare restic's is initialised before.  swarmd's times are those of th
 CPU time is that of all processes in both hosts.
 
 In one more move, 1 % of the data is overwritten after the first copy has passed it.  `away` is from
-the end of the old container to the start of the new one.
+the end of the old container to the start of the new one.  That needs a copy that takes seconds, so
+`--changes 0` leaves it out.
 
-Needs `sshd` (Debian's openssh-server), which runs only in the lab's hosts, and three times the data's
+Needs `sshd` (`make .sshd/fetched`), which runs only in the lab's hosts, and three times the data's
 size on the disk.
 """
 
@@ -33,6 +34,7 @@ from benchmarks.memory import mebibytes
 from benchmarks.peers import Member, arguments, form, hosts, swarmd_on, until
 from swarmd.linux import programs
 from swarmd.linux.volume_files import OPTIONS
+from tests.real.sshd import find_sshd_command
 from tests.real.swarm import SLEEP
 from tools.lab.lab import Lab
 from tools.lab.unix_http import call
@@ -46,11 +48,11 @@ _FILES_IN_FOLDER = 200
 _LONG_AGO = 10**9
 #: Starts sshd and rsync's daemon in a host, which has its own /etc and /run.
 _SERVE = """
-folder=$1 sshd=$2 address=$3 volume=$4
+folder=$1 address=$2 volume=$3; shift 3
 id sshd || useradd --system sshd
 usermod --shell /bin/sh root  # bash would read the slow .bashrc of this machine
 mkdir -p /run/sshd
-"$sshd" -f /dev/null -h "$folder/key" -o "ListenAddress=$address" -o StrictModes=no \
+"$@" -f /dev/null -h "$folder/key" -o "ListenAddress=$address" -o StrictModes=no \
     -o "AuthorizedKeysFile=$folder/key.pub" -o PasswordAuthentication=no
 printf '[volume]\\npath = %s\\nuid = 0\\ngid = 0\\nreverse lookup = no\\n' "$volume" >/run/rsyncd.conf
 rsync --daemon --config=/run/rsyncd.conf "--address=$address" </dev/null
@@ -89,13 +91,13 @@ class Slot:
             path.write_bytes(os.urandom(size_bytes // files))
             os.utime(path, (_LONG_AGO, _LONG_AGO))
 
-    def serve(self, sshd: str) -> None:
+    def serve(self, sshd: Sequence[str]) -> None:
         """Let bare rsync reach both hosts.  One new key is the user's and the hosts'."""
         key = self._folder / "key"
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
         (self._folder / "known").write_text(f"* {key.with_suffix('.pub').read_text()}")
         for one in self.members:
-            words = (str(self._folder), sshd, one.address, str(self._data(one)))
+            words = (str(self._folder), one.address, str(self._data(one)), *sshd)
             self._lab.run(one.host, ["sh", "-ec", _SERVE, "sh", *words])
 
     def rsync_over_ssh(self) -> None:
@@ -262,17 +264,16 @@ def _row(what: str, rounds: Sequence[float]) -> None:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, mebibytes=2048, files=20_000, rounds=3)
-    sshd = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin")
-    if sshd is None:
-        raise SystemExit("there is no sshd: install openssh-server")
+    options = arguments(__doc__, mebibytes=2048, files=20_000, rounds=3, changes=1)
+    sshd = find_sshd_command()
     with tempfile.TemporaryDirectory() as folder, hosts(2) as lab:
         slot = Slot(lab, Path(folder))
         slot.create(options.mebibytes << 20, options.files)
         slot.serve(sshd)
         before, sessions = [mebibytes(one)[0] for one in slot.members], _sessions(lab, slot.members)
         assert sessions, "the logs name no session"
-        steps = [slot.rsync_plain, slot.rsync_over_ssh, slot.move, slot.move_with_changes]
+        steps = [slot.rsync_plain, slot.rsync_over_ssh, slot.move]
+        steps += [slot.move_with_changes] if options.changes else []
         steps += [slot.update, slot.restic, slot.backup]
         print(f"{'':32}{'seconds':>9}{'CPU s':>9}{'slowest ping, ms':>18}{'load':>7}")
         for _ in range(options.rounds):
