@@ -1,6 +1,7 @@
-"""One swarm of two managers and a worker, for many tests in a row.
+"""One swarm of three nodes, for many tests in a row.
 
-A test gets it with the mark `shares_swarm`.  Its services, stacks, networks and node labels are
+A test gets it with the mark `shares_swarm`: two managers and a worker, unless the mark has another
+number of `managers`.  The test's services, stacks, networks, secrets, configs and node labels are
 removed afterwards.  If the swarm then differs from a new one, the next test gets a new one.  The
 history, images, volumes and the hosts' own settings are not compared: a test that minds those, or
 spoils them for others, does not share.
@@ -8,11 +9,11 @@ spoils them for others, does not share.
 
 import http.client
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from tests.real.swarm import RealSwarm
+from tests.real.swarm import DockerError, RealSwarm
 from tools.lab.lab import LabError
 
 
@@ -23,17 +24,21 @@ class SharedSwarm:
         self._new: object = None
 
     @contextmanager
-    def on(self, hosts: RealSwarm) -> Iterator[RealSwarm]:
+    def on(self, hosts: RealSwarm, managers: int = 2) -> Iterator[RealSwarm]:
         """The hosts, as a swarm without anything in it."""
-        if not self._is_as_new(hosts):
+        if not (self._is_as_new(hosts) and _is_ready(hosts, managers)):
             hosts.reset()
-            hosts.form(managers=2)
-            hosts.eventually("all nodes are ready", partial(_is_ready, hosts))
+            hosts.form(managers=managers)
+            hosts.eventually("all nodes are ready", partial(_is_ready, hosts, managers))
             self._new = _state(hosts)
         yield hosts
         hosts.empty()
         for name in _networks(hosts):
             hosts.awaited(f"{name} is removed", partial(hosts.docker, 1, "network", "rm", name))
+        for kind in ("secret", "config"):
+            if ids := [str(payload["ID"]) for payload in hosts.get(1, f"/{kind}s")]:
+                with suppress(DockerError):  # the swarm itself uses it, and will be replaced
+                    hosts.docker(1, kind, "rm", *ids)
         for node in _nodes(hosts):
             if labels := [f"--label-rm={name}" for name in node["Spec"]["Labels"]]:
                 hosts.docker(1, "node", "update", *labels, node["ID"])
@@ -54,10 +59,11 @@ def _networks(hosts: RealSwarm) -> list[str]:
     return [str(one["Name"]) for one in listed if one["Scope"] == "swarm" and not one["Ingress"]]
 
 
-def _is_ready(hosts: RealSwarm) -> bool:
+def _is_ready(hosts: RealSwarm, managers: int) -> bool:
     nodes = _nodes(hosts)
     voters = [node.get("ManagerStatus", {}).get("Reachability") for node in nodes]
-    return voters.count("reachable") == 2 and all(n["Status"]["State"] == "ready" for n in nodes)
+    are_ready = all(node["Status"]["State"] == "ready" for node in nodes)
+    return are_ready and voters.count("reachable") == managers
 
 
 def _state(hosts: RealSwarm) -> object:

@@ -18,22 +18,20 @@ WRITE_S = 20.0
 REPLACED_S = 40.0
 
 
-def test_a_workers_daemon_is_killed_and_back_and_no_container_notices(hosts: RealSwarm) -> None:
+def test_a_workers_daemon_is_killed_and_back_and_no_container_notices(swarm: RealSwarm) -> None:
     """An upgrade of swarmd, or the kernel's out-of-memory killer."""
-    hosts.reset()
-    hosts.form(managers=1)
-    _create(hosts, 6)
-    before = hosts.settled("sleeper", 6)
-    started = hosts.containers("sleeper")
-    hosts.daemons[3].end(signal.SIGKILL)
-    hosts.start(3)
+    _create(swarm, 6)
+    before = swarm.settled("sleeper", 6)
+    started = swarm.containers("sleeper")
+    swarm.daemons[3].end(signal.SIGKILL)
+    swarm.start(3)
     # Only a worker that has a session again takes part in this.
-    hosts.docker(1, "service", "scale", "--detach", "sleeper=12")
-    after = hosts.settled("sleeper", 12)
+    swarm.docker(1, "service", "scale", "--detach", "sleeper=12")
+    after = swarm.settled("sleeper", 12)
     assert sum(task.place == 3 for task in after) == 4
     assert set(before) < set(after), "no task has moved"
-    assert started.items() < hosts.containers("sleeper").items(), "no container has restarted"
-    assert len(_all_tasks(hosts)) == 12, "no task was replaced on the way"
+    assert started.items() < swarm.containers("sleeper").items(), "no container has restarted"
+    assert len(_all_tasks(swarm)) == 12, "no task was replaced on the way"
 
 
 def test_the_leaders_daemon_is_killed_and_nothing_acknowledged_is_lost(hosts: RealSwarm) -> None:

@@ -10,7 +10,7 @@ import pytest
 from tests.real import steady
 from tests.real.swarm import WEB, DockerError, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 #: Listens on IPv6 alone.
 _SERVE = "trap 'exit 0' TERM; httpd -f -p [::]:80 -h /etc & wait"

@@ -13,7 +13,7 @@ import pytest
 from swarmd.model.networking.devices import mac_of
 from tests.real.swarm import BRIEFLY, COMMAND_S, SLEEP, WEB, DockerError, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 NET, SUBNET = "back", "10.91.0.0/24"
 PAGE = ("busybox", "sh", "-c", WEB)

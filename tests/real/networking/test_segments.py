@@ -6,7 +6,7 @@ import pytest
 
 from tests.real.swarm import DockerError, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 #: Five addresses in each, so the service needs two.  Docker's client sends them in any order.
 _SUBNETS = ("--subnet=10.1.81.0/29", "--subnet=172.30.81.0/29", "--subnet=192.168.81.0/29")

@@ -6,7 +6,7 @@ from docker.types import ContainerSpec, Placement, RestartPolicy, SecretReferenc
 
 from tests.real.swarm import SLEEP, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 COUNT = 200
 LARGEST = 500 * 1024 - 1
@@ -15,11 +15,9 @@ SIZES = {LARGEST: 1, 3: COUNT - 1}
 
 
 def test_a_service_has_two_hundred_secrets_also_after_its_host_was_restarted(
-    hosts: RealSwarm,
+    swarm: RealSwarm,
 ) -> None:
-    hosts.reset()
-    hosts.form(managers=1)
-    client = docker.APIClient(hosts.daemons[1].url)
+    client = docker.APIClient(swarm.daemons[1].url)
     secrets = []
     for number in range(COUNT):
         data = b"abc" if number else bytes(LARGEST)
@@ -28,24 +26,24 @@ def test_a_service_has_two_hundred_secrets_also_after_its_host_was_restarted(
     image, *command = SLEEP
     template = TaskTemplate(
         ContainerSpec(image, command, secrets=secrets),
-        placement=Placement([f"node.hostname=={hosts.host(WORKER)}"]),
+        placement=Placement([f"node.hostname=={swarm.host(WORKER)}"]),
         restart_policy=RestartPolicy("any", delay=0),
     )
     client.create_service(template, "reader")
     client.close()
-    assert _sizes(hosts) == SIZES
+    assert _sizes(swarm) == SIZES
 
-    (before,) = hosts.settled("reader", 1)
-    hosts.lab.poweroff(hosts.host(WORKER))
-    hosts.lab.poweron(hosts.host(WORKER))
-    hosts.start(WORKER)
-    hosts.eventually("another task runs there", lambda: before not in hosts.settled("reader", 1))
-    assert _sizes(hosts) == SIZES
+    (before,) = swarm.settled("reader", 1)
+    swarm.lab.poweroff(swarm.host(WORKER))
+    swarm.lab.poweron(swarm.host(WORKER))
+    swarm.start(WORKER)
+    swarm.eventually("another task runs there", lambda: before not in swarm.settled("reader", 1))
+    assert _sizes(swarm) == SIZES
 
 
-def _sizes(hosts: RealSwarm) -> dict[int, int]:
+def _sizes(swarm: RealSwarm) -> dict[int, int]:
     """Size → how many secrets of it the container of the one task has."""
-    (task,) = hosts.settled("reader", 1)
+    (task,) = swarm.settled("reader", 1)
     code = "stat -c %s /run/secrets/*"
-    found = hosts.engine_docker(task.place, "exec", task.container_id, "sh", "-c", code).split()
+    found = swarm.engine_docker(task.place, "exec", task.container_id, "sh", "-c", code).split()
     return {int(size): found.count(size) for size in set(found)}

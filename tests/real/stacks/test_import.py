@@ -8,14 +8,7 @@ from tests.real.api.test_swarmd_command import ran, swarmd
 from tests.real.swarm import RealSwarm
 from tests.unit.importing.test_files import FOLDER
 
-pytestmark = pytest.mark.real
-
-
-@pytest.fixture(scope="module")
-def formed(hosts: RealSwarm) -> RealSwarm:
-    hosts.reset()
-    hosts.form(managers=1)
-    return hosts
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm(managers=1)]
 
 
 def test_imported_files_run_and_keep_their_data(swarm: RealSwarm, tmp_path: Path) -> None:

@@ -16,16 +16,9 @@ import pytest
 from tests.real.api.test_swarmd_command import EXAMPLES, ROOT, swarmd
 from tests.real.swarm import SLEEP, RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm(managers=1)]
 
 _TRAEFIK = ROOT / ".traefik" / "bin" / "traefik"
-
-
-@pytest.fixture(scope="module")
-def formed(hosts: RealSwarm) -> RealSwarm:
-    hosts.reset()
-    hosts.form(managers=1)
-    return hosts
 
 
 def test_the_patterns_run_side_by_side(swarm: RealSwarm) -> None:
@@ -66,7 +59,7 @@ def test_the_patterns_run_side_by_side(swarm: RealSwarm) -> None:
 def traefik(swarm: RealSwarm, tmp_path: Path) -> Iterator[None]:
     """Each node has the example's image, with nothing in it but the program and its loader."""
     if not _TRAEFIK.exists():
-        pytest.skip("no Traefik: install micromamba, and run `tools/get-traefik .traefik`")
+        pytest.fail("no Traefik: install micromamba, and run `tools/get-traefik .traefik`")
     image, archive = "traefik:v3.7", tmp_path / "traefik.tar"
     with _TRAEFIK.open("rb") as program:
         (loader,) = re.findall(r"/lib[\w/]*/ld-[\w.-]+", program.read(4096).decode("latin-1"))

@@ -1,0 +1,108 @@
+"""The tiers of the tests, and the shards of the slow tier (docs/contributing.md).
+
+Files are named by their path from the project's root.  `tests/selection.py` applies this to pytest.
+"""
+
+import hashlib
+import json
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from enum import StrEnum
+from pathlib import Path
+
+ROOT = Path(__file__).parents[1]
+SHARDS = range(1, 7)
+#: The mark of a long list of independent cases, such as seeds.  The shards take them in turn.
+STRIPED = "striped"
+_DURATIONS = ROOT / "tests" / "durations.json"
+#: Assumed for a file that has no recorded duration yet.
+_DEFAULT_DURATION_S = 10.0
+
+#: Seconds by file, for each tier and for `STRIPED`.
+Durations = Mapping[str, Mapping[str, float]]
+
+
+class Tier(StrEnum):
+    """Says which command runs a test.  A mark of the same name overrides the folder's tier."""
+
+    QUICK = "quick"
+    SMOKE = "smoke"
+    UPGRADE = "upgrade"
+    SLOW = "slow"
+    MACHINE = "machine"
+
+
+QUICK_FOLDERS = ("tests/house", "tests/unit")
+#: These tests know no real time, so they may wait for a processor as long as it takes.
+COMPUTING_FOLDERS = ("tests/sim", "tests/fuzz")
+ENGINE_FOLDERS = ("tests/real", "tests/compat", "tests/benchmarks")
+_FOLDER_TIERS = {
+    **dict.fromkeys(QUICK_FOLDERS, Tier.QUICK),
+    **dict.fromkeys((*COMPUTING_FOLDERS, *ENGINE_FOLDERS), Tier.SLOW),
+    "tests/machine": Tier.MACHINE,
+}
+
+
+def get_folder(file: str) -> str:
+    """Return the folder directly below `tests` that has the file."""
+    return "/".join(file.split("/")[:2])
+
+
+def get_tier(file: str, marks: Collection[str] = ()) -> Tier | None:
+    """Return the tier of a test with these marks, or None if no command runs its folder."""
+    default = _FOLDER_TIERS.get(get_folder(file))
+    return default and next((tier for tier in Tier if tier in marks), default)
+
+
+def list_test_files() -> list[str]:
+    """Return all files that pytest would take for tests."""
+    patterns = ("tests/**/test_*.py", "tests/**/*_test.py")
+    return sorted({str(file.relative_to(ROOT)) for glob in patterns for file in ROOT.glob(glob)})
+
+
+def assign_shards(files: Iterable[str], durations: Durations) -> dict[str, int]:
+    """Give each file, the longest first, to the shard that has the least to do.
+
+    Files with engines are balanced separately, because much of their time is waiting.  A file's
+    quick tests count too, because its shard repeats them with a second version of Python.
+    """
+
+    def estimate(file: str) -> float:
+        if not any(file in recorded for recorded in durations.values()):
+            return _DEFAULT_DURATION_S
+        return sum(durations.get(tier, {}).get(file, 0) for tier in (Tier.QUICK, Tier.SLOW))
+
+    loads: dict[bool, dict[int, float]] = defaultdict(lambda: dict.fromkeys(SHARDS, 0.0))
+    shards = {}
+    for file in sorted(files, key=lambda file: (-estimate(file), file)):
+        load = loads[get_folder(file) in ENGINE_FOLDERS]
+        shards[file] = min(SHARDS, key=load.__getitem__)
+        load[shards[file]] += estimate(file)
+    return shards
+
+
+def choose_shard(root: Path = ROOT) -> int:
+    """Derive a shard from the source and the tests, so that a rerun cannot dodge a failure."""
+    digest = hashlib.sha256()
+    for file in sorted((*root.glob("swarmd/**/*.py"), *root.glob("tests/**/*.py"))):
+        digest.update(file.read_bytes())
+    return SHARDS[int.from_bytes(digest.digest()) % len(SHARDS)]
+
+
+def load_durations() -> Durations:
+    """Read the recorded durations."""
+    return dict(json.loads(_DURATIONS.read_text()))
+
+
+def save_durations(measured: Durations) -> None:
+    """Record these durations, keep the others, and drop those of files that are gone."""
+    recorded, files = load_durations(), set(list_test_files())
+    merged = {
+        tier: {
+            file: round(seconds, 1)
+            for file, seconds in {**recorded.get(tier, {}), **measured.get(tier, {})}.items()
+            if file in files
+        }
+        for tier in {*recorded, *measured}
+    }
+    _DURATIONS.write_text(json.dumps(merged, indent=1, sort_keys=True) + "\n")
