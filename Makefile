@@ -1,5 +1,5 @@
-# `make demo` shows a swarm of three hosts on this machine; `make test` installs what it needs and runs all tests;
-# `make check` runs the linters and the quick tests, and needs no root.
+# `make demo` shows a swarm of three hosts on this machine.  `make check`, `make test` and `make test-all` run more and more of
+# the tests, and install what they need (docs/contributing.md).
 
 PYTHON ?= python3
 VENV ?= .venv
@@ -7,7 +7,7 @@ BIN = $(VENV)/bin
 # The latest release.
 RELEASED = ca2234b0
 
-.PHONY: demo demo-down package package-arm64 check test test-tools booted lint seeds setup system clean
+.PHONY: demo demo-down package package-arm64 check quick-tests test test-all test-tools second-python booted lint seeds setup system clean
 
 demo: system setup
 	@$(MAKE) --silent $(BIN)/restic || echo "demo: to back up volumes, install restic 0.17.1 or newer yourself" >&2
@@ -30,12 +30,30 @@ package-arm64: setup
 	@tools/system arm64
 	tools/package-arm64 $(VENV) dist
 
-check: lint
-	$(BIN)/python -m tools.suite --quick
+check: setup
+	@$(MAKE) --no-print-directory --jobs=2 lint quick-tests
 
+# AREA=TEXT: only the files whose path contains it.  RECORD=1: write tests/durations.json.
 # ALSO=PYTHON: also run most unit tests and a few seeds with that Python.
-test: test-tools
-	$(BIN)/python -m tools.suite $(if $(ALSO),--also $(ALSO))
+SUITE = $(BIN)/python -m tools.suite $(AREA:%=--area %) $(ALSO:%=--also %) $(if $(RECORD),--record)
+
+quick-tests: setup
+	$(SUITE) --tier quick
+
+test: system setup .engine/bin/docker-compose
+	$(SUITE) --tier quick --tier smoke
+
+# SHARD=N: only that shard of the slow tests, and the upgrade from the release.
+test-all: ALSO = $(SECOND_VENV:%=%/bin/python)
+test-all: test-tools second-python
+	$(SUITE) $(SHARD:%=--shard %)
+
+# Python 3.13 as well, unless the first one is that.
+SECOND_VENV := $(if $(filter 3.13.%,$(shell $(PYTHON) --version 2>&1)),,.venv-3.13)
+second-python: $(SECOND_VENV:%=%/bin/restic)
+.venv-3.13/bin/restic: pyproject.toml requirements.lock tools/get-restic
+	python=$$(tools/find-python 3.13) && PYTHON=$$python tools/setup .venv-3.13
+	tools/get-restic .venv-3.13
 
 test-tools: system setup package .engine/bin/docker-compose .firewalls/fetched .sshd/fetched
 	@tools/system test
@@ -76,20 +94,21 @@ test-tools: .images/built
 	$(BIN)/python -m tools.images
 	@touch $@
 
+# The next three need micromamba.  Without it their tests fail, and the others still run.
 # The current docker command, for tests/compat.
 test-tools: .cli/bin/docker
 .cli/bin/docker:
-	tools/get-cli .cli
+	-tools/get-cli .cli
 
 # Traefik, for the test of its example.
 test-tools: .traefik/bin/traefik
 .traefik/bin/traefik:
-	tools/get-traefik .traefik
+	-tools/get-traefik .traefik
 
 # rclone, as the S3 server for the tests of backups.
 test-tools: .rclone/bin/rclone
 .rclone/bin/rclone:
-	tools/get-rclone .rclone
+	-tools/get-rclone .rclone
 
 # swarmd looks for restic beside its Python.  Not part of `setup`, which also works without Debian.
 test-tools: $(BIN)/restic
@@ -112,4 +131,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .engine .cli .traefik .rclone .firewalls .sshd .images .machine dist
+	rm -rf $(VENV) .venv-3.13 .engine .cli .traefik .rclone .firewalls .sshd .images .machine dist

@@ -7,7 +7,12 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
-pytest_plugins = ["tests.loopback_only", "tests.time_limit"]
+pytest_plugins = [
+    "tests.loopback_only",
+    "tests.missing_tools",
+    "tests.selection",
+    "tests.time_limit",
+]
 #: It boots a machine, mostly in emulation: only `make booted` runs it.
 collect_ignore = ["machine"]
 

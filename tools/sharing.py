@@ -5,13 +5,27 @@ its tests.  pytest-xdist does the same with workers that it kills ten seconds af
 engines take longer to clean up.
 """
 
-from collections import defaultdict
+import json
+import time
 from collections.abc import Generator
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
 _TAKEN = pytest.StashKey[dict[Path, bool]]()
+_STARTED_AT = pytest.StashKey[float]()
+_HAS_FAILED = pytest.StashKey[bool]()
+
+
+class Result(NamedTuple):
+    """One test's outcome, and its time with setup and teardown."""
+
+    seconds: float
+    test: str
+    #: its user property of that name
+    tier: str
+    has_failed: bool
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -25,15 +39,12 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     """A run that starts late does not import what the others have taken."""
     if config.getoption("share") is None or not collection_path.is_relative_to(config.rootpath):
         return None
-    if not _note(config, collection_path).exists():
-        return None
-    config.stash.setdefault(_TAKEN, {})[collection_path] = False
-    return True
+    return _note(config, collection_path).exists() or None
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """It is no error if the others have taken everything."""
-    if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and _TAKEN in session.config.stash:
+    """It is no error if the others have taken everything, or a shard has nothing in this folder."""
+    if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and session.config.option.share:
         session.exitstatus = pytest.ExitCode.OK
 
 
@@ -48,6 +59,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> bool | None:
         # The last test has kept its folder set up for the next file, which another run may have.
         item.session._setupstate.teardown_exact(item)  # noqa: SLF001
     if ours[item.path]:
+        item.stash[_STARTED_AT] = _read_clock()
         return None
     item.session.testscollected -= 1  # the progress is told in parts of these
     return True
@@ -57,22 +69,36 @@ def pytest_runtest_protocol(item: pytest.Item) -> bool | None:
 def pytest_runtest_makereport(
     item: pytest.Item,
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Notes how long the test's setup, call or teardown took."""
+    """Note the test's result after its teardown."""
     report = yield
-    if item.config.getoption("share"):
+    has_failed = item.stash[_HAS_FAILED] = report.failed or item.stash.get(_HAS_FAILED, False)
+    if report.when == "teardown" and item.config.getoption("share"):
+        tier = str(dict(item.user_properties).get("tier", ""))
+        result = Result(_read_clock() - item.stash[_STARTED_AT], item.nodeid, tier, has_failed)
         with _note(item.config, item.path).open("a") as note:
-            note.write(f"{report.duration} {item.nodeid}\n")
+            print(json.dumps(result), file=note)
     return report
+
+
+def read_results(folder: Path) -> list[Result]:
+    """Return the results of all runs that shared the folder."""
+    lines = (line for note in folder.glob("*.taken") for line in note.read_text().splitlines())
+    return [Result(*json.loads(line)) for line in lines]
 
 
 def slowest(folder: Path, count: int) -> list[tuple[float, str]]:
     """Seconds and names of the tests that took longest, in all runs that shared the folder."""
-    took: defaultdict[str, float] = defaultdict(float)
-    for note in folder.glob("*.taken"):
-        for line in note.read_text().splitlines():
-            seconds, _, name = line.partition(" ")
-            took[name] += float(seconds)
-    return sorted(((seconds, name) for name, seconds in took.items()), reverse=True)[:count]
+    results = sorted(read_results(folder), reverse=True)
+    return [(result.seconds, result.test) for result in results[:count]]
+
+
+def _read_clock() -> float:
+    """Read a clock that stands still while pytest waits for a processor, if the kernel says so."""
+    try:
+        waited_ns = int(Path("/proc/self/schedstat").read_text().split()[1])
+    except FileNotFoundError:
+        waited_ns = 0
+    return time.perf_counter() - waited_ns / 1e9
 
 
 def _note(config: pytest.Config, file: Path) -> Path:

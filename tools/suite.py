@@ -1,4 +1,4 @@
-"""The test suite, its parts at once: `python -m tools.suite` is `make test`, with `--quick` `make check`.
+"""Runs tiers of the tests in parallel, for `make check`, `make test` and `make test-all`.
 
 Groups run in parallel, and the commands of a group one after another.  Three groups share the tests
 with engines, which wait about half of their time.  A fourth runs the simulator, which only computes:
@@ -7,7 +7,7 @@ share of all that is left.
 
 The first group's output is shown live, the others' when they finish, and then the slowest tests.
 An interruption is passed once to each part, which then removes its engines and hosts.
-`pytest tests` runs the same tests one by one.
+`pytest tests` takes the same `--tier`, `--shard` and `--area`, and runs the tests one by one.
 """
 
 import argparse
@@ -19,18 +19,17 @@ import shutil
 import signal
 import sys
 import tempfile
+from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 from typing import IO, NamedTuple
 
+from tools import tiers
 from tools.lab.linux import die_with_parent
-from tools.sharing import slowest
+from tools.sharing import Result, read_results, slowest
+from tools.tiers import COMPUTING_FOLDERS, ENGINE_FOLDERS, QUICK_FOLDERS, SHARDS, Tier
 
-#: Tests with engines; each folder has hosts of its own.
-_REAL, _COMPARED = "tests/real", "tests/compat"
-#: Tests that know no real time, so that they may wait for a processor as long as it takes.
-_COMPUTING = ("tests/sim", "tests/fuzz")
-_SEEDS = ("-m", "swarmd.sim", "--seeds", "3")
+_TIERS = [tier.value for tier in Tier if tier is not Tier.MACHINE]
 _SLOWEST = 20
 #: How far what computes steps back: about a tenth of a processor that both want.
 _NICENESS = 10
@@ -49,66 +48,102 @@ Group = Sequence[Command]
 
 
 def main() -> int:
-    """Run everything; 0 if all of it passed."""
-    parser = argparse.ArgumentParser(prog="suite", description="the test suite")
-    parser.add_argument(
-        "--quick", action="store_true", help="only unit tests, house tests and a few seeds"
-    )
-    parser.add_argument(
-        "--also", metavar="PYTHON", help="also run most unit tests with this Python"
-    )
-    asked = parser.parse_args()
+    """Run the selected tests; 0 if there are some, and all of them passed."""
+    args = _parse_args()
     # Or each run of pytest, and each start of a daemon, compiles the same files again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     with tempfile.TemporaryDirectory() as scratch:
         notes = Path(scratch)
-        groups = _quick(notes) if asked.quick else _whole(notes)
-        if asked.also:  # before the last commands, which share what is left and so end together
-            groups[-1].insert(-1, Command((asked.also, *_SEEDS), gives_way=True))
-            for group in groups[:2]:
-                group.insert(-1, _also(notes / "also", asked.also))
-        has_passed = asyncio.run(Suite().run(groups))
+        has_passed = asyncio.run(Suite().run(_plan_groups(args, notes)))
         _tell("the slowest tests, with their setup and teardown:")
         for seconds, name in slowest(notes, _SLOWEST):
             print(f"{seconds:7.1f} s  {name}")
-    _tell("passed" if has_passed else "FAILED")
+        results = read_results(notes)
+        if args.record:
+            tiers.save_durations(_sum_durations(results, is_shard=bool(args.shard)))
+        results += read_results(notes / "also")
+    failed = sorted(result.test for result in results if result.has_failed)
+    for test in failed:
+        _tell(f"failed: {test}")
+    if not results:
+        has_passed = False
+        _tell("no test has run: check the area and the shard")
+    _tell(
+        ("passed" if has_passed else "FAILED") + (f" with SHARD={args.shard}" if args.shard else "")
+    )
+    _tell(f"{len(results) - len(failed)} passed, {len(failed)} failed")
     return 0 if has_passed else 1
 
 
-def _quick(notes: Path) -> list[list[Command]]:
-    return [[_unit(notes)], [Command((sys.executable, *_SEEDS)), _unit(notes)]]
+def _parse_args() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="suite", description="the test suite")
+    add = parser.add_argument
+    add("--tier", action="append", choices=_TIERS, help="run this tier; repeatable (default: all)")
+    add("--quick", action="append_const", dest="tier", const=Tier.QUICK, help="--tier quick")
+    add("--shard", choices=[*map(str, SHARDS), "auto"], help="run a slow shard, and the upgrade")
+    add("--area", default="", help="run only the files whose path contains this text")
+    add("--also", metavar="PYTHON", help="also run most unit tests and some seeds with this Python")
+    add("--record", action="store_true", help="write the durations to tests/durations.json")
+    args = parser.parse_args()
+    if args.shard:
+        args.shard = tiers.choose_shard() if args.shard == "auto" else int(args.shard)
+    args.tier = args.tier or ([Tier.UPGRADE, Tier.SLOW] if args.shard else _TIERS)
+    return args
 
 
-def _whole(notes: Path) -> list[list[Command]]:
-    real, compared = _pytest(notes, _REAL), _pytest(notes, _COMPARED)
-    name = os.environ.get("SWARMD_TEST_LAB", "test")[:6]
-    # Each group's hosts have a prefix of their own.
-    second, third = (("env", f"SWARMD_TEST_LAB={letter}{name}") for letter in "yz")
-    groups = [
-        [Command(real)],
-        [Command((*second, *real))],
-        [Command(compared), Command((*third, *real))],
-        [Command(_pytest(notes, *_COMPUTING), gives_way=True)],
+def _plan_groups(args: argparse.Namespace, notes: Path) -> list[list[Command]]:
+    selection = [*(f"--tier={tier}" for tier in args.tier), f"--area={args.area}"]
+    if args.shard:
+        selection.append(f"--shard={args.shard}")
+    pytest = _build_pytest(sys.executable, notes, *selection)
+    # Some unit tests use sockets and processes in real time, so they never give way.
+    rest = Command((*pytest, "-q", *COMPUTING_FOLDERS, *QUICK_FOLDERS))
+    if args.tier == [Tier.QUICK]:
+        groups = [[rest], [rest]]
+    else:
+        real, compat, benchmarks = ENGINE_FOLDERS
+        name = os.environ.get("SWARMD_TEST_LAB", "test")[:6]
+        # Each group's hosts have a prefix of their own.
+        second, third = (("env", f"SWARMD_TEST_LAB={letter}{name}", *pytest) for letter in "yz")
+        groups = [
+            [Command((*pytest, real)), rest],
+            [Command((*second, benchmarks)), Command((*second, real)), rest],
+            [Command((*pytest, compat)), Command((*third, real))],
+            [Command((*pytest, *COMPUTING_FOLDERS), gives_way=True), rest],
+        ]
+    if args.also:
+        groups[-1][-1:-1] = _plan_second_python(args, notes / "also")
+    return groups
+
+
+def _plan_second_python(args: argparse.Namespace, notes: Path) -> list[Command]:
+    shards = tiers.assign_shards(tiers.list_test_files(), tiers.load_durations())
+    files = [
+        file
+        for file, shard in sorted(shards.items())
+        if file.startswith("tests/unit/") and args.area in file and args.shard in (None, shard)
     ]
-    return [[*group, _all_but(notes, _REAL, _COMPARED)] for group in groups]
+    if not files:
+        return []
+    notes.mkdir()
+    (notes / "files").write_text("\n".join(files))
+    seeds = f"--seed={args.shard}" if args.shard else "--seeds=3"
+    return [
+        Command(_build_pytest(args.also, notes, "-q", "-p", "tests.few_swarms", f"@{notes}/files")),
+        Command((args.also, "-m", "swarmd.sim", seeds), gives_way=True),
+    ]
 
 
-def _unit(notes: Path) -> Command:
-    return _all_but(notes, _REAL, _COMPARED, *_COMPUTING)
+def _build_pytest(python: str, notes: Path, *args: str) -> tuple[str, ...]:
+    return (python, "-m", "pytest", "-p", "tools.sharing", f"--share={notes}", *args)
 
 
-def _also(notes: Path, python: str) -> Command:
-    return Command(_pytest(notes, "-q", "-p", "tests.few_swarms", "tests/unit", python=python))
-
-
-def _all_but(notes: Path, *folders: str) -> Command:
-    """Some unit tests use sockets and processes in real time, so they never give way."""
-    ignored = (f"--ignore={folder}" for folder in folders)
-    return Command(_pytest(notes, "-q", "tests", *ignored))
-
-
-def _pytest(notes: Path, *words: str, python: str = sys.executable) -> tuple[str, ...]:
-    return (python, "-m", "pytest", "-p", "tools.sharing", f"--share={notes}", *words)
+def _sum_durations(results: Sequence[Result], *, is_shard: bool) -> tiers.Durations:
+    durations: dict[str, dict[str, float]] = defaultdict(lambda: defaultdict(float))
+    for result in results:
+        scale = len(SHARDS) if is_shard and result.tier == tiers.STRIPED else 1
+        durations[result.tier][result.test.partition("::")[0]] += scale * result.seconds
+    return durations
 
 
 class Suite:

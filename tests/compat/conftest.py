@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.twins import Twins, twins_of
+from tests.compat.twins import CLI_29, Twins, twins_of
 from tests.real.single_engine import ENGINE_BIN
 from tools.lab.lab import EngineOptions, Lab
 
@@ -16,6 +16,8 @@ def twins_lab() -> Iterator[Lab]:
     """The two hosts."""
     if not (ENGINE_BIN / "dockerd").exists():
         pytest.fail(f"no engine in {ENGINE_BIN}: run `tools/get-engine .engine`")
+    if not CLI_29.exists():
+        pytest.fail("no docker CLI 29: install micromamba, and run `make .cli/bin/docker`")
     lab = Lab(os.environ.get("SWARMD_TEST_LAB", "test") + "c")
     lab.destroy()  # what an interrupted run left
     try:

@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.linux.clock import SystemClock
-from tests.compat.twins import CLI_29, Twin, Twins, found_anew
+from tests.compat.twins import Twin, Twins, found_anew
 from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.real
@@ -78,7 +78,6 @@ def test_a_network_of_the_swarm_is_found_in_the_same_scopes(twins: Twins) -> Non
     assert ours["name", "local"] == 404
 
 
-@pytest.mark.skipif(not CLI_29.exists(), reason="no docker CLI 29: run `tools/get-cli .cli`")
 @pytest.mark.parametrize("flag", ["--memory-swap 1g", "--memory-swappiness 10"])
 def test_the_cli_29_refuses_its_flags_of_swap_alike(twins: Twins, flag: str) -> None:
     args = f"service create -d --limit-memory 1g {flag} busybox"

@@ -24,7 +24,6 @@ from tools.lab.swarmd import HostSwarmd
 
 #: What `tools/get-cli` installs.
 CLI_29 = Path(__file__).parents[2] / ".cli" / "bin" / "docker"
-_CLI = str(CLI_29) if CLI_29.exists() else DOCKER
 _COMMAND_S = 120.0
 _SETTLE_S = 60.0
 T = TypeVar("T")
@@ -79,7 +78,7 @@ class Twin:
 
     def docker(self, args: str, stdin: str | None = None) -> Ran:
         """A command of the unmodified CLI; HOST in it is the node's name."""
-        return self._run([_CLI, "-H", self.url], args, stdin)
+        return self._run([str(CLI_29), "-H", self.url], args, stdin)
 
     def docker_28(self, args: str) -> Ran:
         """A command of the engine's own CLI, whose output `swarmd` follows."""
@@ -91,7 +90,7 @@ class Twin:
 
     def ok(self, args: str) -> str:
         """The output of a docker command, which must succeed."""
-        ran = self._finished([_CLI, "-H", self.url, *shlex.split(args)], None)
+        ran = self._finished([str(CLI_29), "-H", self.url, *shlex.split(args)], None)
         assert ran.returncode == 0, (args, ran.stderr)
         return ran.stdout
 

@@ -24,7 +24,7 @@ class Store(NamedTuple):
 @contextlib.contextmanager
 def s3(swarm: RealSwarm, folder: Path) -> Iterator[Store]:
     if not _RCLONE.exists():
-        pytest.skip("there is no rclone to serve S3: run `make .rclone/bin/rclone`")
+        pytest.fail("no rclone to serve S3: install micromamba, and run `make .rclone/bin/rclone`")
     outside = swarm.numbers[-1] + 1
     host, address = swarm.host(outside), f"{swarm.ip(outside)}:9000"
     (folder / "buckets" / "backups").mkdir(parents=True)

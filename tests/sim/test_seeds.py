@@ -39,9 +39,15 @@ RUNS = {
     **{f"alone {seed}": partial(run, seed, mix=ALONE) for seed in range(3)},
     **{f"managers {seed}": partial(run, seed, mix=Mix(only_managers=True)) for seed in range(60)},
 }
+#: `make test` runs the first seed of each workload.
+CASES = [
+    pytest.param(job, id=name, marks=[pytest.mark.smoke] if name.endswith(" 0") else [])
+    for name, job in RUNS.items()
+]
 
 
-@pytest.mark.parametrize("outcome", RUNS.values(), ids=RUNS, indirect=True)
+@pytest.mark.striped
+@pytest.mark.parametrize("outcome", CASES, indirect=True)
 def test_what_was_broken_and_healed_is_well(outcome: Outcome) -> None:
     assert not outcome.violation, outcome.report
     assert outcome.answered > 0

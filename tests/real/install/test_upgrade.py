@@ -15,7 +15,7 @@ import pytest
 from swarmd import __version__
 from tests.real import steady
 from tests.real.swarm import SLEEP, WEB, DockerError, RealSwarm
-from tests.real.versions import FIRST, PREVIOUS, SOURCE, unpacked, upgraded_from
+from tests.real.versions import FIRST, LATEST, PREVIOUS, SOURCE, unpacked, upgraded_from
 
 pytestmark = pytest.mark.real
 
@@ -23,6 +23,10 @@ CREATE = ("service", "create", "--detach", "--name")
 SERVE = ("busybox", "sh", "-c", WEB)
 ECHO_AND_SERVE = ("busybox", "sh", "-c", f"nc -ll -p 81 -e cat & {WEB}")
 TOO_OLD = "swarmd too old on 1 node"
+VERSIONS = [
+    pytest.param(folder, id=folder.name, marks=[pytest.mark.upgrade] if folder == LATEST else [])
+    for folder in upgraded_from()
+]
 STACK = """
 services:
   web:
@@ -86,7 +90,7 @@ def test_hosts_are_upgraded_one_after_another_and_no_container_notices(
     swarm.eventually("all nodes show the new version", lambda: _versions(swarm) == {__version__})
 
 
-@pytest.mark.parametrize("swarm", upgraded_from(), indirect=True, ids=lambda folder: folder.name)
+@pytest.mark.parametrize("swarm", VERSIONS, indirect=True)
 def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> None:
     old = swarm.daemons[1].source
     swarm.docker(1, "network", "create", "--driver", "overlay", steady.NETWORK)
@@ -101,6 +105,40 @@ def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> 
             swarm.settled(f"step{step}", 1)
     assert [way.lost for way in held] == [()] * 4
     assert swarm.settled(steady.SERVICE, 3) == before
+
+
+@pytest.mark.upgrade
+@pytest.mark.parametrize("swarm", [LATEST], indirect=True, ids=[LATEST.name])
+def test_data_moves_between_versions_and_a_backup_of_the_release_is_restored(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    def run_in_task(script: str) -> str:
+        (task,) = swarm.settled("db", 1)
+        return swarm.engine_docker(task.place, "exec", task.container_id, "sh", "-c", script)
+
+    password, store = tmp_path / "password", tmp_path / "store"
+    password.write_text("only for the test of upgrades")
+    store.mkdir()
+    swarm.docker(1, "secret", "create", "store", str(password))
+    _swarmd(swarm, 1, "swarm", "update", f"--backup-to={store}", "--backup-secret=store")
+    swarm.docker(1, "node", "update", "--label-add=swarmd.home.db.1=yes", swarm.host(1))
+    mount = "--mount=source=upgraded,target=/data,per=slot"
+    _swarmd(swarm, 1, *CREATE, "db", "--no-resolve-image", mount, *SLEEP)
+    run_in_task("echo saved > /data/row")
+    _swarmd(swarm, 1, "volume", "backup", "db")
+    run_in_task("echo moved > /data/row")
+
+    _upgrade(swarm, 3)
+    swarm.eventually("it is back", lambda: __version__ in _versions(swarm))
+    for number in (3, 2):
+        _swarmd(swarm, 1, "volume", "move", "db.1", swarm.host(number))
+        assert run_in_task("cat /data/row") == "moved\n"
+    for number in (2, 1):
+        _upgrade(swarm, number)
+    swarm.awaited("a leader answers", partial(swarm.leader, 1))
+    swarm.eventually("all are back", lambda: _versions(swarm) == {__version__})
+    _swarmd(swarm, 1, "volume", "restore", "db.1")
+    assert run_in_task("cat /data/row") == "saved\n"
 
 
 @contextmanager

@@ -8,6 +8,8 @@ from tests.house.tree import ROOT
 from tests.sim.planted.stories import STORIES, violation_in
 from tests.sim.planted.table import BUGS, search, table
 
+pytestmark = pytest.mark.striped
+
 
 @pytest.mark.parametrize(
     "outcome", [partial(search, name) for name in BUGS], ids=BUGS, indirect=True

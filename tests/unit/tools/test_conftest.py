@@ -65,6 +65,15 @@ def test_a_test_that_never_ends_fails(tmp_path: Path, endless: str) -> None:
     assert ran.returncode == 1
 
 
+@pytest.mark.parametrize(
+    "source", ["def test_it(): pytest.skip('no tool')", "pytest.importorskip('no_tool')"]
+)
+def test_a_skip_is_a_failure(tmp_path: Path, source: str) -> None:
+    ran = run(tmp_path, f"import pytest\n{source}\n")
+    assert "No test may skip" in ran.stdout
+    assert ran.returncode != 0
+
+
 def test_property_tests_draw_the_same_examples_unless_asked_for_others(tmp_path: Path) -> None:
     def drawn(imports: str, *flags: str) -> list[str]:
         said = run(tmp_path, _DRAWING.format(imports=imports), *flags).stdout

@@ -6,7 +6,7 @@ import sys
 from functools import partial
 from pathlib import Path
 
-from tools.sharing import slowest
+from tools.sharing import read_results, slowest
 
 _ROOT = Path(__file__).parents[3]
 _FILES = 6
@@ -33,7 +33,7 @@ import time
 from conftest import note
 
 def test_a(swarm, request):
-    time.sleep(0.1)
+    time.sleep(0.2)
     note(f"{request.path.stem} a")
 
 def test_b(swarm, request):
@@ -70,6 +70,19 @@ def test_each_file_is_run_whole_by_one_of_them(tmp_path: Path) -> None:
     assert len(times) == 2 * _FILES
     assert list(times.values()) == sorted(times.values(), reverse=True)
     assert all(times[f"{name}.py::test_a"] >= 0.1 for name in names)
+
+
+def test_a_failure_in_any_phase_is_noted(tmp_path: Path) -> None:
+    (tmp_path / "pytest.ini").write_text("[pytest]\n")
+    (tmp_path / "test_it.py").write_text(
+        "def test_good(): ...\ndef test_setup(unknown): ...\ndef test_call(): 1 / 0\n"
+        "def test_teardown(request): request.addfinalizer(test_call)\n"
+    )
+    command = [sys.executable, "-m", "pytest", "-p", "tools.sharing", "--share=notes"]
+    environment = {**os.environ, "PYTHONPATH": str(_ROOT)}
+    assert subprocess.run(command, cwd=tmp_path, env=environment, check=False).returncode == 1
+    results = read_results(tmp_path / "notes")
+    assert [result.has_failed for result in results] == [False, True, True, True]
 
 
 def test_a_run_goes_on_in_the_next_folder_if_the_rest_of_one_is_taken(tmp_path: Path) -> None:

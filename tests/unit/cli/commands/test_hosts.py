@@ -26,6 +26,13 @@ BARE = Facts("h", "debian 12", "amd64", has_systemd=True, has_docker=True, engin
 DEB = [Package("1", "amd64")]
 
 
+@pytest.fixture
+def debian_tools() -> None:
+    """This machine's dpkg and Perl stand in for those of a host."""
+    if not (shutil.which("dpkg") and shutil.which("perl")):
+        pytest.fail("no dpkg or no Perl: install your system's packages `dpkg` and `perl`")
+
+
 def node(name: str, role: str = "manager", *, up: bool = True, leads: bool = False) -> Json:
     standing = {"Leader": leads, "Reachability": "reachable" if up else "unreachable"}
     return {
@@ -133,7 +140,8 @@ Description: a line
 """
 
 
-@pytest.mark.skipif(not shutil.which("dpkg"), reason="it needs a database of dpkg")
+@pytest.mark.slow
+@pytest.mark.usefixtures("debian_tools")
 def test_an_installed_package_is_packed_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -179,7 +187,8 @@ $FORWARDS "${2#*:}" "${2%%:*}"; shift 4; exec sh -c "$1"
 """
 
 
-@pytest.mark.skipif(not shutil.which("perl"), reason="this machine's Perl stands in for a host's")
+@pytest.mark.slow
+@pytest.mark.usefixtures("debian_tools")
 @pytest.mark.parametrize("forwards", [True, False])
 def test_a_host_whose_sshd_forwards_no_socket_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, forwards: bool
@@ -293,7 +302,8 @@ def test_sticky_slots_and_pinned_tasks_would_wait_for_their_host() -> None:
     assert "volume move db-a.1" in found["db-a"]
 
 
-@pytest.mark.skipif(not shutil.which("dpkg"), reason="this machine's dpkg stands in for a host's")
+@pytest.mark.slow
+@pytest.mark.usefixtures("debian_tools")
 @pytest.mark.parametrize(
     ("offered", "present", "is_older"),
     [
