@@ -10,6 +10,7 @@ from typing import Literal
 import msgspec
 
 from swarmd.agent.assigned import SpecKey
+from swarmd.model.base import Labels
 from swarmd.model.container_options import Hook
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task
@@ -86,6 +87,8 @@ class Start(_Tagged, frozen=True, kw_only=True):
     """Start a container that has never run."""
 
     container_id: str
+    #: its service's labels, if it has to wait while a foreign container writes to its data
+    guarded_labels: Labels | None = None
 
 
 class PrepareHook(_Tagged, frozen=True, kw_only=True):
@@ -218,6 +221,12 @@ class Lost(_Tagged, frozen=True, kw_only=True):
     message: str
 
 
+class Blocked(_Tagged, frozen=True, kw_only=True):
+    """The container was not started, because a foreign one writes to its data."""
+
+    message: str
+
+
 Outcome = (
     Pulled
     | NetworksReady
@@ -229,4 +238,5 @@ Outcome = (
     | Done
     | Refused
     | Lost
+    | Blocked
 )

@@ -13,6 +13,7 @@ import msgspec
 from swarmd.agent.actions import (
     Action,
     AwaitNetworks,
+    Blocked,
     BringFiles,
     Create,
     Created,
@@ -39,12 +40,14 @@ from swarmd.agent.statuses import ended, with_status
 from swarmd.agent.task import KILL_AGAIN, Rules, is_alive, is_going
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.writers import WAITING_FOR_WRITER
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.ports import Container, Timestamp
 from swarmd.wire.container import CLUSTER_LABEL
 
 #: Longest pause between two tries of an action that fails.
 _LONGEST_PAUSE = 30 * SECOND
+_BLOCKED_RETRY_INTERVAL = 2 * SECOND
 
 #: A task's message while no manager provides its files, for example after a reboot.
 WAITING_FOR_FILES = "waiting for a manager: it has the secrets and configs of this task"
@@ -61,7 +64,7 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
         return _drained(local, now)
     change: dict[str, object]
     match outcome:
-        case Refused() | Lost():
+        case Refused() | Lost() | Blocked():
             return _not_done(local, action, outcome, now)
         case Pulled():
             change = _pulled(local, outcome) | {"image_id": outcome.image_id}
@@ -82,7 +85,14 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
     return msgspec.structs.replace(local, failures=0, **change)
 
 
-def _not_done(local: Local, action: Action, outcome: Refused | Lost, now: Timestamp) -> Local:
+def _not_done(
+    local: Local, action: Action, outcome: Refused | Lost | Blocked, now: Timestamp
+) -> Local:
+    if isinstance(outcome, Blocked):
+        if local.state is TaskState.STARTING:  # its lease may have ended it meanwhile
+            status = TaskStatus(state=local.state, message=WAITING_FOR_WRITER, err=outcome.message)
+            local = with_status(local, status)
+        return msgspec.structs.replace(local, retry_at=now + _BLOCKED_RETRY_INTERVAL)
     if isinstance(outcome, Refused):
         return _refused(local, action, outcome, now)
     return _lost(local, action, outcome, now)

@@ -42,6 +42,7 @@ from swarmd.model.ids import ClusterID
 from swarmd.model.names import is_mutable
 from swarmd.model.settings import prune_threshold, shares_image
 from swarmd.model.spec import SECOND, ServiceSpec
+from swarmd.model.storage.writers import needs_guard
 from swarmd.model.task import NOT_READY, ContainerStatus, HostPort, TaskState, TaskStatus
 from swarmd.ports import Container, Timestamp
 
@@ -263,7 +264,8 @@ def _start(local: Local, container: Container) -> Step:
     if local.lacks_files:
         # The machine was restarted since the container was made, or swarmd was.
         return _step(local, BringFiles(task=local.task, spec=local.spec))
-    return _step(local, Start(container_id=container.id))
+    labels = local.spec.labels if needs_guard(local.spec) else None
+    return _step(local, Start(container_id=container.id, guarded_labels=labels))
 
 
 def _removed(local: Local) -> Local:

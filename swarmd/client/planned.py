@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from swarmd.client.http import ApiError, Client, Json, Response, path
 from swarmd.errors import SwarmError
+from swarmd.model.storage.writers import describe_taken_network
 
 #: Whose objects the writes before may have changed; all else is asked as ever.
 _PLANNED_NOUNS = frozenset({"services", "secrets", "configs", "nodes"})
@@ -91,8 +92,9 @@ class PlannedClient(Client):
     def _check_engine(self, body: object) -> None:
         """The leader does not know the networks of this host's engine, whose names are taken too."""
         name = body["Name"] if isinstance(body, dict) else ""
-        if any(network["Name"] == name for network in self.list("/networks")):
-            raise ApiError(409, f"network with name {name} already exists")
+        for network in self.list("/networks"):
+            if network["Name"] == name:
+                raise ApiError(409, describe_taken_network(name, network.get("Labels") or {}))
 
     def outcome(self) -> Json:
         """The daemon's forecast for all recorded writes."""

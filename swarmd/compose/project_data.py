@@ -14,16 +14,11 @@ from typing import Any, NamedTuple
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.compose.errors import ComposeError
-from swarmd.compose.project_mounts import is_within
 from swarmd.model.container_options import PARTNER_LABELS
 from swarmd.model.settings import BACKUP, MOVE_AFTER, STICKY, home_label, home_service, is_sticky
 from swarmd.model.storage.volumes import SHARED_HOME, Spec, home_slot, old_copy_label, volumes
+from swarmd.model.storage.writers import is_system_path, is_within
 
-#: Paths that each host has its own of, and that hold no service's data.
-_SYSTEM_TREES = """/dev /proc /sys /lib/modules /var/lib/docker /run/dbus /run/udev /var/run/dbus
-    /usr/share/zoneinfo /etc/ssl/certs""".split()  # noqa: SIM905
-_SYSTEM_PATHS = """/ /run /var/run /var/log /etc/localtime /etc/timezone /etc/machine-id /etc/hosts
-    /etc/resolv.conf /etc/passwd /etc/group /etc/os-release""".split()  # noqa: SIM905
 _OPT_OUT = f'To let each node have its own, add {STICKY}: "no" to deploy.labels'
 
 
@@ -37,6 +32,21 @@ class Swarm:
     nodes: Mapping[str, dict[str, Any]]
     #: `GET /swarmd/volumes`, which asks all nodes, and so is called only if it matters
     volumes: Callable[[], Mapping[str, Any]]
+    #: hostnames or ids of the nodes that, by the user's word, have none of the project's data
+    ignored_nodes: Collection[str] = ()
+    #: why the list would not show a volume of this name to the caller; empty if it would
+    explain_hidden: Callable[[str], str] = lambda _name: ""
+
+    def explain_doubt(self, volume: str, node_ids: Collection[str]) -> str:
+        """Why one of these nodes may have a volume that the list lacks; empty if none can."""
+        for node in self.volumes()["Missing"]:
+            name = node["Hostname"] or node["NodeID"]
+            if node["NodeID"] in node_ids and {name, node["NodeID"]}.isdisjoint(self.ignored_nodes):
+                return (
+                    f"{name} may have volume {volume}, and gave no list ({node['Error']}): try again "
+                    f"when it answers. If it never had this project's data, add --ignore-node {name}"
+                )
+        return self.explain_hidden(volume)
 
     def has_volume(self, name: str) -> bool:
         """Whether a service of the stack mounts it, or a node has it."""
@@ -138,8 +148,7 @@ def _created(mount: Spec) -> Spec:
 
 def _data_path(mount: Spec) -> str:
     path = posixpath.normpath(mount.get("Source", ""))
-    is_system = path in _SYSTEM_PATHS or any(is_within(path, tree) for tree in _SYSTEM_TREES)
-    return "" if mount["Type"] != "bind" or is_system or path.endswith(".sock") else path
+    return "" if mount["Type"] != "bind" or is_system_path(path) else path
 
 
 def _stores(name: str, spec: Spec, swarm: Swarm) -> Iterator[_Store]:
@@ -283,6 +292,8 @@ class _Placing:
                 f"with old data by `swarmd node update --label-add {old_copy_label(store.name)}=yes "
                 f"NODE`. {_OPT_OUT}",
             )
+        if not found and (doubt := swarm.explain_doubt(store.name, swarm.nodes)):
+            raise self._refusal(store.service, doubt)
         if store.is_external and not found:
             raise self._refusal(
                 store.service,

@@ -24,6 +24,7 @@ from swarmd.compose.unstartable import check_startable
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import size_text
 from swarmd.model.limits import PAYLOAD_BYTES
+from swarmd.model.storage.writers import is_within
 
 #: How the volumes of data directories begin, after the stack's name.
 DATA_DIRECTORY = "dir."
@@ -69,11 +70,6 @@ def carried(loaded: Loaded, stack: str, look: Look, has_volume: Callable[[str], 
     check_startable(loaded)
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
     return _Carrier(loaded, stack, look, has_volume).carried()
-
-
-def is_within(path: str, folder: str) -> bool:
-    """Whether a normal path is the folder, or lies below it."""
-    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
 
 
 class _Use(NamedTuple):

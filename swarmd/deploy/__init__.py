@@ -6,6 +6,7 @@
     revision  makes the requests one revision; applies a saved plan
     project   finds the files, variables and name of a project, and reads what it mounts
     up down   what `swarmd up` and `down` add to a deployment and a removal
+    writers   refuses `swarmd up` while another container writes to the project's data
     messages  where progress and warnings go
 
 The command line and the console call it.  It prints nothing, and blocks while it waits.  The caller

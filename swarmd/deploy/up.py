@@ -3,6 +3,7 @@
 import functools
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
 from http import HTTPStatus
 
 from swarmd import compose
@@ -18,7 +19,7 @@ from swarmd.errors import PreconditionError
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
-from swarmd.model.settings import home_label
+from swarmd.model.settings import home_label, home_service
 from swarmd.ship.docker import check_sources
 from swarmd.ship.platforms import architecture_of, node_platforms
 from swarmd.ship.recipes import recipes
@@ -30,13 +31,13 @@ def stack_services(client: Client, stack: str) -> list[Json]:
     return client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
 
 
-def look_at(client: Client, stack: str) -> Swarm:
+def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> Swarm:
     """What the swarm has.  Raises ApiError on a node that is no manager."""
 
     @functools.cache
     def volumes() -> Json:
         try:
-            return client.get("/swarmd/volumes")
+            return client.get("/swarmd/volumes", {"writers": "1"})
         except ApiError as error:
             if not error.is_not_found:
                 raise
@@ -44,9 +45,27 @@ def look_at(client: Client, stack: str) -> Swarm:
                 f"the daemon at {client.host} cannot list the nodes' volumes: upgrade swarmd"
             ) from error
 
+    def explain_hidden(name: str) -> str:
+        if name.startswith(f"{stack}_") or not client.is_limited():
+            return ""
+        caller = client.get("/swarmd/caller")
+        if not caller["Stacks"] or name.startswith(tuple(f"{own}_" for own in caller["Stacks"])):
+            return ""
+        if not any(fnmatchcase(f"volume={name}", grant) for grant in caller["Grants"]):
+            return f"you may not see volume {name}: ask for the grant volume={name}"
+        if "Writers" not in volumes():  # before 0.4, the list lacked granted volumes
+            return f"this manager is too old to show you volume {name}: upgrade swarmd"
+        return ""
+
     services = {one["Spec"]["Name"]: one["Spec"] for one in stack_services(client, stack)}
     nodes = {node["ID"]: node for node in client.list("/nodes")}
-    return Swarm(services=services, nodes=nodes, volumes=volumes)
+    return Swarm(
+        services=services,
+        nodes=nodes,
+        volumes=volumes,
+        ignored_nodes=ignored_nodes,
+        explain_hidden=explain_hidden,
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +99,7 @@ class DataPlan:
 
     def warnings(self) -> Iterator[str]:
         """What could not be found out."""
-        is_new = any(not group.node_id for group in self.groups)
+        is_new = any(group.node_id not in self.swarm.homes(group.owner) for group in self.groups)
         for node in self.swarm.volumes()["Missing"] if is_new else ():
             yield f"Volumes on {node['Hostname'] or node['NodeID']} are not considered: {node['Error']}"
 
@@ -144,12 +163,32 @@ def plan_data(
     _check_others(project.name, part, loaded, swarm)
     look = functools.partial(local_files, project.folder)
 
+    has_volume = functools.partial(_has_data_directory, project.name, swarm)
+
     def planned(one: compose.Loaded) -> DataPlan:
-        return DataPlan(project.name, swarm, carried(one, project.name, look, swarm.has_volume))
+        return DataPlan(project.name, swarm, carried(one, project.name, look, has_volume))
 
     plan, chosen = planned(part), {name_in(project.name, name) for name in part.model["services"]}
     whole = plan if part.left_out == loaded.left_out else planned(loaded)
     return replace(plan, groups=groups(whole.specs(whole.files.loaded), swarm, chosen))
+
+
+def _has_data_directory(stack: str, swarm: Swarm, volume: str) -> bool:
+    """Raises PreconditionError if a silent node may have it.
+
+    Only `up` makes such a volume, so it can only be at the home of a service that was removed.
+    """
+    if swarm.has_volume(volume):
+        return True
+    former_homes = swarm.labelled(
+        lambda label: (
+            home_service(label).startswith(f"{stack}_")
+            and home_service(label) not in swarm.services
+        )
+    )
+    if doubt := swarm.explain_doubt(volume, former_homes):
+        raise PreconditionError(doubt)
+    return False
 
 
 def _check_others(stack: str, part: compose.Loaded, whole: compose.Loaded, swarm: Swarm) -> None:

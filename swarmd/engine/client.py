@@ -25,7 +25,7 @@ from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
 from swarmd.model.names import short_image
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
-from swarmd.ports.engine import EngineImage, Exec
+from swarmd.ports.engine import EngineImage, Exec, Writer
 
 #: From here on the content type of a log tells whether it is framed.
 _FRAMING_TOLD = ApiVersion(1, 42)
@@ -298,6 +298,28 @@ class DockerEngine:
         return volumes.listed(
             listed, await self._calls.call("GET", "/containers/json", {"all": "1"})
         )
+
+    async def list_writers(
+        self, cluster_id: str, *, with_stopped: bool = False
+    ) -> Sequence[Writer]:
+        """The containers that can write to volumes or folders; empty if all of them are tasks."""
+        listed = await self._calls.call("GET", "/containers/json", {"all": "1"})
+        writers = [
+            writer
+            for writer in volumes.parse_writers(listed, cluster_id)
+            if writer.is_running
+            or writer.task_id
+            or (with_stopped and await self._restarts_always(writer.id))
+        ]
+        if all(writer.task_id for writer in writers):
+            return ()
+        return volumes.add_aliases(writers, await self._calls.call("GET", "/volumes"))
+
+    async def _restarts_always(self, container_id: str) -> bool:
+        with _forgiving(404):
+            inspected = await self._calls.call("GET", f"/containers/{container_id}/json")
+            return volumes.restarts_always(inspected)
+        return False
 
     async def volume_sizes(self) -> Mapping[str, int]:
         """Bytes by name.  An engine before 23.0 measures its images and containers too."""

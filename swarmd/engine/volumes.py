@@ -1,11 +1,21 @@
 """Parses what the engine says of volumes."""
 
+import posixpath
+import re
 from collections import defaultdict
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
 from swarmd.engine.observe import decoded
+from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, SIDECAR_LABEL
 from swarmd.ports import Volume
+from swarmd.ports.engine import Writer
+from swarmd.wire.container import CLUSTER_LABEL
+
+_ALIVE = ("running", "paused", "restarting")
+_ANONYMOUS = re.compile("[0-9a-f]{64}")
 
 
 class _Usage(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -29,6 +39,9 @@ class _Volumes(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class _Mount(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: of a volume
     name: str = ""
+    source: str = ""
+    destination: str = ""
+    is_writable: bool = msgspec.field(name="RW", default=False)
 
 
 class _Container(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -36,6 +49,24 @@ class _Container(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     names: list[str] | None = None
     state: str = ""
     mounts: list[_Mount] | None = None
+    labels: dict[str, str] | None = None
+
+    @property
+    def name(self) -> str:
+        """Its other names are those of links, with a second slash."""
+        return min(self.names or [self.id], key=lambda name: name.count("/")).removeprefix("/")
+
+
+class _RestartPolicy(msgspec.Struct, frozen=True, rename="pascal"):
+    name: str = ""
+
+
+class _HostConfig(msgspec.Struct, frozen=True, rename="pascal"):
+    restart_policy: _RestartPolicy = _RestartPolicy()
+
+
+class _Inspected(msgspec.Struct, frozen=True, rename="pascal"):
+    host_config: _HostConfig = _HostConfig()
 
 
 def inspected(data: bytes) -> Volume:
@@ -51,11 +82,9 @@ def listed(volumes: bytes, containers: bytes) -> list[Volume]:
     running: defaultdict[str, list[str]] = defaultdict(list)
     stopped: defaultdict[str, list[str]] = defaultdict(list)
     for container in decoded(containers, list[_Container]):
-        # Its other names are those of links, with a second slash.
-        name = min(container.names or [container.id], key=lambda one: one.count("/"))
-        users = running if container.state in ("running", "paused", "restarting") else stopped
+        users = running if container.state in _ALIVE else stopped
         for mount in container.mounts or ():
-            users[mount.name].append(name.removeprefix("/"))
+            users[mount.name].append(container.name)
     return [
         Volume(
             name=seen.name,
@@ -68,6 +97,52 @@ def listed(volumes: bytes, containers: bytes) -> list[Volume]:
         )
         for seen in decoded(volumes, _Volumes).volumes or ()
     ]
+
+
+def parse_writers(containers: bytes, cluster_id: str) -> Iterator[Writer]:
+    """The writers in the response of `GET /containers/json`, without sidecars and ended tasks."""
+    for container in decoded(containers, list[_Container]):
+        labels, is_running = container.labels or {}, container.state in _ALIVE
+        task_id = labels.get(TASK_ID_LABEL, "") if labels.get(CLUSTER_LABEL) == cluster_id else ""
+        mounts = [m for m in container.mounts or () if m.is_writable and (m.name or m.source)]
+        has_ended = not is_running and container.state != "created"
+        if not mounts or (has_ended if task_id else labels.get(SIDECAR_LABEL) == "yes"):
+            continue
+        anonymous = (mount for mount in mounts if _ANONYMOUS.fullmatch(mount.name))
+        yield Writer(
+            id=container.id,
+            name=container.name,
+            sources=tuple(
+                sorted(mount.name or posixpath.normpath(mount.source) for mount in mounts)
+            ),
+            is_running=is_running,
+            task_id=task_id,
+            project=labels.get(COMPOSE_PROJECT_LABEL, ""),
+            anonymous_targets=tuple(sorted(mount.destination for mount in anonymous)),
+        )
+
+
+def add_aliases(writers: Sequence[Writer], volumes: bytes) -> list[Writer]:
+    """Add the folder that a volume binds, and the volume whose folder is bound, by `GET /volumes`."""
+    aliases = {}
+    for volume in decoded(volumes, _Volumes).volumes or ():
+        options = volume.options or {}
+        aliases[volume.mountpoint] = volume.name
+        if options.get("device") and {"bind", "rbind"}.intersection(
+            options.get("o", "").split(",")
+        ):
+            aliases[volume.name] = posixpath.normpath(options["device"])
+    return [
+        msgspec.structs.replace(
+            writer, sources=(*writer.sources, *filter(None, map(aliases.get, writer.sources)))
+        )
+        for writer in writers
+    ]
+
+
+def restarts_always(container: bytes) -> bool:
+    """Whether a stopped container starts with its engine, by `GET /containers/{id}/json`."""
+    return decoded(container, _Inspected).host_config.restart_policy.name == "always"
 
 
 def sizes(data: bytes) -> dict[str, int]:

@@ -168,6 +168,23 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     size_bytes: int | None = None
 
 
+class Writer(msgspec.Struct, frozen=True, kw_only=True):
+    """A container with writable mounts."""
+
+    id: str
+    name: str
+    #: the names of those volumes, and the paths of the host
+    sources: tuple[str, ...]
+    #: also while it is paused or restarting
+    is_running: bool = True
+    #: empty for a container that is no task of this swarm
+    task_id: str = ""
+    #: its project, if Docker Compose made it
+    project: str = ""
+    #: where it mounts anonymous volumes
+    anonymous_targets: tuple[str, ...] = ()
+
+
 class Engine(Protocol):
     """The local Docker Engine, as far as the agent and the overlay drive it.
 
@@ -278,6 +295,15 @@ class Engine(Protocol):
 
     async def list_volumes(self) -> Sequence[Volume]:
         """All volumes with their containers.  Options have no values, which may be passwords."""
+        ...
+
+    async def list_writers(
+        self, cluster_id: str, *, with_stopped: bool = False
+    ) -> Sequence[Writer]:
+        """The running writers except sidecars, and the tasks that are yet to start.
+
+        Empty if all of them are tasks.  `with_stopped` adds those that start with the engine.
+        """
         ...
 
     async def volume_sizes(self) -> Mapping[str, int]:

@@ -24,6 +24,7 @@ from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Awaited, Failure, Service
 from swarmd.model.settings import progress_deadline
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.writers import WAITING_FOR_WRITER
 from swarmd.model.task import UNPLACED_STATES, Task, TaskState, ending
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -226,9 +227,11 @@ class _Release:
         return Failure(cause=obstacle) if max(times) + self._patience <= self._judge.now else None
 
     def _obstacle(self) -> str:
-        """Why a slot has no task on a node; empty if nothing is in the way."""
+        """Why a slot has no task that can start; empty if nothing is in the way."""
         status = self._service.update_status
-        pending = [task for task in self._wanted if task.state in UNPLACED_STATES]
+        pending = [
+            task for task in self._wanted if task.state in UNPLACED_STATES or _awaits_writer(task)
+        ]
         if error := next((task.status.err for task in pending if task.status.err), ""):
             return error
         if status and status.is_held:
@@ -290,7 +293,12 @@ def _is_moot(task: Task) -> bool:
 def _is_in_transit(view: View, task: Task) -> bool:
     """Whether the task is on its way to run or to end, so that something will change."""
     is_serving = task.is_running and task.is_wanted and not view.spec_of(task).runs_to_completion
-    return may_run(view, task) and not is_serving
+    return may_run(view, task) and not is_serving and not _awaits_writer(task)
+
+
+def _awaits_writer(task: Task) -> bool:
+    is_starting = task.is_wanted and task.state is TaskState.STARTING
+    return is_starting and task.status.message == WAITING_FOR_WRITER
 
 
 def judged(view: View, services: Sequence[Service], now: Timestamp) -> list[Progress]:

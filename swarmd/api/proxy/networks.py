@@ -32,6 +32,7 @@ from swarmd.linux.clock import SystemClock
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import LAN_DRIVERS
 from swarmd.model.networking.devices import NETWORK_LABEL
+from swarmd.model.storage.writers import describe_taken_network
 from swarmd.ports import Timestamp
 from swarmd.wire.codec import decode
 
@@ -182,8 +183,8 @@ class MergedNetworks:
             or (is_of_stack and spec.driver in LAN_DRIVERS)
         )
         others = await (self._local if is_cluster_s else self._of_cluster)(request)
-        if any(network.seen.name == spec.name for network in others):
-            raise ConflictError(f"network with name {spec.name} already exists")
+        if taken := next((other.seen for other in others if other.seen.name == spec.name), None):
+            raise ConflictError(describe_taken_network(spec.name, taken.labels or {}))
         if not is_cluster_s:
             if not request.rights.is_root:
                 raise NotPermittedError(

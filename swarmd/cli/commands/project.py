@@ -33,6 +33,7 @@ from swarmd.deploy.up import (
     unbuilt,
     unnamed_volumes,
 )
+from swarmd.deploy.writers import check_writers
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.names import registry_of
@@ -71,6 +72,7 @@ def _warn(text: str) -> None:
 @_project_flags
 @repeated("--profile", text='Include the services of a profile, or "*" for all')
 @switch("--dry-run", text="Show what would change, without building or changing anything")
+@repeated("--ignore-node", text="Assume that this unreachable node has none of the volumes")
 @switch("--no-deps", text="Leave out the services that the named ones depend on")
 @switch("--remove-orphans", text="Remove the services that the files no longer have")
 @click.option(
@@ -103,9 +105,10 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     project, client = _project(flags), session.client
     loaded, files = project.load(flags["profile"], names)
     wanted = chosen(loaded, names, with_dependencies=not flags["no_deps"])
-    swarm = look_at(client, project.name)
+    swarm = look_at(client, project.name, flags["ignore_node"])
     plan = plan_data(project, unbuilt(project, loaded, swarm), swarm, wanted)
     specs = plan.specs(plan.files.loaded)
+    check_writers(client, plan, specs, _warn)
     logins = functools.cache(auth_header) if flags["with_registry_auth"] else None
     _tell(plan, specs, flags, _login_lines(specs, logins) if logins else ())
     options = Options(

@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Se
 import msgspec
 
 from swarmd.engine.archive import digest_of, layers_of
+from swarmd.engine.volumes import parse_writers
 from swarmd.errors import EngineError
 from swarmd.lib.golang import moment_ns
 from swarmd.model.labels import TASK_ID_LABEL
@@ -22,7 +23,7 @@ from swarmd.ports import (
     LogChunk,
     Volume,
 )
-from swarmd.ports.engine import EngineImage, Exec
+from swarmd.ports.engine import EngineImage, Exec, Writer
 from swarmd.sim.fakes.engine_state import BROKEN, EngineState, archive_of, fate_of, volume_path
 from swarmd.wire.bridge import BRIDGE_OPTION
 
@@ -315,6 +316,16 @@ class SimEngine:
     async def list_volumes(self) -> Sequence[Volume]:
         """As `Engine.list_volumes`."""
         return [self._with_users(one) for one in (await self._call()).volumes.values()]
+
+    async def list_writers(
+        self, cluster_id: str, *, with_stopped: bool = False
+    ) -> Sequence[Writer]:
+        """As `Engine.list_writers`.  It takes no time, and no container has a restart policy."""
+        del with_stopped
+        await self._reach()
+        listed = parse_writers(self._state.encode_containers(), cluster_id)
+        writers = [writer for writer in listed if writer.is_running or writer.task_id]
+        return () if all(writer.task_id for writer in writers) else writers
 
     def _with_users(self, volume: Volume) -> Volume:
         users = [

@@ -173,6 +173,30 @@ class EngineState:
         """The named volumes that a container mounts."""
         return [one for one in self.sources[container_id] if one and not one.startswith("/")]
 
+    def add_foreign(self, name: str, volume: str, labels: Mapping[str, str]) -> str:
+        """Run a container that is no task, with a volume.  Returns its id."""
+        container = Container(id=self.new_id(), name=name, labels=labels, status="running")
+        self.sources[container.id] = (self.volume(volume, {}).name,)
+        self.put(container, "start")
+        return container.id
+
+    def encode_containers(self) -> bytes:
+        """The response of `GET /containers/json`, in which all volumes are writable."""
+        return msgspec.json.encode(
+            [
+                {
+                    "Id": container.id,
+                    "Names": [container.name],
+                    "State": container.status,
+                    "Labels": container.labels,
+                    "Mounts": [
+                        {"Name": name, "RW": True} for name in self.volumes_of(container.id)
+                    ],
+                }
+                for container in self.containers.values()
+            ]
+        )
+
     def _write(self, container: Container, what: str) -> None:
         """A container writes to its volumes when it starts, and at its end."""
         for path in map(volume_path, self.volumes_of(container.id)):

@@ -184,6 +184,8 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
             "s_one is on n1, and s_two is on n2: deploy each volume with a service of its own",
         ),
         ("volumes: [one:/d]", swarm("s_one@n1", "b@n2", silent="n2"), "n2 may have its data"),
+        ("volumes: [old:/d]", swarm(silent="n2"), "n2 may have volume old"),
+        ("volumes: [./data:/d]", swarm(silent="n2"), "n2 may have volume s_dir.data"),
         ("volumes: [old:/d]", swarm(), "no node has the external volume old"),
         ("volumes: [/srv/media:/d]", swarm(), "/srv/media is another directory on each node"),
         ("volumes: [one:/d], deploy: {mode: replicated-job}", swarm(), "cannot be kept with s_one"),
@@ -291,3 +293,9 @@ def test_the_projects_variables_may_come_from_a_named_pipe(tmp_path: Path) -> No
     threading.Thread(target=pipe.write_text, args=["A=1"], daemon=True).start()
     project = find(Asked(name="s", directory=str(tmp_path)), {}, pytest.fail, needs_files=False)
     assert project.variables["A"] == "1"
+
+
+def test_a_data_directory_on_a_silent_node_does_not_become_an_upload(tmp_path: Path) -> None:
+    fill(tmp_path, {"data/of-a-local-run": b"x"})
+    with pytest.raises(PreconditionError, match=r"n2 may have volume s_dir\.data"):
+        planned(tmp_path, swarm(homes="a@n2", silent="n2"), a="volumes: [./data:/d]")

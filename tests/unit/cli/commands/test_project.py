@@ -100,3 +100,34 @@ def test_down_of_another_project_spares_the_named_volumes_of_this_folder(
     cli.answers({f"DELETE /swarmd/volumes/{name}": Answer(None, 204) for name in all_names})
     assert cli("down", "--volumes", *flags.split()).code == 0
     assert deleted(cli) == names.split()
+
+
+@pytest.mark.parametrize(
+    ("grants", "words"),
+    [([], "ask for the grant volume=old"), (["volume=o*"], "manager is too old")],
+)
+def test_up_does_not_take_a_hidden_volume_for_missing(
+    cli: Cli, monkeypatch: pytest.MonkeyPatch, grants: list[str], words: str
+) -> None:
+    file = "services: {db: {image: a, volumes: [old:/d]}}\nvolumes: {old: {external: true}}"
+    Path("compose.yaml").write_text(file)
+    monkeypatch.setattr("swarmd.client.http.Client.is_limited", lambda _: True)
+    cli.answers({"GET /swarmd/caller": {"Stacks": ["shop"], "Grants": grants}})
+    assert words in cli("up").err
+
+
+@pytest.mark.parametrize(("host", "is_refused"), [("host1", True), ("host2", False)])
+def test_up_refuses_a_folder_in_use_only_on_the_services_node(
+    cli: Cli, host: str, *, is_refused: bool
+) -> None:
+    deploy = {"placement": {"constraints": [f"node.hostname=={host}"]}}
+    service = {"image": "a", "volumes": ["/srv/db:/d"], "deploy": deploy}
+    Path("compose.yaml").write_text(json.dumps({"services": {"db": service}}))
+    writer = {"Name": "old", "Project": "", "IsRunning": True, "Command": "docker stop 1"}
+    writers = {node()["ID"]: [{**writer, "Sources": ["/srv/db"], "AnonymousTargets": ["/logs"]}]}
+    listed = {"Volumes": [], "Missing": [], "Writers": writers}
+    cli.answers({"GET /nodes": [node(1), node(2)], "GET /swarmd/volumes": listed})
+    text = (
+        "container old on host1 writes to /srv/db. Its anonymous volume at /logs is not taken over"
+    )
+    assert (text in cli("up", "--dry-run").err) == is_refused

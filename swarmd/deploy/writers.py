@@ -1,0 +1,135 @@
+"""Refuses `swarmd up` while a container outside the swarm writes to the project's data."""
+
+import posixpath
+import re
+from collections.abc import Callable, Iterator
+from shlex import quote
+from typing import NamedTuple
+
+from swarmd.client.http import Client, Json
+from swarmd.compose import StackSpecs
+from swarmd.compose.data_notes import pins
+from swarmd.deploy.up import DataPlan
+from swarmd.errors import PreconditionError
+from swarmd.lib.printable import one_line
+from swarmd.model.storage.volumes import Spec, volumes
+from swarmd.model.storage.writers import (
+    COMPOSE_PROJECT_LABEL,
+    SIDECAR_LABEL,
+    build_network_command,
+    describe_source,
+    excludes,
+    find_shared_source,
+)
+
+#: `db.1`, or a name that ends with the id of a node or task.
+_TASK_NAME = re.compile(r".+\.([0-9]+|[0-9a-z]{25})")
+
+
+class _Obstacle(NamedTuple):
+    text: str
+    host: str
+    command: str
+    is_fatal: bool = True
+
+
+def check_writers(
+    client: Client, plan: DataPlan, specs: StackSpecs, warn: Callable[[str], None]
+) -> None:
+    """Raises PreconditionError with all commands that clear the way.  Warns of what may come back."""
+    found = dict.fromkeys(
+        obstacle for spec in specs.services.values() for obstacle in _find_writers(plan, spec)
+    )
+    obstacles = [obstacle for obstacle in found if obstacle.is_fatal]
+    for text, host, command, is_fatal in found:
+        if not is_fatal:
+            warn(one_line(f"{text}: run `{command}` on {host}"))
+    if not obstacles:
+        return
+    obstacles += _find_networks(client, specs)
+    lines = [
+        "the project's data is in use, and a second writer would damage it:",
+        *(f"  {obstacle.text}" for obstacle in obstacles),
+        "Run these commands, which delete no data, and then `swarmd up` again:",
+        *dict.fromkeys(f"  {obstacle.command}  # on {obstacle.host}" for obstacle in obstacles),
+        f"A deliberate sidecar needs the label {SIDECAR_LABEL}=yes, or a read-only mount.",
+    ]
+    raise PreconditionError("\n".join(map(one_line, lines)))
+
+
+def _find_writers(plan: DataPlan, spec: Spec) -> Iterator[_Obstacle]:
+    sources = list(_list_sources(spec))
+    for node_id in _list_nodes(plan, spec) if sources else ():
+        writers, host = (
+            plan.swarm.volumes().get("Writers", {}).get(node_id),
+            plan.swarm.names({node_id}),
+        )
+        if writers is None and excludes(spec["Labels"], ""):
+            copies = (copy for source in sources for copy in plan.swarm.copies(source))
+            for copy in (copy for copy in copies if copy["NodeID"] == node_id):
+                yield from _find_users(
+                    copy["Name"], copy["UsedBy"] * (copy["State"] == "in use"), host
+                )
+        for writer in writers or ():
+            source = find_shared_source(sources, writer["Sources"])
+            if source and excludes(spec["Labels"], writer["Project"]):
+                text = _describe(writer, describe_source(source), host)
+                yield _Obstacle(text, host, writer["Command"], writer["IsRunning"])
+
+
+def _describe(writer: Json, source: str, host: str) -> str:
+    who = f"container {writer['Name']}{' of Docker Compose' if writer['Project'] else ''} on {host}"
+    if not writer["IsRunning"]:
+        return f"The stopped {who} starts again with its engine, and then writes to {source}"
+    if targets := ", ".join(writer["AnonymousTargets"]):
+        return f"{who} writes to {source}. Its anonymous volume at {targets} is not taken over"
+    return f"{who} writes to {source}"
+
+
+def _find_users(volume: str, users: list[str], host: str) -> Iterator[_Obstacle]:
+    """An older swarmd does not tell readers from writers.  A user beside a task may be a sidecar."""
+    foreign = [user for user in users if not _TASK_NAME.fullmatch(user)]
+    for name in foreign:
+        text = f"container {name} on {host} has volume {volume}, and swarmd cannot tell there whether it writes"
+        if foreign == users:
+            command = f"docker update --restart=no {quote(name)} && docker stop {quote(name)}"
+            yield _Obstacle(text, host, command)
+        else:
+            yield _Obstacle(text, host, f"docker inspect {quote(name)}", is_fatal=False)
+
+
+def _list_sources(spec: Spec) -> Iterator[str]:
+    """The volumes and paths that the spec's tasks can write to."""
+    for volume in volumes(spec):
+        if volume.keeps_data:
+            yield volume.name
+        if volume.keeps_data and volume.is_local and volume.device:
+            yield posixpath.normpath(volume.device)
+    for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ()):
+        if mount["Type"] == "bind" and not mount.get("ReadOnly"):
+            yield posixpath.normpath(mount["Source"])
+
+
+def _list_nodes(plan: DataPlan, spec: Spec) -> list[str]:
+    """The node of the spec's data, or else all that its pins allow."""
+    for group in plan.groups:
+        if group.node_id and spec["Name"] in group.services:
+            return [group.node_id]
+
+    def is_allowed(node_id: str) -> bool:
+        labels = plan.swarm.nodes[node_id]["Spec"]["Labels"]
+        facts = {f"node.labels.{key}": value for key, value in labels.items()}
+        facts |= {"node.id": node_id, "node.hostname": plan.swarm.names({node_id})}
+        return pins(spec).keys() <= {(key.lower(), value.lower()) for key, value in facts.items()}
+
+    return list(filter(is_allowed, plan.swarm.nodes))
+
+
+def _find_networks(client: Client, specs: StackSpecs) -> Iterator[_Obstacle]:
+    """Compose's networks on the manager, which would stop the next attempt."""
+    for network in client.list("/networks"):
+        name, project = network["Name"], (network.get("Labels") or {}).get(COMPOSE_PROJECT_LABEL)
+        if project == specs.stack and name in specs.networks and network["Scope"] == "local":
+            host = client.get("/info")["Name"]
+            text = f"network {name} of Docker Compose on {host} has a name that the project needs"
+            yield _Obstacle(text, host, build_network_command(name, project))

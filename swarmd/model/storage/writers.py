@@ -1,0 +1,127 @@
+"""Decides which containers outside the swarm must not write to a task's data, and how to stop them.
+
+A *source* is the name of a volume, or an absolute path of the node.  The command line imports this.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.settings import is_sticky
+
+if TYPE_CHECKING:
+    from swarmd.model.spec import ServiceSpec
+    from swarmd.ports.engine import Writer
+
+#: With the value `yes`, a container outside the swarm may write to the data of tasks.
+SIDECAR_LABEL = "swarmd.sidecar"
+COMPOSE_PROJECT_LABEL = "com.docker.compose.project"
+#: The message of a task that its node does not start because of a foreign writer.
+WAITING_FOR_WRITER = "waiting for another container to stop"
+
+#: Paths that each host has its own of, and that hold no service's data.
+_SYSTEM_TREES = """/dev /proc /sys /lib/modules /var/lib/docker /run/dbus /run/udev /var/run/dbus
+    /usr/share/zoneinfo /etc/ssl/certs""".split()  # noqa: SIM905
+_SYSTEM_PATHS = """/ /run /var/run /var/log /etc/localtime /etc/timezone /etc/machine-id /etc/hosts
+    /etc/resolv.conf /etc/passwd /etc/group /etc/os-release""".split()  # noqa: SIM905
+#: Containers share these for their sockets.
+_SOCKET_TREES = ("/run", "/var/run", "/tmp/.X11-unix")  # noqa: S108
+
+
+class Conflict(NamedTuple):
+    """A running container outside the swarm that can write to a task's data."""
+
+    foreign: Writer
+    #: as the task mounts it
+    source: str
+
+
+def is_within(path: str, folder: str) -> bool:
+    """Whether a normal path is the folder, or lies below it."""
+    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+
+
+def is_system_path(path: str) -> bool:
+    """Whether a normal path is a socket or a part of the host's system."""
+    is_system = path in _SYSTEM_PATHS or any(is_within(path, tree) for tree in _SYSTEM_TREES)
+    return is_system or path.endswith(".sock")
+
+
+def _holds_data(source: str) -> bool:
+    is_for_sockets = any(is_within(source, tree) for tree in _SOCKET_TREES)
+    return not (source.startswith("/") and (is_for_sockets or is_system_path(source)))
+
+
+def find_shared_source(own: Iterable[str], others: Collection[str]) -> str:
+    """The first of `own` that has files in common with one of `others`; empty if none has."""
+    for source in filter(_holds_data, own):
+        for other in filter(_holds_data, others):
+            if is_within(source, other) or is_within(other, source):
+                return source
+    return ""
+
+
+def excludes(labels: Mapping[str, str], project: str) -> bool:
+    """Whether a service with these labels must not share data with a container of that project.
+
+    A service that is not sticky may, as in Swarm, but not with its own stack run by Docker Compose.
+    """
+    return is_sticky(labels) or (bool(project) and labels.get(NAMESPACE_LABEL) == project)
+
+
+def needs_guard(spec: ServiceSpec) -> bool:
+    """Whether the spec's tasks can have a conflict at all."""
+    container = spec.task_template.container_spec
+    return excludes(spec.labels, spec.labels.get(NAMESPACE_LABEL, "")) and any(
+        mount.source and not mount.read_only and _holds_data(mount.source)
+        for mount in (container.mounts if container else ())
+    )
+
+
+def find_conflicts(
+    own: Writer, labels: Mapping[str, str], writers: Sequence[Writer]
+) -> Iterator[Conflict]:
+    """The conflicts of a task's container with the `writers` of its node.  `labels` are its service's."""
+    for writer in writers:
+        is_excluded = writer.is_running and not writer.task_id and excludes(labels, writer.project)
+        if is_excluded and (source := find_shared_source(own.sources, writer.sources)):
+            yield Conflict(writer, source)
+
+
+def describe_source(source: str) -> str:
+    """`volume data`, or `/srv/data`."""
+    return source if source.startswith("/") else f"volume {source}"
+
+
+def build_stop_command(foreign: Writer, writers: Sequence[Writer]) -> str:
+    """The command that stops a container for good, and removes nothing.
+
+    It has the id, because another host may have a container of the same name.  A database that shuts
+    down writes its stale state over that of a task beside it, so it is killed in that case.
+    """
+    reference = shlex.quote(foreign.id[:12])
+    command = f"docker update --restart=no {reference}"
+    if not foreign.is_running:
+        return command
+    tasks = (writer for writer in writers if writer.task_id and writer.is_running)
+    is_beside_task = any(find_shared_source(task.sources, foreign.sources) for task in tasks)
+    return f"{command} && docker {'kill' if is_beside_task else 'stop'} {reference}"
+
+
+def build_network_command(network: str, project: str) -> str:
+    """The command that frees the name of a Compose network.  `down` would orphan anonymous volumes."""
+    return (
+        f"docker compose -p {shlex.quote(project)} stop && docker network rm {shlex.quote(network)}"
+    )
+
+
+def describe_taken_network(network: str, labels: Mapping[str, str]) -> str:
+    """Docker's refusal of a second network of this name, with a remedy if Compose made the first."""
+    text = f"network with name {network} already exists"
+    if project := labels.get(COMPOSE_PROJECT_LABEL):
+        command = build_network_command(network, project)
+        return f"{text}: Docker Compose made it. To replace that project, run `{command}` on this manager"
+    return text
