@@ -10,6 +10,7 @@
     thread        the thread in which the disk or the kernel blocks
     background    helper processes that outlive the daemon
     programs      runs programs that end with the daemon
+    confinement   keeps such a program from being led out of a volume
     volume_files  the VolumeFiles port: rsync
     restic        the Archive port
     task_probes   the TaskProbes port

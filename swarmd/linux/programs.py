@@ -10,6 +10,8 @@ import subprocess
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -17,6 +19,7 @@ import msgspec
 
 from swarmd.errors import ProgramError
 from swarmd.lib.printable import one_line
+from swarmd.linux.confinement import confine_thread
 
 #: restic removes its lock after an interrupt.
 _INTERRUPT_S = 5.0
@@ -70,11 +73,13 @@ async def run(  # noqa: PLR0913 - options of a process
     stdout: int | Callable[[bytes], None] = subprocess.DEVNULL,
     errors: deque[str] | None = None,
     inherits: Sequence[int] = (),
+    volumes: Sequence[str] = (),
 ) -> Ended:
     """Run it to its end.  A function as `stdout` gets each line.  Raises ProgramError, OSError.
 
     Its errors are also appended to `errors`, for a caller that stops waiting.  It `inherits` these
-    descriptors under the same numbers.
+    descriptors under the same numbers.  No link or device in the directories `volumes` leads it
+    anywhere: see `confinement`.
     """
     errors = error_lines() if errors is None else errors
 
@@ -84,7 +89,8 @@ async def run(  # noqa: PLR0913 - options of a process
 
     passed = {name: value for name, value in os.environ.items() if _PASSED.fullmatch(name)}
     # Not asyncio's: see `kernel._Command`.
-    process = subprocess.Popen(  # noqa: ASYNC220 - it returns at once
+    start = partial(
+        subprocess.Popen,
         [find("setpriv"), "--pdeathsig=KILL", "--", find(argv[0]), *argv[1:]],
         env={**passed, **(environment or {})},
         cwd=cwd,
@@ -94,7 +100,7 @@ async def run(  # noqa: PLR0913 - options of a process
         pass_fds=inherits,
         start_new_session=True,
     )
-    try:
+    async with _manage_process(start, volumes) as process:
         _lose_protection(process.pid)
         async with asyncio.TaskGroup() as group:
             pipes = ((process.stderr, on_error), (process.stdout, stdout))
@@ -109,9 +115,26 @@ async def run(  # noqa: PLR0913 - options of a process
             for reader in (await asyncio.wait(readers, timeout=_LOOK_S))[1]:
                 reader.cancel()
         await _exit_of(process)
-    finally:
-        await _end(process)
     return Ended(process.returncode, errors)
+
+
+@contextlib.asynccontextmanager
+async def _manage_process(
+    start: Callable[[], "subprocess.Popen[bytes]"], volumes: Sequence[str]
+) -> AsyncIterator["subprocess.Popen[bytes]"]:
+    """Start a process, confined if it walks volumes, and end it afterwards."""
+    async with contextlib.AsyncExitStack() as stack:
+        if volumes:
+            # The process inherits this thread's namespace, and is killed when the thread ends.
+            thread = ThreadPoolExecutor(1, "confined")
+            stack.callback(thread.shutdown, wait=False)
+            await asyncio.wrap_future(thread.submit(confine_thread, volumes))
+            # It returns at once.  An `await` could be cancelled, and lose the process.
+            process = thread.submit(start).result()
+        else:
+            process = start()
+        stack.push_async_callback(_end, process)
+        yield process
 
 
 def error_lines() -> deque[str]:

@@ -137,7 +137,13 @@ class Restic:
         # Not a pipe: if swarmd died, restic would take the part that it has for the whole.
         with programs.in_memory(content if isinstance(content, bytes) else b"") as file:
             ended = await self._run(
-                repository, *words, cwd=cwd, stdin=file.fileno(), stdout=on_line, errors=errors
+                repository,
+                *words,
+                cwd=cwd,
+                stdin=file.fileno(),
+                stdout=on_line,
+                errors=errors,
+                volumes=content if isinstance(content, tuple) else (),
             )
         if ended.status == _INCOMPLETE and summary.snapshot_id:
             if errors.has_unreadable:
@@ -166,7 +172,11 @@ class Restic:
             f"{snapshot_id}:/{volume}",
         )
         ended = await self._run(
-            repository, *words, *where, stdout=lambda line: progress(_message(line).bytes_restored)
+            repository,
+            *words,
+            *where,
+            stdout=lambda line: progress(_message(line).bytes_restored),
+            volumes=[str(target.parent)],
         )
         if ended.status and any(f"{volume}: not found" in line for line in ended.errors):
             raise ProgramError(f"the backup has no volume {volume}: choose another one with --at")
@@ -175,7 +185,7 @@ class Restic:
     async def load(self, repository: Repository, snapshot_id: str, into: Command | None) -> None:
         """See `Archive`."""
         if into is None:
-            await self._dump(repository, snapshot_id, subprocess.DEVNULL)
+            await self._dump(repository, snapshot_id, "/", subprocess.DEVNULL)
             return
         loaded: list[programs.Ended] = []
 
@@ -197,7 +207,7 @@ class Restic:
     async def read(self, repository: Repository, snapshot_id: str) -> bytes:
         """See `Archive`."""
         with programs.in_memory(b"") as file:
-            await self._dump(repository, snapshot_id, file.fileno())
+            await self._dump(repository, snapshot_id, f"/{_DUMP}", file.fileno())
             file.seek(0)
             return file.read()
 
@@ -208,8 +218,13 @@ class Restic:
         counts = (f"--keep-{period}={count}" for period, count in keep.items())
         _check(repository, await self._run(repository, *words, *counts))
 
-    async def _dump(self, repository: Repository, snapshot_id: str, stdout: int) -> None:
-        words = ("dump", "--no-lock", snapshot_id, f"/{_DUMP}")
+    async def delete(self, repository: Repository, snapshot_ids: Sequence[str]) -> None:
+        """See `Archive`."""
+        _check(repository, await self._quick(repository, OPEN_S, "unlock"))
+        _check(repository, await self._run(repository, "forget", "--prune", "--", *snapshot_ids))
+
+    async def _dump(self, repository: Repository, snapshot_id: str, path: str, stdout: int) -> None:
+        words = ("dump", "--no-lock", snapshot_id, path)
         _check(repository, await self._run(repository, *words, stdout=stdout))
 
     def _pipe(self, command: Command, *flags: str) -> tuple[str, ...]:

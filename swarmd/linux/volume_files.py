@@ -1,7 +1,7 @@
 """The VolumeFiles port: rsync over a connection between nodes, and renames of directories.
 
 The sender is rsync's daemon for one connection.  Its one module is read-only and in a chroot, so the
-receiver's arguments cannot lead to other files.
+receiver's arguments cannot lead to other files.  Every program that walks a volume is confined.
 """
 
 import asyncio
@@ -29,6 +29,8 @@ gid = 0
 numeric ids = yes
 munge symlinks = no
 """
+#: Only root can create files there.
+_CONFIG_DIR = "/run"
 #: A window of -1 compares nanoseconds: a database changes a file within a second, at the same size.
 OPTIONS = (
     *("--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--numeric-ids"),
@@ -39,6 +41,8 @@ OPTIONS = (
 #: rsync reaches its peer only through a program.  So the socket becomes descriptor 3, for two `cat`.
 _ON_THREE = ("sh", "-c", 'exec "$@" 3<&0 </dev/null', "sh")
 _RELAY = "exec 4<&0 2>/dev/null; cat <&4 >&3 & cat <&3; kill $!"
+#: As a remote shell: for RSYNC_CONNECT_PROG, rsync would listen on a port of the loopback.
+_THROUGH_RELAY = ("--blocking-io", f"--rsh=sh -c '{_RELAY}; exit 0'")
 #: Files vanished or shrank while rsync read them.
 _CHANGED_MEANWHILE = (23, 24)
 #: Some file systems round the times of files.
@@ -70,7 +74,7 @@ class HostVolumeFiles:
         """See `VolumeFiles`.  `du` prints the sum even if files vanish meanwhile."""
         lines: list[bytes] = []
         argv = ("du", "--summarize", "--block-size=1")
-        ended = await programs.run(argv, cwd=path, stdout=lines.append)
+        ended = await programs.run(argv, cwd=path, stdout=lines.append, volumes=[path])
         if not lines:
             raise _failure("du", ended)
         return int(lines[0].split()[0])
@@ -82,22 +86,34 @@ class HostVolumeFiles:
     async def send(self, path: str, connection: Connection) -> None:
         """See `VolumeFiles`."""
         # rsync opens no file that is only in memory.  A variable keeps the path out of its syntax.
-        with tempfile.NamedTemporaryFile(prefix="swarmd-rsyncd-", buffering=0) as config:
+        with tempfile.NamedTemporaryFile(
+            prefix="swarmd-rsyncd-", dir=_CONFIG_DIR, buffering=0
+        ) as config:
             config.write(_CONFIG)
-            argv, volume = ("rsync", "--daemon", f"--config={config.name}"), {"VOLUME": path}
+            # Without --server, rsync 3.5.1 ignores a Unix socket, detaches and listens on port 873.
+            argv = ("rsync", "--server", "--daemon", f"--config={config.name}", ".")
             await _connected(
-                connection, lambda end: programs.run(argv, environment=volume, stdin=end)
+                connection,
+                lambda end: programs.run(
+                    argv, environment={"VOLUME": path}, stdin=end, stdout=end, volumes=[path]
+                ),
             )
 
     async def receive(
         self, path: str, connection: Connection, progress: Progress, *, live_since: Timestamp | None
     ) -> None:
         """See `VolumeFiles`."""
-        argv = (*_ON_THREE, programs.find("rsync"), *OPTIONS, "rsync://source/volume/", "./")
-        relay = {"RSYNC_CONNECT_PROG": _RELAY}
+        argv = (
+            *_ON_THREE,
+            programs.find("rsync"),
+            *OPTIONS,
+            *_THROUGH_RELAY,
+            "rsync://source/volume/",
+            "./",
+        )
         ended = await _connected(
             connection,
-            lambda end: programs.run(argv, environment=relay, cwd=path, stdin=end),
+            lambda end: programs.run(argv, cwd=path, stdin=end, volumes=[path]),
             progress,
         )
         if ended.status and (live_since is None or ended.status not in _CHANGED_MEANWHILE):
@@ -159,7 +175,7 @@ async def _from_peer(connection: Connection, end: socket.socket, progress: Progr
 
 
 async def _run(path: str, *argv: str) -> None:
-    if (ended := await programs.run(argv, cwd=path)).status:
+    if (ended := await programs.run(argv, cwd=path, volumes=[path])).status:
         raise _failure(argv[0], ended)
 
 

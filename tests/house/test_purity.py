@@ -70,7 +70,7 @@ IO = {
     "kept_logs": "gather keeper lines search",
     "lib": "bell tasks",
     "linux": (
-        "background clock conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
+        "background clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables port_users programs restic rtnetlink thread "
         "task_probes volume_files"
     ),

@@ -98,3 +98,23 @@ def test_a_live_backup_goes_on_while_files_come_and_go(tmp_path: Path) -> None:
         finally:
             writer.terminate()
     assert len(asyncio.run(RESTIC.snapshots(repository))) == 3
+
+
+def test_snapshots_of_both_kinds_are_verified_and_deleted(tmp_path: Path) -> None:
+    repository, volume = created(tmp_path), tmp_path / "uploads" / "_data"
+    volume.mkdir(parents=True)
+    (volume / "photo").write_bytes(os.urandom(1 << 20))
+    os.mkfifo(volume / "pipe")
+    dump, files = (
+        asyncio.run(RESTIC.save(repository, content, lambda _: None, host="db.1", tags=[]))
+        for content in (b"rows", (str(volume),))
+    )
+    for snapshot in (dump, files):
+        asyncio.run(RESTIC.load(repository, snapshot.id, None))
+    asyncio.run(RESTIC.delete(repository, [dump.id]))
+    assert [path.name for path in Path(repository.location, "snapshots").iterdir()] == [files.id]
+
+    pack = max(Path(repository.location).glob("data/*/*"), key=lambda path: path.stat().st_size)
+    pack.write_bytes(bytes(pack.stat().st_size))
+    with pytest.raises(ProgramError, match="cannot dump"):
+        asyncio.run(RESTIC.load(repository, files.id, None))

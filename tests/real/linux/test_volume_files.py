@@ -1,10 +1,16 @@
-"""Copies and renames of directories, with the real rsync."""
+"""Copies and renames of directories, with the host's rsync and with 3.5.1 or newer."""
 
 import asyncio
 import contextlib
+import ctypes
 import mmap
 import os
+import signal
+import stat
+import subprocess
+import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -17,6 +23,51 @@ from swarmd.ports import Peer
 pytestmark = pytest.mark.real
 
 FILES = HostVolumeFiles()
+CHECKOUT = Path(__file__).parents[3]
+NEW_RSYNC = CHECKOUT / ".rsync" / "bin" / "rsync"
+HOST_PATH = os.environ["PATH"]
+CLONE_NEWNET = 0x40000000
+
+
+@pytest.fixture(autouse=True)
+def own_network() -> Iterator[None]:
+    """An empty network namespace: a copy needs not even the loopback, and leaves no rsync behind."""
+    libc = ctypes.CDLL(None)
+    with Path("/proc/thread-self/ns/net").open() as original:
+        assert libc.unshare(CLONE_NEWNET) == 0
+        try:
+            yield
+            for pid in (left := wait_for_no_rsync()):
+                os.kill(pid, signal.SIGKILL)
+            assert not left
+        finally:
+            assert libc.setns(original.fileno(), CLONE_NEWNET) == 0
+
+
+def list_rsyncs() -> dict[int, str]:
+    """The command lines of the rsync processes in the test's network namespace."""
+    network, found = Path("/proc/thread-self/ns/net").readlink(), {}
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            is_here = (process / "ns/net").readlink() == network
+            if is_here and "/rsync\0" in (command := (process / "cmdline").read_text()):
+                found[int(process.name)] = command
+    return found
+
+
+def wait_for_no_rsync() -> dict[int, str]:
+    for _ in range(200):
+        if not (found := list_rsyncs()):
+            break
+        time.sleep(0.05)
+    return found
+
+
+@pytest.fixture(params=["host", "new"])
+def rsync(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    if request.param == "new":
+        assert NEW_RSYNC.exists(), "there is no new rsync: run `make .rsync/bin/rsync`"
+        monkeypatch.setenv("PATH", f"{NEW_RSYNC.parent}:{HOST_PATH}")
 
 
 class End:
@@ -61,7 +112,7 @@ async def copy(source: Path, target: Path, *, is_live: bool = False, most: int =
 
 
 @pytest.fixture
-def folders(tmp_path: Path) -> tuple[Path, Path]:
+def folders(tmp_path: Path, rsync: None) -> tuple[Path, Path]:  # noqa: ARG001 - a fixture
     """Names that would be an option, a host or a variable to rsync."""
     made = tmp_path / "-e x:%HOME%", tmp_path / "--delete y:z"
     for folder in made:
@@ -138,14 +189,14 @@ async def test_the_receiver_can_neither_write_nor_leave_the_volume(
     (target / "own").touch()
     sender, receiver = End(), End()
     sender.other, receiver.other = receiver, sender
-    argv = (*volume_files._ON_THREE, "rsync", "-r", *words)
-    relay = {"RSYNC_CONNECT_PROG": volume_files._RELAY}
+    argv = (*volume_files._ON_THREE, "rsync", "-r", *volume_files._THROUGH_RELAY, *words)
     async with asyncio.timeout(30), asyncio.TaskGroup() as group:
         group.create_task(FILES.send(str(source), sender))
         ended = await volume_files._connected(
-            receiver, lambda end: programs.run(argv, environment=relay, cwd=str(target), stdin=end)
+            receiver, lambda end: programs.run(argv, cwd=str(target), stdin=end)
         )
     assert ended.status
+    assert receiver.left < End().left, "the sender has never answered"
     assert [[path.name for path in folder.iterdir()] for folder in folders] == [["out"], ["own"]]
 
 
@@ -165,3 +216,75 @@ async def test_a_program_ends_although_its_child_keeps_its_output_open() -> None
     async with asyncio.timeout(10):
         ended = await programs.run(("sh", "-c", "sleep 60 & echo failed >&2; exit 3"))
     assert (ended.status, list(ended.errors)) == (3, ["failed"])
+
+
+async def test_links_and_devices_are_copied_as_they_are(folders: tuple[Path, Path]) -> None:
+    source, target = folders
+    (source / "link").symlink_to("../beside")
+    os.mknod(source / "null", stat.S_IFCHR | 0o640, os.makedev(1, 3))
+    await copy(source, target, is_live=True)
+    await copy(source, target)
+    assert (target / "link").readlink() == Path("../beside")
+    assert (target / "null").stat().st_mode == stat.S_IFCHR | 0o640
+
+
+@pytest.mark.parametrize("released", ["sender", "receiver"])
+async def test_a_copy_works_with_a_node_of_version_0_3(
+    folders: tuple[Path, Path], tmp_path: Path, released: str
+) -> None:
+    """That node has the host's rsync, which it starts as here."""
+    source, target = folders
+    (source / "file").write_text("data")
+    (tmp_path / "config").write_bytes(volume_files._CONFIG)
+    old, new = End(), End()
+    old.other, new.other = new, old
+    environment = {
+        "PATH": HOST_PATH,
+        "VOLUME": str(source),
+        "RSYNC_CONNECT_PROG": volume_files._RELAY,
+    }
+    if released == "sender":
+        argv = ["env", "rsync", "--daemon", f"--config={tmp_path}/config"]
+        current = FILES.receive(str(target), new, lambda _: None, live_since=None)
+    else:
+        await programs.run(("ip", "link", "set", "lo", "up"))
+        argv = [
+            *volume_files._ON_THREE,
+            "rsync",
+            *volume_files.OPTIONS,
+            "rsync://source/volume/",
+            "./",
+        ]
+        current = FILES.send(str(source), new)
+    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
+        group.create_task(current)
+        await volume_files._connected(
+            old, lambda end: programs.run(argv, environment=environment, cwd=str(target), stdin=end)
+        )
+    assert (target / "file").read_text() == "data"
+
+
+SEND_TO_SILENT_PEER = """
+import asyncio, sys
+from swarmd.linux.volume_files import HostVolumeFiles
+class Silent:
+    def send(self, frame): print(frame.decode(), flush=True)
+    async def drain(self): pass
+    async def receive(self): await asyncio.sleep(60)
+asyncio.run(asyncio.wait_for(HostVolumeFiles().send(sys.argv[1], Silent()), 30))
+"""
+
+
+def test_the_sender_opens_no_port_and_dies_with_its_caller(folders: tuple[Path, Path]) -> None:
+    argv = [sys.executable, "-c", SEND_TO_SILENT_PEER, str(folders[0])]
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True, cwd=CHECKOUT) as caller:
+        try:
+            assert caller.stdout.readline().startswith("@RSYNCD:")
+            (command,) = list_rsyncs().values()
+            assert subprocess.check_output(["ss", "-Hltun"]) == b""
+        finally:
+            caller.kill()
+    config = Path(command.partition("--config=")[2].partition("\0")[0])
+    config.unlink()
+    assert config.parent == Path("/run")
+    assert not wait_for_no_rsync()

@@ -1,0 +1,119 @@
+"""No link or device in a volume leads a program out of it.
+
+A race would seldom be lost.  So a wrapper of each program tries a link that is already there.
+"""
+
+import asyncio
+import os
+import stat
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from swarmd.errors import ProgramError
+from swarmd.linux import confinement, programs
+from swarmd.linux.restic import Restic
+from swarmd.ports.volumes import Repository
+from tests.real.linux.test_volume_files import FILES, copy, own_network  # noqa: F401 - a fixture
+from tests.real.sshd import ROOT
+
+pytestmark = pytest.mark.real
+
+REFUSED = "Too many levels of symbolic links"
+
+
+@pytest.fixture
+def volume(tmp_path: Path) -> Path:
+    """Its link `out` leads to a directory with the file `marker`."""
+    path = tmp_path / "a volume" / "_data"
+    for folder in (path, tmp_path / "host", tmp_path / "bin", tmp_path / "new" / "_data"):
+        folder.mkdir(parents=True)
+    (tmp_path / "host" / "marker").write_text("of the host\n")
+    (path / "out").symlink_to(tmp_path / "host")
+    (path / "file").write_text("own")
+    return path
+
+
+def install(folder: Path, monkeypatch: pytest.MonkeyPatch, name: str, script: str) -> None:
+    """Make swarmd and its children run a script in place of a program."""
+    (folder / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")
+    (folder / "bin" / name).chmod(0o755)
+    monkeypatch.setattr("sys.executable", str(folder / "bin" / "python"))
+    monkeypatch.setenv("PATH", f"{folder}/bin:{os.environ['PATH']}")
+
+
+@pytest.mark.parametrize(
+    ("script", "error"),
+    [
+        ("cat out/marker", REFUSED),
+        ("echo changed >out/marker", REFUSED),
+        ("chmod 600 out/marker", REFUSED),
+        ("ln -sfn ../../host late && cat late/marker", REFUSED),
+        ("cat 'a disk/out/marker'", REFUSED),
+        ("cat 'a disk/null'", "Permission denied"),
+    ],
+)
+def test_a_link_or_device_in_a_volume_leads_nowhere(volume: Path, script: str, error: str) -> None:
+    disk, argv = volume / "a disk", ("sh", "-c", script)
+    disk.mkdir()
+    subprocess.run(["mount", "-ttmpfs", "--make-shared", "disk", disk], check=True)
+    try:
+        (disk / "out").symlink_to((volume / "out").readlink())
+        os.mknod(disk / "null", stat.S_IFCHR | 0o600, os.makedev(1, 3))
+        confined = asyncio.run(programs.run(argv, cwd=str(volume), volumes=[str(volume)]))
+        assert error in confined.errors[0]
+        # Nothing has changed for the host.
+        assert asyncio.run(programs.run(argv, cwd=str(volume))).status == 0
+    finally:
+        subprocess.run(["umount", disk], check=True)
+
+
+def test_nothing_runs_if_the_kernel_ignores_the_restriction(
+    volume: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(confinement, "_RESTRICTIONS", 0)
+    with pytest.raises(ProgramError, match="upgrade to Linux"):
+        asyncio.run(programs.run(("rm", "file"), cwd=str(volume), volumes=[str(volume)]))
+    assert (volume / "file").exists()
+
+
+def test_every_program_of_a_move_is_confined(
+    volume: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("rsync", "du", "find"):
+        probe = f'cat "${{VOLUME:-.}}/out/marker" >>{tmp_path}/log 2>&1'
+        install(tmp_path, monkeypatch, name, f'{programs.find(name)} "$@" || exit; {probe}; true')
+    assert asyncio.run(FILES.size(str(volume)))
+    asyncio.run(copy(volume, tmp_path / "new" / "_data", is_live=True))
+    assert (tmp_path / "log").read_text().count(REFUSED) == 4
+
+
+@pytest.mark.parametrize("scheme", ["", "sftp:localhost:"])
+def test_restic_is_confined_and_still_reaches_its_repository(
+    volume: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, scheme: str
+) -> None:
+    target, server = tmp_path / "new" / "_data", ROOT / "usr/lib/openssh/sftp-server"
+    server = server if server.exists() else "/" / server.relative_to(ROOT)
+    assert server.exists(), "there is no SFTP server: run `make .sshd/fetched`"
+    script = f"""{programs.find("restic")} "$@" || exit
+        case "$*" in
+            *" backup "*) cat "{volume}/out/marker";;
+            *" restore "*) cat "{target}/out/marker";;
+        esac >>{tmp_path}/log 2>&1; true"""
+    install(tmp_path, monkeypatch, "restic", script)
+    install(tmp_path, monkeypatch, "ssh", f"exec {server}")
+    repository = Repository(
+        location=f"{scheme}{tmp_path}/store", environment={"RESTIC_PASSWORD": "x"}
+    )
+
+    async def save_and_restore() -> None:
+        restic = Restic()
+        await restic.open(repository, creates=True)
+        saved = await restic.save(repository, (str(volume),), lambda _: None, host="a.1", tags=[])
+        await restic.restore(repository, saved.id, "a volume", str(target), lambda _: None)
+
+    asyncio.run(save_and_restore())
+    assert (tmp_path / "log").read_text().count(REFUSED) == 2
+    assert (target / "file").read_text() == "own"
+    assert (target / "out").readlink() == tmp_path / "host"
