@@ -44,6 +44,7 @@ from swarmd.agent.pulls import Pulls
 from swarmd.config import AgentConfig
 from swarmd.errors import EngineError, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.tasks import expire
+from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, describe_incoming_mount
 from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
 from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
@@ -284,6 +285,12 @@ class Executor:
             there = await self._engine.inspect_volume(mount.source)
             if there is not None and (conflict := volume_conflict(mount, there)):
                 raise PreconditionError(conflict)
+        # The leader refuses these too, but a template can hide the name from it.
+        for name in (name for name in request.volume_names if INCOMING_INFIX in name):
+            volume = await self._engine.inspect_volume(name)
+            run = volume and volume.labels.get(OPERATION_LABEL)
+            if run and run != action.spec.labels.get(OPERATION_LABEL):
+                raise PreconditionError(describe_incoming_mount(name))
         async with self._networks.local.standing(request.node_local):
             container_id = await self._made(action.task, request)
         return Created(container_id=container_id, lost_image="" if image else action.local_image)

@@ -123,3 +123,5 @@ LOG_ROTATION_LEVEL = 8
 KEPT_LOGS_LEVEL = 8
 #: Adds the receivers of notifications.
 RECEIVERS_LEVEL = 8
+#: A node saves and restores the volumes that a dump does not cover.  Adds warnings to operations.
+DUMP_FILES_LEVEL = 9

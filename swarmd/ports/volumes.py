@@ -126,7 +126,7 @@ class Archive(Protocol):
         ...
 
     async def load(self, repository: Repository, snapshot_id: str, into: Command | None) -> None:
-        """Feed a saved output to a command; without one, only verify that it can be read."""
+        """Feed a saved output to a command; without one, only verify that the snapshot can be read."""
         ...
 
     async def read(self, repository: Repository, snapshot_id: str) -> bytes:
@@ -138,4 +138,8 @@ class Archive(Protocol):
 
         Its keys are last, hourly, daily, weekly, monthly and yearly.
         """
+        ...
+
+    async def delete(self, repository: Repository, snapshot_ids: Sequence[str]) -> None:
+        """Delete these snapshots, and the data that only they have."""
         ...

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
 from swarmd.model.spec import SECOND
-from swarmd.model.storage.operation import OPERATION_LABEL, Operation
+from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, Operation
 from swarmd.ports import Volume
 from swarmd.ports.bundle import Ports
 
@@ -73,14 +73,16 @@ class LocalVolumes:
                 )
         return paths
 
-    async def incoming(self, operation: Operation) -> list[Volume]:
+    async def incoming(
+        self, operation: Operation, *, may_run: tuple[str, ...] | None = None
+    ) -> list[Volume]:
         """The volumes that `prepare` has made."""
         listed = await self._listed()
         names = [operation.incoming(one.name) for one in operation.volumes]
         for name in names:
             if name not in listed or listed[name].labels.get(OPERATION_LABEL) != operation.run:
                 raise PreconditionError(f"somebody removed volume {name}: try again")
-            _check(listed[name], None)
+            _check(listed[name], may_run)
         return [listed[name] for name in names]
 
     async def switch(self, operation: Operation) -> tuple[str, ...]:
@@ -95,8 +97,9 @@ class LocalVolumes:
         for one, new in zip(operation.volumes, incoming, strict=True):
             before = f"{one.name}-before-{stamp}"
             has_files = await self._files.has_files(new.path)
-            # A dump has nothing of a volume that it left empty.
-            if has_files or (has_files is not None and not operation.reads_dump):
+            # A dump has nothing of a volume that it left empty.  One that came as files is marked.
+            is_restored = not operation.reads_dump or await self._files.is_marked(new.path)
+            if has_files or (has_files is not None and is_restored):
                 live = listed.get(one.name) or await self._engine.create_volume(
                     one.name, one.labels
                 )
@@ -116,7 +119,7 @@ class LocalVolumes:
         left = []
         for volume in (await self._listed()).values():
             run = volume.labels.get(OPERATION_LABEL)
-            if run and not is_open(run) and volume.name.endswith(f"-incoming-{run[-8:]}"):
+            if run and not is_open(run) and volume.name.endswith(INCOMING_INFIX + run[-8:]):
                 if volume.running or volume.stopped:
                     left.append(volume.name)
                 else:

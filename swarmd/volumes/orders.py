@@ -12,20 +12,23 @@ from swarmd.defaults import NODE_PORT
 from swarmd.errors import NotPermittedError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.base import Record
+from swarmd.model.features import DUMP_FILES_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Role
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_KEEP, RESTORE_COMMAND, value
-from swarmd.model.storage.operation import Action, Backup, Operation, Phase
+from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
 from swarmd.peers.pool import address_of
 from swarmd.ports import Crypto, Timestamp
 from swarmd.ports.volumes import Repository
-from swarmd.store.entry import Change, PutOperation
+from swarmd.store.entry import Change, PutOperation, level_of
 from swarmd.store.view import View
 from swarmd.volumes.phases import failed
 from swarmd.volumes.repository import SNAPSHOT_ID, location_of, repository_of
-from swarmd.volumes.slots import name_of
+from swarmd.volumes.requests import describe_outdated_node
+from swarmd.volumes.slots import list_dumped_volumes, name_of
 
 _PROBLEM_CHARS, _NAME_CHARS = 600, 255
+_MAX_WARNINGS = 5
 _MOST_BYTES = 1 << 62
 
 
@@ -39,6 +42,8 @@ class Order(Record, frozen=True, kw_only=True):
     command: tuple[str, ...] = ()
     keep: Mapping[str, int] = {}
     stack: str = ""
+    #: the volumes that a dump is known to cover; None from a leader below `DUMP_FILES_LEVEL`
+    dumped: tuple[str, ...] | None = None
 
 
 class Report(Record, frozen=True, kw_only=True):
@@ -54,6 +59,7 @@ class Report(Record, frozen=True, kw_only=True):
     #: the snapshot that a backup has made
     backup: Backup | None = None
     kept: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
 
 def _awaiting(view: View, node_id: str, report: Report) -> Operation | None:
@@ -82,6 +88,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
         command=value(labels, command) or (),
         keep=value(labels, BACKUP_KEEP),
         stack=labels.get(NAMESPACE_LABEL, ""),
+        dumped=list_dumped_volumes(view, service, operation.slot, node) if service else (),
     )
 
 
@@ -103,6 +110,9 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
         is_reported=report.is_done,
         kept=tuple(one_line(name)[:_NAME_CHARS] for name in report.kept[: len(operation.volumes)]),
     )
+    if report.warnings and level_of(view.cluster) >= DUMP_FILES_LEVEL:
+        texts = (one_line(text)[:_PROBLEM_CHARS] for text in report.warnings[:_MAX_WARNINGS])
+        changed = msgspec.structs.replace(changed, warnings=tuple(texts))
     made = report.backup
     if made and operation.mode and report.is_done and SNAPSHOT_ID.fullmatch(made.id):
         backup = Backup(
@@ -115,6 +125,8 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
             filled=tuple(one.name for one in operation.volumes if one.name in made.filled),
         )
         changed = msgspec.structs.replace(changed, backup=backup)
+        if operation.mode is Mode.DUMP and (why := describe_outdated_node(view, operation, node)):
+            return failed(view, changed, f"the dump is saved, but {why}", now)
     return () if changed == operation else [PutOperation(record=changed)]
 
 

@@ -2,6 +2,9 @@
 
 Below the swarm's location, `swarm` is the repository of its state, and `services/NAME` that of a
 service.  A service's password is derived from the swarm's, so a worker can read only what it runs.
+
+restic saves either a command's output or files.  So a dump may be followed by a second snapshot,
+with the volumes that it does not cover.  Only both together are a backup.
 """
 
 import hmac
@@ -29,6 +32,10 @@ _VARIABLES = (
 _ASSIGNMENT = re.compile(r"(?:export\s+)?([A-Z][A-Z0-9]*_[A-Z0-9_]+)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*)\1""")
 _MODE = "mode="
+#: The tag of a dump that has a second snapshot.
+WITH_FILES_TAG = "with-files"
+#: Tags of that snapshot: the id of its dump, and each of its volumes.
+_DUMP, _VOLUME = "dump=", "volume="
 #: The `host` of the snapshots of the swarm's state.
 _STATE_HOST = "swarm"
 SNAPSHOT_ID = re.compile("[0-9a-f]{64}")
@@ -132,12 +139,50 @@ def tags_of(mode: Mode, stack: str, disk_bytes: int) -> list[str]:
 
 
 def backups_among(snapshots: Sequence[Snapshot], service: str) -> Iterator[Backup]:
-    """Those of a repository's snapshots that swarmd has made."""
+    """The complete backups that swarmd has made among a repository's snapshots."""
+    files = index_files_by_dump(snapshots)
     for one in snapshots:
+        if WITH_FILES_TAG in one.tags and one.id not in files:
+            continue
         number = re.search(r"\.([0-9]{1,9})$", one.host)
         slot = int(number[1]) if number else 0
         mode = next((mode for mode in Mode if f"{_MODE}{mode}" in one.tags), None)
         if mode and one.host == host_of(service, slot) and SNAPSHOT_ID.fullmatch(one.id):
-            disk = (int(tag[5:]) for tag in one.tags if re.fullmatch("disk=[0-9]{1,18}", tag))
-            size = next(disk, one.size_bytes)
+            size = _read_size(one) + (_read_size(files[one.id]) if one.id in files else 0)
             yield Backup(id=one.id, mode=mode, slot=slot, at=one.at, size_bytes=size)
+
+
+def _read_size(snapshot: Snapshot) -> int:
+    disk = (int(tag[5:]) for tag in snapshot.tags if re.fullmatch("disk=[0-9]{1,18}", tag))
+    return next(disk, snapshot.size_bytes)
+
+
+def _read_tags(snapshot: Snapshot, prefix: str) -> list[str]:
+    return [tag.removeprefix(prefix) for tag in snapshot.tags if tag.startswith(prefix)]
+
+
+def make_files_host(host: str) -> str:
+    """The host of the files beside a dump.  It is another one, so that retention counts only dumps."""
+    return f"{host}-files"
+
+
+def make_files_tags(dump_id: str, volumes: Sequence[str], disk_bytes: int) -> list[str]:
+    """The tags of the files beside a dump."""
+    return [_DUMP + dump_id, f"disk={disk_bytes}", *(_VOLUME + name for name in volumes)]
+
+
+def list_saved_volumes(files: Snapshot | None) -> list[str]:
+    """The volumes that were saved beside a dump."""
+    return _read_tags(files, _VOLUME) if files else []
+
+
+def index_files_by_dump(snapshots: Sequence[Snapshot]) -> dict[str, Snapshot]:
+    """The snapshots of files that belong to a dump, by the id of that dump."""
+    return {dump_id: snapshot for snapshot in snapshots for dump_id in _read_tags(snapshot, _DUMP)}
+
+
+def find_fragments(snapshots: Sequence[Snapshot], host: str) -> list[str]:
+    """The ids of a slot's dumps whose files are missing, and of its files whose dump is gone."""
+    files = index_files_by_dump([s for s in snapshots if s.host == make_files_host(host)])
+    dumps = {s.id for s in snapshots if s.host == host and WITH_FILES_TAG in s.tags}
+    return sorted([*(dumps - files.keys()), *(files[key].id for key in files.keys() - dumps)])

@@ -1,12 +1,12 @@
 """Checks what a client asks for, and makes the record of the operation.  Pure."""
 
-import contextlib
 from collections.abc import Iterator
 
 import msgspec
 
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
+from swarmd.model.features import DUMP_FILES_LEVEL
 from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
@@ -23,6 +23,7 @@ from swarmd.volumes.slots import (
     best_node,
     find_slot,
     homes_of,
+    list_dumped_volumes,
     name_of,
     refusal,
     sharers,
@@ -131,7 +132,23 @@ def planned(view: View, operation: Operation) -> Operation:
     volumes = volumes_for(view, operation, service)
     if operation.reads_dump and volumes and (why := scratch.obstacle(node)):
         raise WaitError(why)
+    if operation.reads_dump and (why := describe_outdated_node(view, operation, node)):
+        raise PreconditionError(why)
     return msgspec.structs.replace(operation, volumes=volumes)
+
+
+def describe_outdated_node(view: View, operation: Operation, node: Node) -> str:
+    """Why the node would leave out the volumes beside a dump; empty if it would not."""
+    service = view.service_named(operation.service)
+    if service is None or node.feature_level >= DUMP_FILES_LEVEL:
+        return ""
+    volumes = slot_volumes(view, service, operation.slot, node, writable_only=True, skip_binds=True)
+    dumped = list_dumped_volumes(view, service, operation.slot, node)
+    names = ", ".join(volume.name for volume in volumes if volume.name not in dumped)
+    return names and (
+        f"{name_of(node)} runs an older swarmd, which handles only the dump and not the files of "
+        f"volume {names}: upgrade it"
+    )
 
 
 def sharer_names(view: View, service: Service, slot: int) -> tuple[str, ...]:
@@ -200,12 +217,9 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
     is_only_read = action is Action.TRIAL and is_dump and not value(labels, RESTORE_COMMAND)
     if action is Action.PRUNE or is_only_read:
         return ()
-    if operation.mode is Mode.DUMP:  # it only checks them
-        with contextlib.suppress(PreconditionError):
-            return slot_volumes(
-                view, service, slot, view.nodes()[operation.node_id], writable_only=True
-            )
-        return ()
+    if operation.mode is Mode.DUMP:
+        node = view.nodes()[operation.node_id]
+        return slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True)
     nodes = filter(None, (view.node(operation.node_id), view.node(operation.source)))
     here, *there = (
         slot_volumes(view, service, slot, node, writable_only=action is not Action.MOVE)

@@ -16,6 +16,7 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.model.storage.coverage import describe_unsaved_mounts, list_dumped_mounts
 from swarmd.model.storage.operation import SlotVolume
 from swarmd.model.storage.volumes import SHARED_HOME, Volume, home_slot
 from swarmd.model.task import Task, TaskState, TaskStatus
@@ -146,11 +147,18 @@ def _names(spec: ServiceSpec, service: Service, slot: int, node: Node) -> list[s
 
 
 def slot_volumes(
-    view: View, service: Service, slot: int, node: Node, *, writable_only: bool
+    view: View,
+    service: Service,
+    slot: int,
+    node: Node,
+    *,
+    writable_only: bool,
+    skip_binds: bool = False,
 ) -> tuple[SlotVolume, ...]:
     """The slot's named volumes on the engine's own disk.  Raises PreconditionError.
 
     A task of another version counts too: an update may be rolled back.  So do the slot's sharers.
+    A writable volume that binds a directory of the host is an error, unless `skip_binds`.
     """
     found: dict[str, SlotVolume] = {}
     for one, spec in _specs(view, service, slot):
@@ -159,7 +167,7 @@ def slot_volumes(
             if not (is_lasting and volume.is_local and (volume.is_writable or not writable_only)):
                 continue
             name = expanded(volume.name, spec, one, slot, node)
-            if volume.device and not volume.is_writable:
+            if volume.device and (skip_binds or not volume.is_writable):
                 continue  # like a bind mount
             if volume.device or not _VOLUME_NAME.fullmatch(name):
                 raise PreconditionError(
@@ -170,6 +178,19 @@ def slot_volumes(
             plain = {key: text for key, text in labels.items() if "{{" not in text}
             found[name] = SlotVolume(name=name, labels=plain)
     return tuple(found[name] for name in sorted(found))
+
+
+def list_dumped_volumes(view: View, service: Service, slot: int, node: Node) -> tuple[str, ...]:
+    """The slot's volumes that its dump is known to cover."""
+    spec = view.spec(service)
+    mounts = (mount for mount in list_dumped_mounts(spec) if mount.type == "volume")
+    return tuple(expanded(mount.source, spec, service, slot, node) for mount in mounts)
+
+
+def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
+    """A warning for each mount of the service, or of its sharers, that backups leave out."""
+    for member in sharers(view, service, 1):
+        yield from describe_unsaved_mounts(view.spec(member), is_owner=member is service)
 
 
 def _specs(view: View, service: Service, slot: int) -> Iterator[tuple[Service, ServiceSpec]]:

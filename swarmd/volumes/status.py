@@ -13,6 +13,7 @@ from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phas
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.repository import last_good, location_of
+from swarmd.volumes.slots import describe_unsaved_data
 from swarmd.wire.times import rfc3339
 
 #: A backup is overdue this long after it was due.
@@ -69,6 +70,8 @@ class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_na
     sharers: tuple[str, ...]
     backup: ShownBackup | None
     stops_task: bool
+    #: what a restore or a trial did not bring back
+    warnings: tuple[str, ...] = ()
 
 
 def shown_backup(service: str, backup: Backup) -> ShownBackup:
@@ -101,6 +104,7 @@ def shown(view: View, operation: Operation) -> ShownOperation:
         backup=shown_backup(operation.service, operation.backup) if operation.backup else None,
         stops_task=operation.action in (Action.MOVE, Action.RESTORE)
         or operation.mode is Mode.STOPPED,
+        warnings=operation.warnings,
     )
 
 
@@ -155,4 +159,10 @@ def data_lines(view: View, service: str, now: Timestamp) -> tuple[str, ...]:
         elif one.action is Action.BACKUP and (backup := last_good(view, one)):
             when = f"{rfc3339(backup.at)[:19]}Z"
             lines[f"{one.id}/good"] = f"the last good {one.title} is from {when} ({backup.mode})"
-    return tuple(lines[key] for key in sorted(lines))
+        elif one.phase is Phase.DONE and one.warnings:
+            lines[one.id] = f"the last {one.title} warned: {'; '.join(one.warnings)}"
+    found = view.service_named(service)
+    unsaved = (
+        describe_unsaved_data(view, found) if found and view.spec(found).labels.get(BACKUP) else ()
+    )
+    return (*(lines[key] for key in sorted(lines)), *unsaved)

@@ -1,17 +1,28 @@
 """A node's work in one phase of an operation."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 
 import msgspec
 
 from swarmd.errors import PreconditionError
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
+from swarmd.model.storage.volumes import DUMP_COVERS
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
-from swarmd.ports.volumes import Command, Content, Progress, Repository
+from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
 from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.orders import Order, Report
-from swarmd.volumes.repository import backups_among, host_of, tags_of
+from swarmd.volumes.repository import (
+    WITH_FILES_TAG,
+    backups_among,
+    find_fragments,
+    host_of,
+    index_files_by_dump,
+    list_saved_volumes,
+    make_files_host,
+    make_files_tags,
+    tags_of,
+)
 from swarmd.volumes.transfer import Ask, Transfers
 
 #: While a copy takes longer than this, another one follows before the slot stops, up to a limit.
@@ -53,14 +64,11 @@ class Step:
         elif operation.action is Action.BACKUP:
             await self._back_up(repository, order)
         elif operation.action is Action.PRUNE:
-            await self._archive.prune(
-                repository, host_of(operation.service, operation.slot), order.keep
-            )
+            await self._prune(repository, order)
         elif operation.phase is Phase.LOADING:
-            assert operation.backup is not None
-            await self._archive.load(repository, operation.backup.id, self._command(order))
+            await self._load(repository, order)
         else:
-            await self._restore(repository)
+            await self._restore(repository, order)
 
     def _command(self, order: Order) -> Command:
         if not order.command:
@@ -99,12 +107,34 @@ class Step:
                 return
         host = host_of(backup.service, backup.slot)
         tags = tags_of(backup.mode, order.stack, self.report.total_bytes or backup.total_bytes)
+        others = self._select_undumped(paths, order) if backup.mode is Mode.DUMP else {}
+        tags += [WITH_FILES_TAG] if others else []
         made = await self._archive.save(repository, content, self._progress(), host=host, tags=tags)
+        # After the dump, so that no row in it names an upload that came too late for the backup.
+        size = made.size_bytes + (await self._save_files(repository, made, others) if others else 0)
         for path in paths:
             await self._files.mark(path)
-        self.update(
-            backup=Backup(id=made.id, mode=backup.mode, size_bytes=made.size_bytes, filled=filled)
+        self.update(backup=Backup(id=made.id, mode=backup.mode, size_bytes=size, filled=filled))
+
+    def _select_undumped(self, paths: Sequence[str], order: Order) -> dict[str, str]:
+        """The paths of the volumes that the dump is not known to cover, by their names."""
+        if order.dumped is None and len(paths) == 1:
+            return {}
+        pairs = zip(self._operation.volumes, paths, strict=True)
+        return {
+            volume.name: path for volume, path in pairs if volume.name not in (order.dumped or ())
+        }
+
+    async def _save_files(
+        self, repository: Repository, dump: Snapshot, paths: Mapping[str, str]
+    ) -> int:
+        """Save these volumes beside the dump.  Returns their size in bytes."""
+        size = sum([await self._files.size(path) for path in paths.values()])
+        host, tags = make_files_host(dump.host), make_files_tags(dump.id, list(paths), size)
+        await self._archive.save(
+            repository, tuple(paths.values()), self._progress(), host=host, tags=tags
         )
+        return size
 
     async def _volumes_to_save(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """Their paths, and the names of those that have files.
@@ -131,10 +161,23 @@ class Step:
                 )
         return tuple(one.path for one in volumes), filled
 
-    async def _restore(self, repository: Repository) -> None:
+    async def _prune(self, repository: Repository, order: Order) -> None:
+        host = host_of(self._operation.service, self._operation.slot)
+        # First too: a dump without its files must not count in place of a complete backup.
+        await self._delete_fragments(repository, host)
+        await self._archive.prune(repository, host, order.keep)
+        await self._delete_fragments(repository, host)
+
+    async def _delete_fragments(self, repository: Repository, host: str) -> None:
+        if fragments := find_fragments(await self._archive.snapshots(repository), host):
+            await self._archive.delete(repository, fragments)
+
+    async def _find_backup(self, repository: Repository) -> tuple[Backup, Snapshot | None]:
+        """The backup to restore, and the files beside it if it is a dump that has some."""
         operation, wanted = self._operation, self._operation.backup
         assert wanted is not None
-        listed = backups_among(await self._archive.snapshots(repository), operation.service)
+        snapshots = await self._archive.snapshots(repository)
+        listed = backups_among(snapshots, operation.service)
         found = next(
             (one for one in listed if (one.id, one.mode) == (wanted.id, wanted.mode)), None
         )
@@ -143,16 +186,72 @@ class Step:
                 f"{operation.subject} has no backup {wanted.id[:8]}: see "
                 f"`swarmd volume backups {operation.subject}`"
             )
+        return found, index_files_by_dump(snapshots).get(found.id)
+
+    async def _restore(self, repository: Repository, order: Order) -> None:
+        operation = self._operation
+        found, files = await self._find_backup(repository)
         is_dump = found.mode is Mode.DUMP
         # A dump says little of the room that it takes when it is loaded.
         size = max(found.size_bytes, await self._local.size(operation) if is_dump else 0)
         self.update(total_bytes=size)
         may_run = ("",) if operation.action is Action.TRIAL else operation.task_prefixes
         paths = await self._local.prepare(operation, size, may_run=may_run)
-        if is_dump and not paths:
+        if not is_dump:
+            for volume, path in zip(operation.volumes, paths, strict=True):
+                await self._restore_volume(repository, found.id, volume.name, path)
+        elif not paths:
             await self._archive.load(repository, found.id, None)
-        for volume, path in () if is_dump else zip(operation.volumes, paths, strict=True):
-            await self._archive.restore(repository, found.id, volume.name, path, self._progress())
-            if await self._files.has_files(path) is None:
-                raise PreconditionError(f"volume {volume.name} is no directory in this backup")
-            await self._files.sync(path)
+            if files:
+                await self._archive.load(repository, files.id, None)
+        elif files and order.dumped:  # otherwise only `_load` finds out what the dump covers
+            for name, path in self._select_undumped(paths, order).items():
+                if name in list_saved_volumes(files):
+                    await self._restore_volume(repository, files.id, name, path)
+
+    async def _restore_volume(
+        self, repository: Repository, snapshot_id: str, name: str, path: str
+    ) -> None:
+        await self._archive.restore(repository, snapshot_id, name, path, self._progress())
+        if await self._files.has_files(path) is None:
+            raise PreconditionError(f"volume {name} is no directory in this backup")
+        await self._files.mark(path)
+        await self._files.sync(path)
+
+    async def _load(self, repository: Repository, order: Order) -> None:
+        """Load the dump, and restore the files of the volumes that it leaves empty."""
+        operation = self._operation
+        found, files = await self._find_backup(repository)
+        await self._archive.load(repository, found.id, self._command(order))
+        incoming = await self._local.incoming(operation, may_run=(f"{operation.scratch_name}.",))
+        loaded, missing, saved = [], [], list_saved_volumes(files)
+        for volume, new in zip(operation.volumes, incoming, strict=True):
+            if await self._files.is_marked(new.path):
+                continue
+            if await self._files.has_files(new.path):
+                loaded.append(volume.name)
+            elif files and volume.name in saved:
+                await self._restore_volume(repository, files.id, volume.name, new.path)
+            else:
+                missing.append(volume.name)
+        dumped = order.dumped or (loaded if len(loaded) == 1 else ())
+        doubtful = [name for name in loaded if name not in dumped]
+        self.update(warnings=tuple(_describe_gaps(missing, doubtful, saved)))
+
+
+def _describe_gaps(
+    missing: Sequence[str], doubtful: Sequence[str], saved: Sequence[str]
+) -> Iterator[str]:
+    """Warn of volumes that stayed empty, and of those that may only have a new task's first files."""
+    if missing:
+        yield (
+            f"this backup has nothing of volume {', '.join(missing)}: a restore leaves it as it "
+            "is on that node, so on a new home it is empty or an old copy"
+        )
+    if doubtful:
+        advice = (
+            f"to get the saved files instead, name the dump's paths in {DUMP_COVERS}, and restore again"
+            if set(doubtful) & set(saved)
+            else "this backup has no other files of it"
+        )
+        yield f"volume {', '.join(doubtful)} gets only what the task that loads the dump writes: {advice}"

@@ -109,6 +109,8 @@ class ContainerRequest(Record, frozen=True, kw_only=True):
     volumes: tuple[Mount, ...] = ()
     #: networks that this node makes by itself
     node_local: tuple[NodeLocal, ...] = ()
+    #: the volumes that it mounts, with their templates expanded
+    volume_names: tuple[str, ...] = ()
 
     def connects(self, container_id: str) -> tuple[tuple[str, bytes], ...]:
         """(network, body) of each `networks/connect` that has to follow the create."""
@@ -184,6 +186,9 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
         later=tuple((e.network, e) for e in joined[len(at_create) :]),
         volumes=tuple(_mount(mount, fields) for mount in container.mounts if wished_driver(mount)),
         node_local=node_local(spec),
+        volume_names=tuple(
+            mount.get("Source", "") for mount in host_config.mounts if mount["Type"] == "volume"
+        ),
     )
 
 

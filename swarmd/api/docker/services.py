@@ -29,6 +29,8 @@ from swarmd.model.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, autoscaled_hint
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.coverage import describe_unsaved_mounts
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import TaskState
 from swarmd.model.task_api import socket_warning
 from swarmd.model.validation.pitfalls import pitfalls
@@ -105,11 +107,31 @@ def _sockets(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]
 def _backups(view: View, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
     """A deployment or a rollback ends backups that were set by hand."""
     if new.labels.get(BACKUP):
-        return [] if location_of(view) else [NO_REPOSITORY]
+        return _list_sharers_gaps(view, new) if location_of(view) else [NO_REPOSITORY]
     was_saved = old is not None and old.labels.get(BACKUP)
     return (
         [f"{new.name} is no longer backed up: it has lost the label {BACKUP}"] if was_saved else []
-    )
+    ) + _list_sharers_gaps(view, new)
+
+
+def _list_sharers_gaps(view: View, spec: ServiceSpec) -> list[str]:
+    """What the backups of a shared home leave out, for whichever service is deployed later."""
+    if not (owner := spec.labels.get(SHARED_HOME)):
+        return []
+    # Only of its stack: the caller may see no other.
+    stored = map(view.spec, view.services().values())
+    stack = spec.labels.get(NAMESPACE_LABEL)
+    specs = {
+        other.name: other for other in (*stored, spec) if other.labels.get(NAMESPACE_LABEL) == stack
+    }
+    if owner not in specs or not specs.pop(owner).labels.get(BACKUP):
+        return []
+    return [
+        warning
+        for sharer in specs.values()
+        if sharer.labels.get(SHARED_HOME) == owner and spec.name in (owner, sharer.name)
+        for warning in describe_unsaved_mounts(sharer, is_owner=False)
+    ]
 
 
 def _first_run(call: Call, identity: str) -> list[str]:

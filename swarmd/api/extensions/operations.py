@@ -14,14 +14,14 @@ from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, NotFoundError, PreconditionError
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
-from swarmd.model.storage.operation import Action, Mode, Operation
+from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Kind, PutOperation
 from swarmd.store.view import View
 from swarmd.volumes.phases import failed
-from swarmd.volumes.requests import Request, backup_mode, left_behind, planned, requested
-from swarmd.volumes.slots import absence, bound_slots, find_slot
+from swarmd.volumes.requests import Request, left_behind, planned, requested
+from swarmd.volumes.slots import absence, bound_slots, describe_unsaved_data, find_slot
 from swarmd.volumes.status import problems, shown
 
 
@@ -85,10 +85,11 @@ def _as_planned(view: View, operation: Operation) -> Operation:
 
 def _warnings(view: View, operation: Operation) -> list[str]:
     service, _ = find_slot(view, operation.subject)
-    is_dump = operation.action is Action.BACKUP and backup_mode(view, service) is Mode.DUMP
+    if operation.action is Action.BACKUP:
+        return list(describe_unsaved_data(view, service))
     return [
         f"{path} is a directory of the host, and is not part of the {operation.title}"
-        for path in (() if is_dump else left_behind(view, service))
+        for path in left_behind(view, service)
     ]
 
 

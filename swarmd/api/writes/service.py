@@ -59,6 +59,7 @@ from swarmd.model.schedule import overlaps_runs
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import CANARY, PREFER, PUBLISH_ON, STRATEGY, turned_on
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
+from swarmd.model.storage.operation import describe_incoming_mount
 from swarmd.model.validation.needed_level import has_secret_variables
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
@@ -289,6 +290,15 @@ def _free_name(view: View, request_id: RequestID) -> str:
     return name
 
 
+def _check_mounts(view: View, spec: ServiceSpec) -> None:
+    """Refuse the volumes that open operations fill, or are about to."""
+    suffixes = tuple(operation.incoming("") for operation in view.open_operations().values())
+    container = spec.task_template.container_spec
+    for mount in container.mounts if container else ():
+        if mount.type == "volume" and mount.source.endswith(suffixes):
+            raise InvalidArgumentError(describe_incoming_mount(mount.source))
+
+
 def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     """With ids of networks instead of their names.  Raises if the cluster cannot have it."""
     spec = with_traefik(spec, view.cluster)
@@ -297,6 +307,7 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     if any(one.named_resource_spec for one in reservations(spec).generic_resources):
         check_level(view, NAMED_UNITS_LEVEL, "reservations of a named resource")
     _check_relations(view, spec)
+    _check_mounts(view, spec)
     networks = tuple(_network(view, config) for config in template.networks)
     _check_encryption(view, networks)
     if any(config.target == "none" for config in networks):

@@ -22,7 +22,8 @@ function Alerts({ label, texts, tone = "" }) {
 function status(one) {
   if (!hasEnded(one)) return one.Text;
   const detail = one.Phase === "failed" ? one.Text.replace(/^failed: /, "") : one.Kept.length > 0 && `The old data is in ${one.Kept.join(", ")}.`;
-  return html`<div><${Badge} text=${one.Phase} tone=${TONES[one.Phase]} /> ${detail}</div>`;
+  const warnings = (one.Warnings ?? []).map((text) => ` Warning: ${text}.`);
+  return html`<div><${Badge} text=${one.Phase} tone=${TONES[one.Phase]} /> ${detail}${warnings}</div>`;
 }
 
 function Operations({ title, rows, timeTitle }) {

@@ -5,5 +5,6 @@ Modules:
     volumes    the volumes of a spec, and uses that lose data
     per_slot   expands the mount option `per=slot`
     homes      when a node became a slot's home, or ceased to be; its lease
+    coverage   the mounts that a dump covers, and those that no backup holds
     operation  a move, backup or restore of a slot's data
 """

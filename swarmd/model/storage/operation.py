@@ -12,6 +12,8 @@ from swarmd.ports import Timestamp
 
 #: On a volume that an operation fills, and on its scratch service.  The value is its `run`.
 OPERATION_LABEL = "swarmd.operation"
+#: In the name of such a volume.
+INCOMING_INFIX = "-incoming-"
 #: What the swarm's own state is called where a slot has its name.
 STATE = "the swarm's state"
 
@@ -53,7 +55,7 @@ _OF_NODE = (Phase.ONLINE, Phase.LOADING, Phase.OFFLINE, Phase.SWITCHING)
 class Mode(StrEnum):
     """What a backup holds."""
 
-    #: the output of a command in the task
+    #: the output of a command in the task, and the volumes that it does not cover
     DUMP = "dump"
     #: the volumes, while no task runs
     STOPPED = "stopped"
@@ -131,6 +133,8 @@ class Operation(Record, frozen=True, kw_only=True):
     earlier_problem: str = ""
     #: the services whose tasks all have the slot's home, and stop with it
     sharers: tuple[str, ...] = ()
+    #: what a restore or a trial did not bring back; from `features.DUMP_FILES_LEVEL` on
+    warnings: tuple[str, ...] = ()
 
     @property
     def task_prefixes(self) -> tuple[str, ...]:
@@ -199,9 +203,14 @@ class Operation(Record, frozen=True, kw_only=True):
 
     def incoming(self, volume: str) -> str:
         """The name of the volume that is filled to take the place of `volume`."""
-        return f"{volume}-incoming-{self.run[-8:]}"
+        return f"{volume}{INCOMING_INFIX}{self.run[-8:]}"
 
 
 def operation_id(service: str, slot: int, action: Action) -> str:
     """`db.1/backup`."""
     return f"{service}.{slot}/{action}"
+
+
+def describe_incoming_mount(volume: str) -> str:
+    """Why only an operation's scratch service may mount a volume that the operation fills."""
+    return f"volume {volume} belongs to a move or a restore, which removes it: mount another volume"

@@ -6,16 +6,21 @@ It reads specs as Docker's JSON, because the command line checks stack files wit
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
-from swarmd.model.features import OPERATIONS_LEVEL
-from swarmd.model.setting_types import TEXT, Setting
+from swarmd.model.features import DUMP_FILES_LEVEL, OPERATIONS_LEVEL
+from swarmd.model.setting_types import COMMA_LIST, TEXT, Setting
 
 Spec: TypeAlias = Mapping[str, Any]
 
 SHARED_HOME = "swarmd.shared-home"
+DUMP_COVERS = "swarmd.dump-covers"
 OLD_COPY = "swarmd.old-copy."
 _SHARED_HELP = "Keep all tasks at the home of this service's slot 1, and move them with it"
+_COVERS_HELP = "Mount targets whose data is in the dump; other volumes are saved as files"
 #: Rows of `settings.SETTINGS`.
-SETTINGS = {SHARED_HOME: Setting(SHARED_HOME, TEXT, _SHARED_HELP, level=OPERATIONS_LEVEL)}
+SETTINGS = {
+    SHARED_HOME: Setting(SHARED_HOME, TEXT, _SHARED_HELP, level=OPERATIONS_LEVEL),
+    DUMP_COVERS: Setting(DUMP_COVERS, COMMA_LIST, _COVERS_HELP, level=DUMP_FILES_LEVEL),
+}
 
 
 def home_slot(labels: Mapping[str, str], service: str, slot: int) -> tuple[str, int]:

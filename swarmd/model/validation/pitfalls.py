@@ -10,7 +10,12 @@ from swarmd.model.autoscale import policy_of
 from swarmd.model.constraints import parse
 from swarmd.model.networking.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.volumes import two_writers, volumes
+from swarmd.model.storage.coverage import (
+    describe_unsaved_mounts,
+    list_data_mounts,
+    list_dumped_mounts,
+)
+from swarmd.model.storage.volumes import DUMP_COVERS, two_writers
 
 _PREFIX = "swarmd."
 _KNOWN = sorted(
@@ -57,22 +62,18 @@ def _backups(spec: ServiceSpec) -> Iterator[str]:
     labels = spec.labels
     if not (labels.get(settings.BACKUP) or labels.get(settings.BACKUP_COMMAND)):
         return
-    saved = {
-        one.target for one in volumes(msgspec.to_builtins(spec)) if one.keeps_data and one.is_local
-    }
     if labels.get(settings.BACKUP_COMMAND) and not labels.get(settings.RESTORE_COMMAND):
         yield (
             f"swarmd can neither restore nor try the dumps of {settings.BACKUP_COMMAND} yet: add "
             f"{settings.RESTORE_COMMAND}, as docs/backups.md shows"
         )
-    if labels.get(settings.BACKUP_COMMAND) and len(saved) > 1:
-        yield f"only the dump is saved: make sure that it covers all of {', '.join(sorted(saved))}"
-    if labels.get(settings.BACKUP) and not labels.get(settings.BACKUP_COMMAND):
-        container = spec.task_template.container_spec
-        for mount in container.mounts if container else ():
-            is_data = mount.type in ("bind", "volume") and not mount.source.endswith(".sock")
-            if is_data and not mount.read_only and mount.target not in saved:
-                yield f"backups leave out {mount.target}: only named local volumes are saved"
+    targets = sorted(mount.target for mount in list_data_mounts(spec))
+    if labels.get(settings.BACKUP_COMMAND) and targets and not list_dumped_mounts(spec):
+        yield (
+            f"swarmd cannot tell whether the dump covers all of {', '.join(targets)}, so backups "
+            f"also copy the volumes' files: name the paths that it covers in {DUMP_COVERS}"
+        )
+    yield from describe_unsaved_mounts(spec)
 
 
 def _autoscaling(spec: ServiceSpec) -> Iterator[str]:

@@ -55,6 +55,7 @@ from swarmd.model.spec import (
     UpdateOrder,
     kind_of,
 )
+from swarmd.model.storage.coverage import check_dump_covers
 from swarmd.model.storage.homes import check_shared_home
 from swarmd.model.validation.spec_size import size_problem
 
@@ -268,6 +269,7 @@ def _check_port_map(spec: ServiceSpec) -> None:
 
 def _check_stateful(spec: ServiceSpec) -> None:
     check_shared_home(spec)
+    check_dump_covers(spec)
     if is_stateful(spec.labels) and spec.mode.kind is not ModeKind.REPLICATED:
         raise InvalidArgumentError(
             f"per=slot, {STICKY} and {ORDERED} need a replicated service: remove them, or change "

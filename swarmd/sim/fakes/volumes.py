@@ -177,10 +177,14 @@ class SimArchive(_Programs):
 
     async def load(self, repository: Repository, snapshot_id: str, into: Command | None) -> None:
         """See `Archive`."""
+        if into is None:
+            await self._opened(repository)
+            if not self._storage.contents[snapshot_id]:
+                raise ProgramError(f"snapshot {snapshot_id[:8]} is damaged")
+            return
         writes = await self._writes(repository, snapshot_id, _DUMP)
-        if into is not None:
-            await self._fill(self._volume_of(into), writes, lambda _: None)
-            self._volume_of(into)
+        await self._fill(self._volume_of(into), writes, lambda _: None)
+        self._volume_of(into)
 
     async def read(self, repository: Repository, snapshot_id: str) -> bytes:
         """See `Archive`."""
@@ -193,3 +197,8 @@ class SimArchive(_Programs):
         """See `Archive`.  A simulation is too short for any snapshot to expire."""
         del host, keep
         await self._opened(repository)
+
+    async def delete(self, repository: Repository, snapshot_ids: Sequence[str]) -> None:
+        """See `Archive`."""
+        listed = await self._opened(repository)
+        listed[:] = [snapshot for snapshot in listed if snapshot.id not in snapshot_ids]

@@ -18,6 +18,7 @@ from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.workloads.client import API, Client, at
 from swarmd.sim.world import Machine, World
 from swarmd.store.view import View
+from swarmd.volumes.repository import index_files_by_dump
 
 LOCATION, SECRET = "s3:https://s3.test/backups", "store"
 #: Labels for each mode of backups.
@@ -26,6 +27,8 @@ MODES: tuple[dict[str, str], ...] = (
     {settings.BACKUP_MODE: "live"},
     {settings.BACKUP_COMMAND: "dump", settings.RESTORE_COMMAND: "load"},
 )
+#: The second volume of a database that is dumped.  The dump does not cover it.
+UPLOADS = "uploads"
 #: A host that was in trouble this recently may not have stopped a slot in time.
 _RECENT_S = 10.0
 
@@ -106,6 +109,8 @@ class DataChecks:
         self._world, self._service, self._volume = world, service, volume
         #: slot → the writes that its next task must find, and who made the last
         self._newest: dict[int, tuple[tuple[str, ...], str]] = {}
+        #: slot → the dump that was restored since its last start
+        self._restored: dict[int, str] = {}
         self._view: View | None = None
         #: (slot, node): the slot was restored elsewhere while that home was down
         self._given_up: set[tuple[int, str]] = set()
@@ -113,6 +118,7 @@ class DataChecks:
     def forget(self, slot: int) -> None:
         """The slot has lost its home, and may start on anything."""
         self._newest.pop(slot, None)
+        self._restored.pop(slot, None)
 
     def follow(self, before: View, view: View) -> list[Operation]:
         """Note the restores that have ended.  Returns them, with the moves."""
@@ -129,6 +135,7 @@ class DataChecks:
                     (saved,) = self._world.storage.contents[one.backup.id].values()
                     assert isinstance(saved, tuple)
                     self._newest[one.slot] = self._own(saved), ""
+                    self._restored[one.slot] = one.backup.id
                 self._given_up.discard((one.slot, one.node_id))
         return ended
 
@@ -146,6 +153,7 @@ class DataChecks:
             return
         expected, writer = self._newest.get(slot, (None, ""))
         if what == "start":
+            self._check_uploads(machine, container, slot)
             if expected is not None and writes[:-1] != expected:
                 self._world.violate(
                     f"{container.name} starts on {machine.name} with {len(writes) - 1} writes, and "
@@ -158,6 +166,19 @@ class DataChecks:
                     )
         if what == "start" or writer == container.id:
             self._newest[slot] = writes, container.id
+
+    def _check_uploads(self, machine: Machine, container: Container, slot: int) -> None:
+        """The first task after a restore finds the files that were saved beside the dump."""
+        name, dump_id = f"{UPLOADS}-{slot}", self._restored.pop(slot, "")
+        if not dump_id or name not in machine.engine.volumes_of(container.id):
+            return
+        storage = self._world.storage
+        snapshots = [snapshot for listed in storage.snapshots.values() for snapshot in listed]
+        files = index_files_by_dump(snapshots).get(dump_id)
+        saved = storage.contents[files.id].get(name) if files else None
+        found = self._own(machine.engine.directories[volume_path(name)])[:-1]
+        if not isinstance(saved, tuple) or found != self._own(saved):
+            self._world.violate(f"{container.name} starts without the {name} of its backup")
 
     def _should_have_stopped(self, machine: Machine, slot: int) -> bool:
         """Whether it runs the slot, although its swarmd and its engine could have stopped that."""

@@ -8,11 +8,11 @@ from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
 from swarmd.model import settings
 from swarmd.model.container_options import POST_START, PRE_STOP
 from swarmd.model.storage.per_slot import PER, expand_per_slot
-from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.storage.volumes import DUMP_COVERS, SHARED_HOME
 from swarmd.sim.checks.history import UnansweredError
 from swarmd.sim.fakes.engine_state import WORK
 from swarmd.sim.workloads.client import Client
-from swarmd.sim.workloads.data import MODES, DataClient
+from swarmd.sim.workloads.data import MODES, UPLOADS, DataClient
 from swarmd.sim.world import World
 
 CRON, ELASTIC, MOBILE, DATABASE = "cron", "elastic", "mobile", "database"
@@ -126,6 +126,11 @@ class Fleet:
             container["Mounts"] = [
                 {"Type": "volume", "Source": VOLUME, "Target": "/d", PER: "slot"}
             ]
+            if settings.BACKUP_COMMAND in labels:
+                labels[DUMP_COVERS] = "/d"
+                container["Mounts"] += [
+                    {"Type": "volume", "Source": UPLOADS, "Target": "/u", PER: "slot"}
+                ]
         elif name in SHARERS:
             container["Mounts"] = [{"Type": "volume", "Source": "shared", "Target": "/s"}]
             container["Labels"] = _HOOKS

@@ -129,7 +129,11 @@ def test_a_time_without_a_backup_is_refused(at: str, error: str) -> None:
         ({settings.BACKUP: "@daily"}, ["backups leave out /host"]),
         (
             {settings.BACKUP_COMMAND: "dump"},
-            ["can neither restore nor try", "covers all of /a, /b"],
+            ["can neither restore nor try", "covers all of /a, /b", "backups leave out /host"],
+        ),
+        (
+            {settings.BACKUP_COMMAND: "dump", "swarmd.dump-covers": "/a, /host"},
+            ["can neither restore nor try"],
         ),
         ({}, []),
     ],

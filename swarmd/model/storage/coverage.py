@@ -1,0 +1,58 @@
+"""Which mounts of a spec a dump covers, and which ones no backup holds."""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.settings import BACKUP_COMMAND
+from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.model.storage.volumes import DUMP_COVERS, volumes
+
+
+def list_data_mounts(spec: ServiceSpec) -> list[Mount]:
+    """The volumes and host paths that a task may write to."""
+    container = spec.task_template.container_spec
+    return [
+        mount
+        for mount in (container.mounts if container else ())
+        if mount.type in ("bind", "volume")
+        and not (mount.read_only or mount.source.endswith(".sock"))
+    ]
+
+
+def list_dumped_mounts(spec: ServiceSpec) -> list[Mount]:
+    """The mounts that a dump is known to cover: those that the label names, or the only one."""
+    mounts = list_data_mounts(spec)
+    if targets := _parse_targets(spec):
+        return [mount for mount in mounts if mount.target in targets]
+    return mounts if len(mounts) == 1 else []
+
+
+def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iterator[str]:
+    """A warning for each mount that backups leave out.  Only the owner of a home is dumped."""
+    saved = {
+        volume.target
+        for volume in volumes(msgspec.to_builtins(spec))
+        if volume.keeps_data and volume.is_local and not volume.device
+    }
+    if is_owner and spec.labels.get(BACKUP_COMMAND):
+        saved.update(mount.target for mount in list_dumped_mounts(spec))
+    for mount in list_data_mounts(spec):
+        if mount.target not in saved:
+            yield f"backups leave out {mount.target} of {spec.name}: only named local volumes are saved"
+
+
+def check_dump_covers(spec: ServiceSpec) -> None:
+    """Raises InvalidArgumentError if the label names a path that is no writable mount."""
+    for target in _parse_targets(spec):
+        known = [mount.target for mount in list_data_mounts(spec)]
+        if target not in known:
+            advice = f"choose among {', '.join(known)}" if known else "remove the label"
+            raise InvalidArgumentError(
+                f"label {DUMP_COVERS}: {target} is not the target of a writable mount: {advice}"
+            )
+
+
+def _parse_targets(spec: ServiceSpec) -> list[str]:
+    return list(filter(None, map(str.strip, spec.labels.get(DUMP_COVERS, "").split(","))))

@@ -1,0 +1,207 @@
+"""A dump and the other volumes of its home, on simulated hosts."""
+
+import asyncio
+import json
+from unittest.mock import AsyncMock
+
+import pytest
+
+from swarmd.api.docker.services import _list_sharers_gaps
+from swarmd.errors import SwarmError
+from swarmd.model import settings
+from swarmd.model.features import DUMP_FILES_LEVEL
+from swarmd.model.storage.operation import Operation, Phase
+from swarmd.model.storage.volumes import DUMP_COVERS
+from swarmd.ports.volumes import Snapshot
+from swarmd.sim.fakes.engine_state import volume_path
+from swarmd.sim.fakes.volumes import SimArchive, SimVolumeFiles
+from swarmd.sim.workloads.data import LOCATION
+from swarmd.volumes.repository import backups_among
+from swarmd.volumes.status import data_lines
+from tests.unit.volumes.scene import DUMPS, Scene
+from tests.unit.volumes.test_sharing import SHARING, create, nodes
+
+
+async def deploy(scene: Scene, labels: dict[str, str], *volumes: str) -> None:
+    """On `other`: `app` with these volumes, and `worker` with `photos`."""
+    await scene.set_node(scene.other, Labels={settings.home_label("app", 1): "yes"})
+    await create(scene, "app", 1, SHARING | labels, *volumes)
+    await create(scene, "worker", 1, SHARING, "photos")
+    await scene.until(lambda: len(nodes(scene)) == 2)
+    write(scene, "photos", "photo")
+
+
+def write(scene: Scene, volume: str, *content: str) -> None:
+    scene.other.engine.directories[volume_path(volume)] = content
+
+
+async def run(scene: Scene, action: str, expected: Phase = Phase.DONE, **more: object) -> Operation:
+    if action == "restore":
+        more |= {"Backup": scene.last("backup", "app").backup.id, "Mode": "dump"}
+    await scene.ask(action, slot="app.1", **more)
+    await scene.until(lambda: scene.last(action, "app").has_ended)
+    operation = scene.last(action, "app")
+    assert operation.phase is expected, operation.problem
+    return operation
+
+
+def list_snapshots(scene: Scene) -> list[Snapshot]:
+    return scene.world.storage.snapshots[f"{LOCATION}/services/app"]
+
+
+@pytest.mark.parametrize(
+    ("volumes", "covers", "copied", "warning"),
+    [
+        (["rows"], "", ["photos"], ""),
+        (["rows", "photos"], "/rows", ["photos"], ""),
+        (["rows", "wal"], "/rows,/wal", ["photos"], ""),
+        (["rows", "wal"], "", ["photos", "rows", "wal"], DUMP_COVERS),
+    ],
+)
+def test_all_volumes_of_a_lost_home_come_back(
+    volumes: list[str], covers: str, copied: list[str], warning: str
+) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await deploy(scene, DUMPS | {DUMP_COVERS: covers}, *volumes)
+        write(scene, "rows", "row")
+        await run(scene, "backup")
+        assert list(scene.world.storage.contents[list_snapshots(scene)[-1].id]) == copied
+        assert len(list(backups_among(list_snapshots(scene), "app"))) == 1
+        scene.world.kill(scene.other, power=True)
+        await asyncio.sleep(30)
+        restore = await run(scene, "restore", Node=scene.home.node_id)
+        assert [scene.writes(scene.home, name)[0] for name in ("rows", "photos")] == [
+            "row",
+            "photo",
+        ]
+        assert [warning in text for text in restore.warnings] == [True] * bool(warning)
+
+    scene.play(story)
+
+
+def test_a_volume_that_was_saved_empty_is_restored_empty() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await deploy(scene, DUMPS, "rows")
+        write(scene, "photos")
+        await run(scene, "backup")
+        write(scene, "photos", "later")
+        restore = await run(scene, "restore")
+        assert "later" not in scene.writes(scene.other, "photos")
+        assert "later" in scene.writes(scene.other, restore.kept[0])
+
+    scene.play(story)
+
+
+@pytest.mark.parametrize("labels", [DUMPS, {settings.BACKUP_COMMAND: "dump"}])
+def test_a_trial_reads_the_files_too(labels: dict[str, str]) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await deploy(scene, labels, "rows")
+        await run(scene, "backup")
+        await run(scene, "trial")
+        scene.world.storage.contents[list_snapshots(scene)[-1].id].clear()
+        await run(scene, "trial", Phase.FAILED)
+
+    scene.play(story)
+
+
+def test_a_dump_alone_leaves_the_other_volumes_as_they_are_and_says_so() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.set_node(scene.other, Labels={settings.home_label("app", 1): "yes"})
+        await create(scene, "app", 1, SHARING | DUMPS, "rows")
+        await scene.until(lambda: nodes(scene))
+        await run(scene, "backup")
+        assert [snapshot.tags for snapshot in list_snapshots(scene)] == [
+            ("mode=dump",)
+        ]  # as of 0.3
+        await create(scene, "worker", 1, SHARING, "photos")
+        await scene.until(lambda: len(nodes(scene)) == 2)
+        write(scene, "photos", "photo")
+        for action in ("trial", "restore"):
+            (warning,) = (await run(scene, action)).warnings
+            assert "has nothing of volume photos" in warning
+        assert scene.writes(scene.other, "photos")[0] == "photo"
+        assert f"the last trial restore of app.1 warned: {warning}" in data_lines(
+            scene.view, "app", 0
+        )
+
+    scene.play(story)
+
+
+def test_retention_counts_and_deletes_only_whole_backups(monkeypatch: pytest.MonkeyPatch) -> None:
+    scene = Scene()
+
+    async def keep_last(archive: SimArchive, repository, host: str, _keep: object) -> None:
+        own = [
+            snapshot.id for snapshot in await archive.snapshots(repository) if snapshot.host == host
+        ]
+        await archive.delete(repository, own[:-1])
+
+    async def story() -> None:
+        await deploy(scene, DUMPS, "rows")
+        for _ in range(2):
+            await run(scene, "backup")
+            await asyncio.sleep(15)  # the daily prune follows the first
+        assert len(list_snapshots(scene)) == 4
+        whole = list_snapshots(scene)[-2:]
+        monkeypatch.setattr(SimVolumeFiles, "size", AsyncMock(side_effect=OSError("unreadable")))
+        await run(scene, "backup", Phase.FAILED)
+        assert len(list_snapshots(scene)) == 5
+        assert list(backups_among(list_snapshots(scene), "app"))[-1].id == whole[0].id
+        await run(scene, "prune")
+        assert list_snapshots(scene) == whole
+
+    monkeypatch.setattr(SimArchive, "prune", keep_last)
+    scene.play(story)
+
+
+def test_an_older_node_is_named_if_there_is_more_than_the_dump(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("swarmd.volumes.requests.DUMP_FILES_LEVEL", DUMP_FILES_LEVEL + 100)
+    scene = Scene()
+
+    async def story() -> None:
+        assert (await scene.outcome("restore", **await scene.backed_up())).phase is Phase.DONE
+        await deploy(scene, DUMPS, "rows")
+        backup = await run(scene, "backup", Phase.FAILED)
+        assert backup.problem.startswith(f"the dump is saved, but {scene.other.name} runs an older")
+        for action in ("trial", "restore"):
+            with pytest.raises(SwarmError, match="not the files of volume photos: upgrade it"):
+                await run(scene, action)
+
+    scene.play(story, DUMPS)
+
+
+def test_what_cannot_be_saved_is_named_and_the_rest_is_saved() -> None:
+    scene = Scene()
+    bound = {"DriverConfig": {"Options": {"o": "bind", "device": "/srv"}}}
+    mounts = [
+        {"Type": "volume", "Source": "bound", "Target": "/bound", "VolumeOptions": bound},
+        {"Type": "volume", "Target": "/anonymous"},
+        {"Type": "bind", "Source": "/srv", "Target": "/host"},
+    ]
+
+    async def story() -> None:
+        with pytest.raises(SwarmError, match=r"/row is not the target .* choose among /rows"):
+            await create(scene, "app", 1, DUMPS | {DUMP_COVERS: "/row"}, "rows")
+        await deploy(scene, DUMPS | {settings.BACKUP: "@yearly"}, "rows")
+        task = {"ContainerSpec": {"Image": "busybox", "Mounts": mounts}}
+        spec = {"Name": "web", "Labels": SHARING, "TaskTemplate": task}
+        await scene.client.write("service_create", "POST", "", json.dumps(spec).encode())
+        backup = await run(scene, "backup")
+        assert [volume.name for volume in backup.volumes] == ["photos", "rows"]
+        lines = list(data_lines(scene.view, "app", 0)[-3:])
+        assert [line.split()[3] for line in lines] == ["/bound", "/anonymous", "/host"]
+        for name, warnings in (("app", lines), ("web", lines), ("worker", [])):
+            deployed = scene.view.spec(scene.view.service_named(name))
+            assert _list_sharers_gaps(scene.view, deployed) == warnings
+
+    scene.play(story)
