@@ -175,6 +175,8 @@ async def _handle(machine: Machine, route: str, request: Request) -> Response:
     handlers = {"network_create": networks.create}
     for part in (Backups(daemon), daemon.usage, daemon.volumes, daemon.routes, daemon.nouns):
         handlers.update(part.handlers())
+    if route not in handlers:  # such as the doctor's, which would examine the real host
+        return respond.error(501, f"{route} is not simulated")
     return await handlers[route](request)
 
 

@@ -9,6 +9,7 @@ import pytest
 #: A file that takes a class or a function from one of these modules simulates whole daemons.
 _SIMULATING = {
     "swarmd.sim.world",
+    "tests.unit.advice.conftest",
     "tests.unit.daemon.swarm",
     "tests.unit.stacks.simulated",
     "tests.unit.volumes.scene",

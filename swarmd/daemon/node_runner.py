@@ -15,7 +15,7 @@ from swarmd.lib.tasks import leaves
 from swarmd.manager.hooks import ApiHooks, NodeHooks
 from swarmd.node.node import Node
 from swarmd.node.settings import NodeSettings
-from swarmd.peers.identity import Identity, wipe
+from swarmd.peers.identity import REJOIN_STEPS, Identity, wipe
 from swarmd.peers.sealed_keys import opened
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
@@ -27,11 +27,7 @@ log = logging.getLogger(__name__)
 READY_S: Seconds = 20.0
 #: Longest wait for a leader after a manager is unlocked.
 UNLOCKED_S: Seconds = 5.0
-REJOIN = (
-    "this manager must not act on what is left of the swarm's log: on another manager, `node "
-    "demote` and `node rm --force` this node, then move its state directory away and join again; "
-    "if it was the only manager, restore a backup instead (`swarmd restore`)"
-)
+REJOIN = f"this manager must not act on what is left of the swarm's log: {REJOIN_STEPS}"
 
 
 class NodeRunner:

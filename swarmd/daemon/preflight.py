@@ -29,6 +29,7 @@ from swarmd.ports import (
     Seconds,
 )
 from swarmd.ports.bundle import Ports
+from swarmd.wire.errors import LEAVE_SWARM_MODE
 from swarmd.wire.swarm import InitRequest, JoinRequest
 
 log = logging.getLogger(__name__)
@@ -39,9 +40,8 @@ ENGINE_S: Seconds = 6.0
 AGAIN_S: Seconds = 0.5
 
 SWARM_MODE = (
-    "the engine beside swarmd is itself in swarm mode: run `docker swarm leave` on the engine's own "
-    "socket, or give swarmd another engine. Before you leave, `swarmd import --swarm` on a manager "
-    "saves the services as a stack file"
+    "the engine beside swarmd is itself in swarm mode: give swarmd another engine, or take this one "
+    f"out. {LEAVE_SWARM_MODE}"
 )
 
 
@@ -94,14 +94,13 @@ async def _hang_up(connection: Connection) -> None:
 def _taken(protocol: str, address: Address, error: OSError) -> str:
     if error.errno == errno.EADDRNOTAVAIL:
         return (
-            f"cannot listen on {address}: this machine does not have the address; choose one that "
-            "`ip address` shows, or, if the machine's address has changed, leave the swarm and "
-            "join again"
+            f"cannot listen on {address}: this machine does not have the address; for a new node "
+            "choose one that `ip address` shows, and for an existing node give the machine that "
+            "address back"
         )
     return (
         f"cannot listen on {protocol} {address} for the swarm's other nodes: {error}; stop the "
-        "program that uses the port, or, if this machine's address has changed, leave the swarm "
-        "and join again"
+        "program that uses the port"
     )
 
 

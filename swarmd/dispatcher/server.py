@@ -280,8 +280,8 @@ class Dispatcher:
         log.info("a node opened a session", extra={"node": node_id, "session": session_id})
         if twin := self._clones.came(node_id, peer.host, self._clock.monotonic()):
             log.warning(
-                "two hosts use the same node identity: on the clone, stop swarmd, delete its "
-                "state directory and join again",
+                "two hosts use the same node identity: on the clone, stop swarmd, move its "
+                "state directory away, start swarmd and join again",
                 extra={"node": node_id, "hosts": f"{twin},{peer.host}"},
             )
         told: SessionMessage | None = None

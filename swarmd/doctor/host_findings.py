@@ -10,6 +10,7 @@ from swarmd.doctor.firewall import closed, closed_by_firewalld, drops_outgoing
 from swarmd.model.networking.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT, TUNNEL
 from swarmd.model.routes import HTTP_PORT, HTTPS_PORT
 from swarmd.ports import Seconds
+from swarmd.wire.errors import LEAVE_SWARM_MODE
 
 ROUTE_PORTS = (f"{HTTP_PORT}/tcp", f"{HTTPS_PORT}/tcp")
 _OTHER_OVERLAY_PORT = (
@@ -77,8 +78,8 @@ def _engine(facts: HostFacts) -> Iterator[Finding]:
         )
     if _is_swarm_mode(facts):
         yield _problem(
-            "The Docker Engine is itself in swarm mode: swarmd does not start beside it.",
-            "docker swarm leave",
+            "The Docker Engine is itself in swarm mode: swarmd does not start beside it. "
+            f"{LEAVE_SWARM_MODE}."
         )
     if facts.lacks_engine_rules:
         yield _problem(
@@ -297,12 +298,12 @@ def _rest(facts: HostFacts) -> Iterator[Finding]:
     for room in facts.rooms:
         if room.free_bytes < _FULL_BYTES:
             yield _problem(
-                f"The disk of {room.folder} is full: free some space there.", "docker system prune"
+                f"The disk of {room.folder} is full: free some space there.", "docker system df"
             )
         elif room.free_bytes < _ROOM_BYTES:
             yield _warning(
                 f"The disk of {room.folder} has {room.free_bytes / _GIB:.1f} GiB left.",
-                "docker system prune",
+                "docker system df",
             )
     if facts.is_clock_kept is False:
         yield _warning(

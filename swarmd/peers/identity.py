@@ -21,6 +21,13 @@ from swarmd.ports import Address, Credentials, Disk, Timestamp
 from swarmd.ports.disk import FOLDERS
 
 NAME = "node.json"
+#: For a node whose files are damaged.  The rest of the directory says whose data this host has.
+REJOIN_STEPS = (
+    f"move only {NAME}, raft and agent out of the state directory, and start swarmd. On another "
+    "manager run `swarmd node demote NODE` for this node, or `swarmd recover` if this was one of "
+    "two managers. Join again. When the old node is shown as down, run `swarmd node rm ID` for it. "
+    "If this was the only manager, restore a backup instead of joining: `swarmd restore FILE`"
+)
 #: File formats: with unencrypted keys, and with encrypted keys.
 OPEN_FORMAT, SEALED_FORMAT = 1, 2
 RAFT_KEY_BYTES = 32
@@ -123,8 +130,7 @@ def load(disk: Disk) -> Identity | None:
     except UNREADABLE as error:
         raise StateError(
             f"{NAME} in the state directory cannot be read ({error}): put an intact copy of it "
-            "there. Without one, move the directory away and join the swarm again, or, if this "
-            "was the only manager, restore a backup (`swarmd restore`)"
+            f"there. Without one, {REJOIN_STEPS}"
         ) from error
     if identity.format > SEALED_FORMAT:
         raise StateError(f"{NAME} was written by a newer swarmd: upgrade this one")

@@ -54,12 +54,20 @@ IS_LOCKED = (
 HAS_EXPIRED = "Swarm certificates have expired. To replace them, leave the swarm and join again."
 #: Docker's advice alone would delete the last copy of the swarm's state.
 MANAGER_HAS_EXPIRED = (
-    f"{HAS_EXPIRED} Do that only if another manager works: leaving deletes this copy of the swarm. "
-    'If none does, check the clock, then run "swarmd recover" on one manager.'
+    f"{HAS_EXPIRED} Leaving deletes this copy of the swarm, so first run "
+    '"swarmd node demote NODE" for this node on another manager. Only if that succeeds, run '
+    '"swarmd swarm leave --force" here. If no manager has a leader, check the clock, then run '
+    '"swarmd recover" on the manager that ran last.'
 )
 IS_REMOVED = (
     "This node was removed from the swarm, which goes on without it. To use it again, run "
     '"swarmd swarm leave --force", then join.'
+)
+#: How to take an engine out of Docker's own swarm.
+LEAVE_SWARM_MODE = (
+    "First save the services with `swarmd import --swarm` on a manager of that swarm. Demote this "
+    "node if it is a manager, then run `docker swarm leave` on the engine's own socket. The last "
+    "manager needs `docker swarm leave --force`, which erases that swarm and its secrets"
 )
 #: A warning in `docker info`.
 NO_LEADER_WARNING = (
@@ -69,7 +77,7 @@ NO_LEADER_WARNING = (
 #: Why a recovery is refused.
 NOT_LOST = (
     "this swarm is not lost: more than half of its managers answer one another. To continue with "
-    'fewer managers use "docker node demote"'
+    'fewer managers use "swarmd node demote NODE"'
 )
 
 #: class → (HTTP status, gRPC code named in the message; empty: the message is plain)

@@ -32,8 +32,8 @@ def volume_conflict(mount: Mount, there: Volume) -> str:
         return ""
     return (
         f"volume {there.name} is on this node already, made with other options "
-        f"({', '.join(found)}): remove its containers and the volume from the node, which deletes its "
-        "data, or give the new volume another name"
+        f"({', '.join(found)}): to keep its data, give the mount its former options. For new "
+        "options, give the volume another name: it starts empty"
     )
 
 

@@ -1,5 +1,6 @@
 """`/nodes`: list, inspect, update, remove; and `/swarmd/versions`."""
 
+import contextlib
 from collections.abc import Iterator, Mapping
 
 from swarmd.api import respond
@@ -11,8 +12,9 @@ from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.api.writes import node as decide_node
 from swarmd.dispatcher.nodes import left
+from swarmd.errors import NotFoundError
 from swarmd.model.features import RELEASES
-from swarmd.model.node import NodeDescription
+from swarmd.model.node import NodeDescription, Role
 from swarmd.store.entry import level_of
 from swarmd.store.find import find_node
 from swarmd.wire.filters import NODE_KEYS, check_node_filters, node_matches
@@ -59,8 +61,24 @@ async def update(call: Call) -> Response:
 async def remove(call: Call) -> Response:
     """Remove a worker that is down, or any worker with `force`."""
     force = call.request.flag("force")
+    await _await_demotion(call)
     await call.write(decide_node.remove(call.request.params["id"], force=force))
     return respond.empty()
+
+
+async def _await_demotion(call: Call) -> None:
+    """`node demote` returns before the role has changed, and `node rm` often follows at once."""
+
+    def is_being_demoted(_managers: decide_node.Managers) -> bool:
+        # A request that is repeated after a change of leader may have removed the node already.
+        with contextlib.suppress(NotFoundError):
+            node = find_node(call.view, call.request.params["id"])
+            return node.spec.role is Role.WORKER and (
+                node.role is Role.MANAGER or bool(node.member)
+            )
+        return False
+
+    await await_managers(call.cluster, is_being_demoted)
 
 
 async def leave(call: Call) -> Response:

@@ -19,9 +19,10 @@ from swarmd.wire.packed import pack, unpack
 from swarmd.wire.swarm import InitRequest
 
 _IN_SWARM = (
-    "this node is part of a swarm: restore the backup on a host that is not. To use this host "
-    "and keep its containers, stop swarmd, move its state directory (/var/lib/swarmd by default) "
-    'away, and start it. "swarmd swarm leave --force" also works, but removes the containers'
+    "this node is part of a swarm: restore the backup on a host that is not. If a manager is left, "
+    "`swarmd recover` there needs no backup, and keeps later changes. To restore on this host, stop "
+    "swarmd, move only node.json, raft and agent out of the state directory (/var/lib/swarmd by "
+    "default), and start it: the containers keep running"
 )
 
 

@@ -239,7 +239,8 @@ def _check_hosts(view: View, subnets: Sequence[_IPNetwork]) -> None:
                     raise NotPermittedError(
                         f"subnet {subnet} contains {address}, an address of node "
                         f"{node.hostname or node.id}, which is down: choose another subnet, or "
-                        f"remove the node with `docker node rm {node.id}`"
+                        f"remove the node with `swarmd node demote {node.id}` and "
+                        f"`swarmd node rm {node.id}` if it is lost for good"
                     )
 
 

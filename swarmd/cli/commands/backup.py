@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from swarmd.cli.command import Parsed, Session, command, switch
-from swarmd.cli.commands.swarm.ca import start_rotation
+from swarmd.cli.commands.swarm.ca import REMOVE_LOST_NODES, start_rotation
 from swarmd.cli.flags.parse import unsigned
 from swarmd.client.files import text
 from swarmd.client.http import Client
@@ -131,7 +131,8 @@ def _rotate_root(client: Client) -> None:
         ) from error
     click.echo(
         "\nA new root CA signs all certificates from now on. The backup's CA stays trusted until "
-        "every node has a new certificate, so remove lost nodes with 'swarmd node rm --force NODE'. "
+        "every node has a new certificate, so start the nodes that are shown as down, or remove "
+        f"them with {REMOVE_LOST_NODES}. "
         "The join tokens change then. Back up again when 'docker info' shows 'Root Rotation In "
         "Progress: false'."
     )

@@ -23,12 +23,14 @@ def recover(session: Session, args: list[str], *, yes: bool) -> None:
     if info.get("LocalNodeState") == "locked":
         raise PreconditionError(
             "this manager is locked: unlock it first with 'swarmd swarm unlock', then check "
-            "whether more than half of the managers are still lost. If the key is lost as well, "
-            "restore a backup with 'swarmd restore FILE' on a host that is not in a swarm"
+            "whether more than half of the managers are still lost. A manager that is not locked "
+            "shows the key with 'swarmd swarm unlock-key'. Only if all are locked and the key is "
+            "lost, restore a backup with 'swarmd restore FILE' on a host that is not in a swarm"
         )
     if not info.get("NodeID"):
         raise PreconditionError(
-            "this node is not in a swarm: restore a backup with 'swarmd restore FILE'"
+            "this node is not in a swarm: run this on a remaining manager. If there is none, "
+            "restore a backup with 'swarmd restore FILE'"
         )
     if info.get("Error") == IS_REMOVED:
         raise PreconditionError(IS_REMOVED)

@@ -33,6 +33,9 @@ async def leave(runner: NodeRunner) -> None:
         ) from error
     if runner.locked is None:
         leader = await _goodbye(node, runner)
+        if _is_needed_for_quorum(node):
+            # Once this manager has stopped, the others could not commit its removal.
+            await _retire(node, leader)
         await runner.end()
         await _retire(node, leader)
     # From here on there is no way back: a node that is half gone would be of no use.
@@ -40,6 +43,14 @@ async def leave(runner: NodeRunner) -> None:
         await _clear_away(node, ports)
     finally:
         await runner.forget()
+
+
+def _is_needed_for_quorum(node: Node) -> bool:
+    """Whether the managers have a majority with this one's vote, and none without it."""
+    if node.manager is None or not (status := node.manager.raft.status()).is_voter:
+        return False
+    voters = [member for member in status.members if member.is_voter]
+    return sum(member.is_connected for member in voters) == len(voters) // 2 + 1
 
 
 def _locked_node(runner: NodeRunner) -> Node | None:
@@ -87,7 +98,7 @@ async def _goodbye(node: Node, runner: NodeRunner) -> str:
 
 
 async def _retire(node: Node, leader: str) -> None:
-    """Tell the leader that this node runs no more; best effort, the leader finds out anyway."""
+    """Tell the leader that this node leaves; best effort, the leader finds out anyway."""
     if not leader:
         return
     try:

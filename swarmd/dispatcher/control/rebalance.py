@@ -149,7 +149,7 @@ def _image_volumes(tasks: Iterable[Task]) -> str:
     if None in reports:
         return (
             "an older swarmd did not report whether its tasks have volumes: upgrade all nodes, "
-            "then run `swarmd service update --force`"
+            "and the tasks of its next update will report it"
         )
     return ""
 

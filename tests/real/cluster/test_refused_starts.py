@@ -4,11 +4,13 @@ One swarm on one host serves all tests: each finds it well, and leaves it so.
 """
 
 import signal
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.advice import find_commands
 from tests.real.alone import Alone
 from tests.real.held import held_port
 from tests.real.swarm import DockerError
@@ -99,7 +101,7 @@ def test_half_an_identity_is_named_and_left_as_it_is(alone: Alone) -> None:
     ended = alone.tried()
     assert ended.status == 1
     assert "node.json in the state directory cannot be read" in ended.log
-    assert "put an intact copy of it there. Without one, move the directory away" in ended.log
+    assert "put an intact copy of it there. Without one, move only node.json" in ended.log
     assert str(alone.state_dir) in ended.log
     assert alone.files() == before
     alone.mend("node.json")
@@ -179,18 +181,26 @@ def test_half_a_file_of_the_agents_is_made_anew_and_no_container_notices(
     alone.swarm.eventually("it is written again", lambda: name in alone.files())
 
 
-def test_beside_an_engine_with_a_swarm_of_its_own_no_node_runs(alone: Alone) -> None:
+def test_beside_an_engine_with_a_swarm_of_its_own_no_node_runs(
+    alone: Alone, tmp_path: Path
+) -> None:
     """Somebody used the engine's own socket by mistake."""
     alone.daemon.end()
     before = alone.files()
     here = ("--advertise-addr", alone.swarm.ip(1), "--listen-addr", "127.0.0.1:2399")
     alone.swarm.engine_docker(1, "swarm", "init", *here)
+    old = ("--name=old", "--replicas=0", "--no-resolve-image", "busybox")
+    alone.swarm.engine_docker(1, "service", "create", "--detach", *old)
     try:
         ended = alone.tried()
+        save, *_, leave_last = find_commands(ended.log)
+        script = f"cd {tmp_path} && {Path(sys.executable).parent}/{save}"
+        alone.lab.run(alone.host, ["sh", "-c", script])
     finally:
         alone.swarm.engine_docker(1, "swarm", "leave", "--force")
-    assert ended.status == 1
-    assert "the engine beside swarmd is itself in swarm mode: run `docker swarm leave`" in ended.log
+    assert (ended.status, leave_last) == (1, "docker swarm leave --force")
+    assert "the engine beside swarmd is itself in swarm mode" in ended.log
+    assert "  old:" in (tmp_path / "stack.yml").read_text()
     assert alone.files() == before
 
 

@@ -6,6 +6,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 from swarmd.client.http import Json
 from swarmd.errors import PreconditionError
+from swarmd.wire.errors import LEAVE_SWARM_MODE
 
 _OLDEST = {"debian": "12", "ubuntu": "22.04"}
 _ARCHITECTURES = ("amd64", "arm64")
@@ -33,14 +34,16 @@ def refusal(
             host.state not in ("", "inactive"),
             (
                 "is in another swarm, or its join has not ended: see `swarmd doctor` there. To take "
-                "it out, run `swarmd swarm leave --force` there"
+                "it out, run `swarmd node drain --move-data NODE` and `swarmd node demote NODE` on a "
+                "manager of that swarm, then `swarmd swarm leave` on the host. A swarm's last "
+                "manager can leave only by force, which erases that swarm"
             ),
         ),
         (
             not host.state and host.has_stored_node,
             (
                 "has the state of a swarm, but swarmd does not answer: run `systemctl start swarmd` "
-                "there, or move /var/lib/swarmd away"
+                "there. If that fails, `journalctl -u swarmd` says what to do"
             ),
         ),
         (
@@ -67,10 +70,7 @@ def refusal(
         ),
         (
             not host.state and host.engine not in ("", "inactive"),
-            (
-                "is in a Docker swarm: run `docker swarm leave` there, after `swarmd import` if you "
-                "need its services"
-            ),
+            f"is in a Docker swarm. {LEAVE_SWARM_MODE}",
         ),
         (
             (host.lacks_swarmd or packages) and package_for(host, packages) is None,

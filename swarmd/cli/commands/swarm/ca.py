@@ -14,6 +14,11 @@ from swarmd.cli.wait import Display
 from swarmd.client.http import Client
 from swarmd.errors import InvalidArgumentError, PreconditionError
 
+#: Without --force, `node rm` refuses to give up data that has no backup.
+REMOVE_LOST_NODES = (
+    "`swarmd volume restore --lost`, `swarmd node demote NODE` and `swarmd node rm NODE` if they "
+    "are lost for good"
+)
 _POLL_S = 0.2
 _ROTATION_FLAGS = ("ca_cert", "ca_key", "cert_expiry", "external_ca")
 
@@ -120,7 +125,7 @@ def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...]
         and any(info.get(k) != wanted.get(k) for k in issuer)
     ]
     if away:
-        help_ = "down: start them, or remove them with `swarmd node rm --force`"
+        help_ = f"down: start them, or remove them with {REMOVE_LOST_NODES}"
         lines = (*lines, Line("  waits for", f"{', '.join(away)} ({help_})"))
     return lines, is_settled and roots == len(nodes)
 

@@ -35,6 +35,10 @@ _JOIN_ADVICE = {
     "cannot connect to": _REACH_ADVICE,
     "does not answer": _REACH_ADVICE,
 }
+_KEEP_QUORUM = (
+    "To keep the quorum, do not use --force: run `swarmd node demote NODE` for each manager that is "
+    "down, and then for this one. When it is a worker, run `swarmd swarm leave`."
+)
 _LISTEN = ("--listen-addr",)
 _ADDRESS_HELP = 'format: "<ip|interface>[:port]"'
 _DATA_PATH_HELP = 'Address or interface to use for data path traffic (format: "<ip|interface>")'
@@ -95,9 +99,13 @@ def init(session: Session, args: list[str], /, **flags: Any) -> None:
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
     address = show_join_command(session.client, str(node_id), ("worker",))
     if address.startswith(("127.", "[::1]")):
+        # Unlike leaving, this keeps the state, which a recovered swarm has.
+        is_bound = flags["force_new_cluster"] or request["ListenAddr"] != LISTEN_ADDRESS
+        listen = " --listen-addr ADDRESS" if is_bound else ""
         click.echo(
-            f"Only this host reaches {address}. For a swarm of several hosts run 'swarmd swarm leave "
-            "--force', then 'swarmd swarm init --advertise-addr' with an address that the others reach.\n"
+            f"Only this host reaches {address}. For a swarm of several hosts run 'swarmd swarm init "
+            f"--force-new-cluster --advertise-addr ADDRESS{listen}' with an address that the others "
+            "reach.\n"
         )
     click.echo(
         "To add a manager to this swarm, run 'swarmd swarm join-token manager' and follow the "
@@ -177,7 +185,12 @@ def leave(session: Session, args: list[str], *, force: bool, dry_run: bool, json
         return plan_leave(session.client, force=force, is_json=json)
     if json:
         raise InvalidArgumentError("--json requires --dry-run")
-    session.client.post("/swarm/leave", query={"force": "1"} if force else None)
+    try:
+        session.client.post("/swarm/leave", query={"force": "1"} if force else None)
+    except ApiError as error:
+        if "lost consensus" in error.message:  # Docker's text names only --force
+            raise ApiError(error.status, f"{error.message}\n{_KEEP_QUORUM}") from error
+        raise
     click.echo("Node left the swarm.")
     return 0
 

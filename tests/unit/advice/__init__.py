@@ -1,0 +1,1 @@
+"""Advice that can touch data or the quorum, followed word for word."""

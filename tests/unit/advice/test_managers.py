@@ -1,0 +1,146 @@
+"""Advice about leaving, demoting and recovering keeps the quorum and the swarm's state."""
+
+import re
+
+import pytest
+
+from swarmd.cli.commands.hosts import joining
+from swarmd.cli.commands.hosts.facts import Facts
+from swarmd.doctor import swarm_findings
+from swarmd.doctor.facts import Answered
+from tests.advice import find_commands
+from tests.unit.advice.conftest import Site
+
+HALF_A_YEAR_S = 180 * 86_400
+
+
+@pytest.mark.parametrize("leads", [True, False])
+def test_a_forced_leave_keeps_the_quorum(site: Site, leads: bool) -> None:
+    first, second, _ = site.form(managers=2)
+    if not leads:
+        site.user.ok(first, "swarmd swarm transfer-leadership")
+    node_id = first.node_id
+    assert "only with --force" in site.user.refused(first, "swarmd swarm leave --dry-run")
+    (leave,) = find_commands(site.user.refused(first, "swarmd swarm init"))
+    (flag,) = re.findall("Use `(.+?)`", site.user.refused(first, leave))
+    site.user.ok(first, f"{leave} {flag}")
+    site.check(second, managers=1)
+    assert second.daemon.view().node(node_id).status.has_left
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_a_manager_leaves_beside_a_dead_one(site: Site, is_forced: bool) -> None:
+    first, second, third = site.form(managers=3)
+    site.lose(third)
+    dockers_text, our_text = site.user.refused(first, "swarmd swarm leave").splitlines()
+    if is_forced:
+        new_cluster, force = re.findall("`(.+?)`", dockers_text)
+        site.user.ok(first, f"swarmd swarm leave {force}")
+        site.user.ok(second, f"swarmd swarm init {new_cluster}")
+    else:
+        for name in ("h3", "h1"):
+            demote, leave = find_commands(our_text, NODE=name)
+            site.user.ok(first, demote)
+        site.user.wait_until(lambda: first.manager is None)
+        site.user.ok(first, leave)
+    site.check(second, managers=1)
+
+
+def test_two_managers_become_three_and_one(site: Site) -> None:
+    first, _, _ = site.form(managers=2)
+    status = site.user.run(first, "swarmd status").out
+    site.user.ok(first, find_commands(status, NODE="h3")[0])
+    site.check(first, managers=3)
+    for name in ("h2", "h3"):
+        site.user.follow(first, site.user.refused(first, "swarmd recover --yes"), NODE=name)
+    site.check(first, managers=1)
+
+
+@pytest.mark.parametrize("name", ["h1", "h3"], ids=["leader", "follower"])
+def test_a_removed_manager_joins_again(site: Site, name: str) -> None:
+    first, second, third = site.form(managers=3)
+    removed, remove = first if name == "h1" else third, f"swarmd node rm --force {name}"
+    assert "must be demoted to worker before removal" in site.user.refused(second, remove)
+    site.user.ok(second, f"swarmd node demote {name}")
+    site.user.ok(second, remove)
+    site.user.wait_until(lambda: bool(removed.daemon.standing().error))
+    site.user.follow(removed, site.user.refused(removed, "swarmd recover --yes"))
+    site.join(removed, second, "manager")
+    site.check(second, managers=3)
+
+
+def test_a_swarm_without_a_leader_is_recovered(site: Site) -> None:
+    first, second, third = site.form(managers=2)
+    site.stop(first, power=True)
+    site.user.wait(15)
+    text = swarm_findings.findings(
+        [Answered(node_id="", hostname="h2", examined=None, is_leaderless=True)]
+    )[0].text
+    (recover,) = find_commands(text)
+    assert "run this on a remaining manager" in site.user.refused(third, recover)
+    assert "pass --yes" in site.user.refused(second, recover)
+    site.user.follow(second, site.user.ok(second, f"{recover} --yes"), NODE="h3")
+    site.check(second, managers=2)
+
+
+def test_one_manager_has_an_expired_certificate(site: Site) -> None:
+    first, _, third = machines = site.form(managers=3)
+    site.stop(third)
+    for _ in range(2):  # the others renew theirs in time
+        for machine in machines:
+            machine.host.clock.jump(80 * 86_400)
+        site.user.wait(70)
+    site.start(third)
+    demote, leave, _ = find_commands(site.user.refused(third, "swarmd node ls"), NODE="h3")
+    site.user.ok(first, demote)
+    site.user.ok(third, leave)
+    site.join(third, first, "manager")
+    site.check(first, managers=3)
+
+
+def test_all_managers_have_expired_certificates(site: Site) -> None:
+    first, second, _ = machines = site.form(managers=2)
+    for machine in machines:
+        site.stop(machine)
+    for machine in machines:
+        machine.host.clock.jump(HALF_A_YEAR_S)
+        site.start(machine)
+    demote, _, recover = find_commands(site.user.refused(first, "swarmd node ls"), NODE="h1")
+    site.user.refused(second, demote)
+    site.user.ok(first, f"{recover} --yes")
+    site.check(first, managers=1)
+
+
+def test_a_locked_manager_gets_the_key_from_another(site: Site) -> None:
+    first, second, _ = site.form(managers=3)
+    site.user.ok(first, "swarmd swarm update --autolock")
+    site.user.wait(5)
+    site.stop(second)
+    site.start(second)
+    unlock, show_key, _ = find_commands(site.user.refused(second, "swarmd recover"))
+    (key,) = re.findall(r"SWMKEY\S+", site.user.ok(first, show_key))
+    site.user.ok(second, unlock, typed=key)
+    site.check(second, managers=3)
+
+
+def test_a_swarm_on_the_loopback_gets_an_address_and_keeps_its_state(site: Site) -> None:
+    first, second, _ = site.world.machines
+    site.user.ok(first, "swarmd secret create password -", typed="secret")
+    text = site.user.ok(first, "swarmd swarm init --force-new-cluster --advertise-addr 127.0.0.1")
+    (advice,) = re.findall("Only this host.*", text)
+    site.user.follow(first, advice, ADDRESS=first.host.address)
+    site.join(second, first, "manager")
+    assert "password" in site.user.ok(second, "swarmd secret ls")
+
+
+def test_a_host_is_taken_out_of_another_swarm(site: Site) -> None:
+    first, second, _ = site.form(managers=2)
+    host = Facts("h2", "debian 12", state="active", node_id=second.node_id)
+    text = joining.refusal(host, [], [], installs_engine=False, how_to_get="")
+    _, drain, demote, leave = find_commands(text, NODE="h2")
+    site.user.ok(first, drain)
+    site.user.ok(first, demote)
+    site.user.wait(2)  # the way to the other host
+    site.user.ok(second, leave)
+    assert "erases all current state" in site.user.refused(first, leave)
+    site.check(first, managers=1)

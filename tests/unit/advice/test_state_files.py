@@ -1,0 +1,96 @@
+"""Advice about a node's state directory keeps the quorum, and the database on its data."""
+
+import copy
+import re
+
+import pytest
+
+from swarmd.errors import StateError
+from swarmd.lib.tasks import leaves
+from swarmd.sim.workloads.client import answer
+from swarmd.sim.world import Machine
+from tests.advice import find_commands
+from tests.unit.advice.conftest import Site
+
+
+def damage(site: Site, machine: Machine, name: str) -> str:
+    """Spoil a file, and return the message with which the daemon refuses to start."""
+    site.stop(machine)
+    machine.host.disk.files[name].seen[:] = b"1"
+    daemon = site.world.begin(machine)
+
+    async def run() -> str:
+        with pytest.raises((StateError, ExceptionGroup)) as caught:
+            await site.world._run(machine, daemon)
+        return str(leaves(caught.value)[0])
+
+    text = site.swarm.loop.run_until_complete(answer(machine, run()))
+    site.stop(machine)
+    return text
+
+
+def move_files(site: Site, machine: Machine, text: str) -> None:
+    (names,) = re.findall(r"move only (\S+), (\S+) and (\S+) out of the state directory", text)
+    files = machine.host.disk.files
+    assert set(names) <= {name.partition("/")[0] for name in files} | {"raft"}
+    for name in [name for name in files if name.partition("/")[0] in names]:
+        del files[name]
+    site.start(machine)
+
+
+@pytest.mark.parametrize(("managers", "name"), [(1, "node.json"), (2, "raft/id"), (3, "raft/id")])
+def test_a_damaged_node_joins_again_with_its_data(site: Site, managers: int, name: str) -> None:
+    first, second, _ = site.form(managers)
+    if managers == 3:
+        site.back_up_volume()  # which is older than the host's data, and must not be waited for
+    old = second.node_id
+    text = damage(site, second, name)
+    demote, recover, remove, _ = find_commands(text, NODE="h2", ID=old)
+    move_files(site, second, text)
+    site.user.ok(first, f"{recover} --yes" if managers == 2 else demote)
+    site.join(second, first, "manager" if managers > 1 else "worker")
+    site.wait_until_down(first, old)
+    site.user.ok(first, remove)
+    site.check(first, managers)
+
+
+def test_the_only_manager_is_damaged_and_restored(site: Site) -> None:
+    first, _, _ = site.form(managers=1)
+    file = site.back_up_swarm(first)
+    text = damage(site, first, "raft/id")
+    move_files(site, first, text)
+    restore = find_commands(text, FILE=file)[-1]
+    assert find_commands(site.user.refused(first, "swarmd recover"), FILE=file) == [restore]
+    site.user.follow(first, site.user.ok(first, restore), NODE="h3")
+    site.check(first, managers=2)
+
+
+def test_a_backup_is_restored_on_a_worker_that_keeps_its_containers(site: Site) -> None:
+    first, second, _ = site.form(managers=1)
+    file, containers = site.back_up_swarm(first), set(second.engine.containers)
+    site.stop(first, power=True)
+    (restore,) = find_commands(site.user.refused(second, "swarmd recover"), FILE=file)
+    text = site.user.refused(second, restore)
+    site.stop(second)
+    move_files(site, second, text)
+    site.user.ok(second, restore)
+    site.check(second, managers=1)
+    assert set(second.engine.containers) == containers
+
+
+def test_a_clone_becomes_a_node_of_its_own(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+    first, second, clone = site.world.machines
+    site.join(second, first, "worker")
+    node_id = second.node_id
+    site.stop(clone)
+    clone.host.disk.files = copy.deepcopy(second.host.disk.files)
+    site.start(clone)
+    advice = "on the clone, stop swarmd, move its state directory away, start swarmd and join again"
+    site.user.wait_until(lambda: advice in caplog.text)
+    site.stop(clone)
+    clone.host.disk.files.clear()
+    site.start(clone)
+    site.join(clone, first, "worker")
+    site.user.wait(15)
+    assert site.swarm.node(second).id == node_id != site.swarm.node(clone).id
+    assert all(node.is_ready for node in site.swarm.nodes())
