@@ -189,8 +189,13 @@ def list_dumped_volumes(view: View, service: Service, slot: int, node: Node) -> 
 
 def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
     """A warning for each mount of the service, or of its sharers, that backups leave out."""
-    for member in sharers(view, service, 1):
-        yield from describe_unsaved_mounts(view.spec(member), is_owner=member is service)
+    specs = [view.spec(member) for member in sharers(view, service, 1)]
+    for spec in specs:
+        yield from describe_unsaved_mounts(spec, is_owner=spec.name == service.name)
+    local = [volume for spec in specs for volume in volumes_of(spec) if volume.is_local]
+    named = {volume.name for volume in local if volume.name and not volume.device}
+    for name in sorted(named - {volume.name for volume in local if volume.is_writable}):
+        yield f"backups leave out volume {name}: it is only mounted read-only"
 
 
 def _specs(view: View, service: Service, slot: int) -> Iterator[tuple[Service, ServiceSpec]]:

@@ -38,6 +38,11 @@ def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iter
     }
     if is_owner and spec.labels.get(BACKUP_COMMAND):
         saved.update(mount.target for mount in list_dumped_mounts(spec))
+    elif spec.labels.get(BACKUP_COMMAND):
+        yield (
+            f"backups do not run the {BACKUP_COMMAND} of {spec.name}, and copy its files instead: "
+            "give it a home of its own"
+        )
     for mount in list_data_mounts(spec):
         if mount.target not in saved:
             yield f"backups leave out {mount.target} of {spec.name}: only named local volumes are saved"

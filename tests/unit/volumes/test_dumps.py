@@ -205,3 +205,22 @@ def test_what_cannot_be_saved_is_named_and_the_rest_is_saved() -> None:
             assert _list_sharers_gaps(scene.view, deployed) == warnings
 
     scene.play(story)
+
+
+def test_a_volume_that_nobody_writes_and_the_dump_of_a_sharer_are_named() -> None:
+    scene = Scene()
+    mounts = [
+        {"Type": "volume", "Source": name, "Target": f"/{name}", "ReadOnly": True}
+        for name in ("photos", "maps")
+    ]
+
+    async def story() -> None:
+        await deploy(scene, {settings.BACKUP: "@yearly"}, "rows")
+        task = {"ContainerSpec": {"Image": "busybox", "Mounts": mounts}}
+        spec = {"Name": "web", "Labels": SHARING | DUMPS, "TaskTemplate": task}
+        await scene.client.write("service_create", "POST", "", json.dumps(spec).encode())
+        dump, volume = data_lines(scene.view, "app", 0)
+        assert dump.startswith("backups do not run the swarmd.backup-command of web")
+        assert volume.startswith("backups leave out volume maps")
+
+    scene.play(story)
