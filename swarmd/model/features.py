@@ -125,3 +125,5 @@ KEPT_LOGS_LEVEL = 8
 RECEIVERS_LEVEL = 8
 #: A node saves and restores the volumes that a dump does not cover.  Adds warnings to operations.
 DUMP_FILES_LEVEL = 9
+#: Adds the records of slots that have lost their homes.
+LOSSES_LEVEL = 9
