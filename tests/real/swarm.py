@@ -79,7 +79,7 @@ class RealSwarm:
             self.lab.poweroff(*on)
 
     def reset(self) -> None:
-        """These hosts on, engines up and without containers, no daemon and no state of one.
+        """These hosts on, engines up and without containers or volumes, no daemon and no state of one.
 
         A power failure is the surest broom: no process, link or rule outlives it.  An engine that
         was making a network keeps it without listing it, so its notes of networks go as well.
@@ -95,6 +95,8 @@ class RealSwarm:
         for number in self.numbers:
             if left := [one["Id"] for one in self._ask_engine(number, "/containers/json?all=1")]:
                 self.engine_docker(number, "rm", "-f", *left)
+            if volumes := self._ask_engine(number, "/volumes")["Volumes"]:
+                self.engine_docker(number, "volume", "rm", *(volume["Name"] for volume in volumes))
 
     def start(self, *numbers: int) -> None:
         """Start these daemons, or all; returns when they answer."""
