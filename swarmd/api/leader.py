@@ -53,6 +53,7 @@ REQUEST_S: Seconds = 20.0
 LEADERLESS_S: Seconds = 10.0
 #: Pause between checks for a leader; elections take a few tenths of a second.
 RETRY_S: Seconds = 0.1
+_ROLE_CHECK_INTERVAL_S = 1.0
 #: Pieces in which a long answer travels between managers.
 PIECE_BYTES = 256 * 1024
 #: Headers that a handler reads; others stay at the manager that was asked.
@@ -272,8 +273,20 @@ class Forwarder:
                 raise NotManagerError(_DEMOTED) from error
             raise
         if answered.index:
-            await self._leadership.wait_applied(answered.index)
+            await self._await_applied(answered.index)
         return answered
+
+    async def _await_applied(self, index: Version) -> None:
+        """Wait until reads here show a write.  A manager that it demoted may never apply it."""
+        while True:
+            try:
+                async with asyncio.timeout(_ROLE_CHECK_INTERVAL_S):
+                    await self._leadership.wait_applied(index)
+            except TimeoutError:
+                continue
+            except NotManagerError:
+                pass  # the leader has confirmed the write, and this node answers no more reads
+            return
 
     async def _here(
         self, name: str, request: Request, request_id: RequestID, witness: Witness | None = None

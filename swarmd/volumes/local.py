@@ -34,7 +34,10 @@ class LocalVolumes:
             if volume is not None:
                 _check(volume, may_run)
             if volume is None or await self._files.has_files(volume.path) is None:
-                raise PreconditionError(f"volume {name} is missing: restore it from a backup")
+                raise PreconditionError(
+                    f"volume {name} is missing: restore it from a backup with "
+                    f"`swarmd volume restore {operation.subject}`"
+                )
             found.append(volume)
         return found
 

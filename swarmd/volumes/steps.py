@@ -156,8 +156,9 @@ class Step:
                     else "was created anew since"
                 )
                 raise PreconditionError(
-                    f"volume {one.name} {what} the last backup: restore it, or run "
-                    f"`swarmd volume backup --allow-empty {backup.subject}`"
+                    f"volume {one.name} {what} the last backup: run "
+                    f"`swarmd volume restore {backup.subject}`. Only if the former data is no longer "
+                    "wanted, back up with --allow-empty"
                 )
         return tuple(one.path for one in volumes), filled
 

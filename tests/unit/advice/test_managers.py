@@ -144,3 +144,15 @@ def test_a_host_is_taken_out_of_another_swarm(site: Site) -> None:
     site.user.ok(second, leave)
     assert "erases all current state" in site.user.refused(first, leave)
     site.check(first, managers=1)
+
+
+def test_a_follower_demotes_itself_and_never_applies_that(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The leader may remove it from Raft before it has heard of the commit."""
+    first, second, _ = site.form(managers=2)
+    wait_for = second.manager.store.wait_for
+    monkeypatch.setattr(second.manager.store, "wait_for", lambda index: wait_for(index + 1000))
+    demote, _ = find_commands(site.user.refused(second, "swarmd swarm leave"), NODE="h2")
+    site.user.ok(second, demote)
+    site.check(first, managers=1)
