@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -138,6 +137,9 @@ def test_a_dump_alone_leaves_the_other_volumes_as_they_are_and_says_so() -> None
 def test_retention_counts_and_deletes_only_whole_backups(monkeypatch: pytest.MonkeyPatch) -> None:
     scene = Scene()
 
+    async def fail(*_: object) -> int:
+        raise OSError("unreadable")
+
     async def keep_last(archive: SimArchive, repository, host: str, _keep: object) -> None:
         own = [
             snapshot.id for snapshot in await archive.snapshots(repository) if snapshot.host == host
@@ -151,7 +153,7 @@ def test_retention_counts_and_deletes_only_whole_backups(monkeypatch: pytest.Mon
             await asyncio.sleep(15)  # the daily prune follows the first
         assert len(list_snapshots(scene)) == 4
         whole = list_snapshots(scene)[-2:]
-        monkeypatch.setattr(SimVolumeFiles, "size", AsyncMock(side_effect=OSError("unreadable")))
+        monkeypatch.setattr(SimVolumeFiles, "size", fail)
         await run(scene, "backup", Phase.FAILED)
         assert len(list_snapshots(scene)) == 5
         assert list(backups_among(list_snapshots(scene), "app"))[-1].id == whole[0].id
