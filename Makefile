@@ -110,6 +110,11 @@ test-tools: .rclone/bin/rclone
 .rclone/bin/rclone:
 	-tools/get-rclone .rclone
 
+# A newer rsync beside the system's, for the tests of copies.
+test-tools: .rsync/bin/rsync
+.rsync/bin/rsync: tools/get-rsync
+	tools/get-rsync .rsync
+
 # swarmd looks for restic beside its Python.  Not part of `setup`, which also works without Debian.
 test-tools: $(BIN)/restic
 $(BIN)/restic: $(VENV)/installed tools/get-restic
@@ -131,4 +136,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .venv-3.13 .engine .cli .traefik .rclone .firewalls .sshd .images .machine dist
+	rm -rf $(VENV) .venv-3.13 .engine .cli .traefik .rclone .rsync .firewalls .sshd .images .machine dist
