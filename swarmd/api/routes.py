@@ -110,6 +110,7 @@ _OURS = """
     GET    /swarmd/operations                      operation_list       read        own
     POST   /swarmd/operations                      operation_create     deploy      own
     DELETE /swarmd/operations/{id}                 operation_cancel     deploy      own
+    DELETE /swarmd/losses/{id}                     loss_accept          deploy      own
     GET    /swarmd/problems                        problem_list         read        own
     GET    /swarmd/routes                          route_list           read        own
     GET    /swarmd/usage                           usage                read        swarm

@@ -293,6 +293,10 @@ task = LazyGroup(
 volume = LazyGroup(
     "volume",
     {
+        "accept-loss": (
+            "swarmd.cli.commands.volume_operations:accept_loss",
+            "Let a slot go on without its lost data",
+        ),
         "backup": ("swarmd.cli.commands.volume_operations:backup", "Back up a slot's data now"),
         "backups": ("swarmd.cli.commands.volume:backups", "List the backups of a service"),
         "cancel": ("swarmd.cli.commands.volume_operations:cancel", "End a move, backup or restore"),

@@ -65,6 +65,10 @@ class Swarm:
         """The nodes with the home label of the service's first slot."""
         return self.labelled(home_label(service, 1).__eq__)
 
+    def is_lost(self, service: str) -> bool:
+        """Whether the service's first slot has lost its home, and has no new one."""
+        return not self.homes(service) and f"{service}.1" in self.volumes().get("LostSlots", ())
+
     def labelled(self, fits: Callable[[str], bool]) -> set[str]:
         """The nodes with such a label."""
         return {key for key, node in self.nodes.items() if any(map(fits, node["Spec"]["Labels"]))}
@@ -214,7 +218,9 @@ class _Placing:
             not spec["Labels"].get(BACKUP),
             bool(_partners(spec)),
             not is_owner,
-            not self._swarm.homes(name),
+            not (
+                self._swarm.homes(name) or (not self._swarm.services and self._swarm.is_lost(name))
+            ),
             spec["TaskTemplate"].get("RestartPolicy", {}).get("Condition") != "any",
         )
 
@@ -236,6 +242,8 @@ class _Placing:
     def _node(self) -> str:
         swarm, homes = self._swarm, self._swarm.homes(self._owner)
         named = {one.name: one for one in self._stores if one.name != one.path}
+        if named and swarm.is_lost(self._owner):
+            named = {}  # any copy is an old one: the leader avoids those, or awaits the restore
         places = {name: self._place(one) for name, one in named.items() if not one.is_in_memory}
         nodes = set[str]().union(*places.values())
         path = next((one for one in self._stores if one.path), None)
@@ -266,7 +274,7 @@ class _Placing:
             raise self._refusal(
                 self._owner,
                 f"{self._swarm.names(silent)} may have its data, and does not answer: start that "
-                "node. If it is lost, run `swarmd node rm --force` for it",
+                "node. If it is lost, `swarmd doctor` says how to restore its data and remove it",
             )
 
     def _silent(self) -> set[str]:

@@ -32,8 +32,13 @@ def findings(nodes: Sequence[Answered]) -> list[Finding]:
     return [*(finding for node in nodes for finding in _of(node)), *_of_pairs(nodes)]
 
 
-def down(hostname: str, node_id: str, waiting: Sequence[str], *, is_manager: bool) -> Finding:
-    """The warning for a node that is down, and so was not checked.  `waiting` names sticky slots."""
+def down(
+    hostname: str, node_id: str, waiting: Sequence[str], *, is_manager: bool, advice: str = ""
+) -> Finding:
+    """The warning for a node that is down, and so was not checked.
+
+    `waiting` names sticky slots, and `advice` says how they get their data back.
+    """
     held = (
         f", and has the data of {', '.join(waiting)}, which cannot run without it"
         if waiting
@@ -42,10 +47,12 @@ def down(hostname: str, node_id: str, waiting: Sequence[str], *, is_manager: boo
     forget = f"`swarmd node rm --force {node_id}`"
     if is_manager:
         forget = f"`swarmd node demote {node_id}`, then {forget}"
+    steps = f"If both run, `swarmd doctor` there says why. If it is lost for good: {forget}"
+    if advice:
+        steps = f"{advice}. Then remove the node, and with it all data that has no backup: {forget}"
     return Finding(
         severity=Severity.WARNING,
-        text=f"{hostname or node_id} is down{held}: start the host, or its swarmd. "
-        f"If both run, `swarmd doctor` there says why. If it is lost for good: {forget}.",
+        text=f"{hostname or node_id} is down{held}: start the host, or its swarmd. {steps}.",
     )
 
 

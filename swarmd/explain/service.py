@@ -15,7 +15,7 @@ from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pi
 from swarmd.dispatcher.scheduler.quota import stack_of, summary, waiting_for_room
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Refusal
-from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes
+from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes, is_restorable
 from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.lib.golang import duration_text
 from swarmd.model.autoscale import policy_of
@@ -327,7 +327,7 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     task = min(waiting, key=lambda one: (one.id in beyond, one.slot, one.id))
     if task.id in beyond:
         return ()  # its error names the quota
-    if doubt(view, service, task.slot):
+    if doubt(view, service, task.slot) or (homes(view, task) and is_restorable(view, task)):
         return ()  # its error says how to decide
     if held_back(view, service, [task]) and all(node.is_ready for node in homes(view, task)):
         return ()  # it waits for another task, not for a node

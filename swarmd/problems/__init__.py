@@ -4,6 +4,7 @@ problem      what a problem is
 find         the whole list, and which problem follows from which
 hosts        nodes, managers and disks
 services     missing replicas and crash loops
+losses       slots that have lost their data
 deployments  failed updates and deployments
 jobs         failed and missed runs
 upkeep       backups, certificates, logins and receivers

@@ -9,6 +9,7 @@ from swarmd.model.dependencies import awaited_names
 from swarmd.model.receiver import Severity
 from swarmd.ports import Crypto, Timestamp
 from swarmd.problems import deployments, hosts, jobs, upkeep
+from swarmd.problems.losses import find_losses
 from swarmd.problems.problem import PLANNED, SLOW, Facts, Finding, Problem, Topic, of_service
 from swarmd.problems.services import Examiner, service_key
 from swarmd.stacks.progress import Judge
@@ -52,7 +53,8 @@ def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
 
 
 def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding]:
-    yield from hosts.findings(view, facts)
+    yield from hosts.findings(view, facts, now)
+    yield from find_losses(view, now)
     judge = Judge(view, now)
     examiner = Examiner(judge)
     for service in view.services().values():

@@ -5,10 +5,13 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from swarmd.dispatcher.nodes import ENGINE_AWAY
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.lib.golang import size_text
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.receiver import Severity
+from swarmd.ports import Timestamp
 from swarmd.problems.problem import PLANNED, Facts, Finding, Problem, Topic, Undecided
+from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View
 
 #: Percent of a disk: below the first it is well again, from the others on a warning, and critical.
@@ -20,11 +23,11 @@ def node_key(node_id: str) -> str:
     return f"node/{node_id}"
 
 
-def findings(view: View, facts: Facts) -> Iterator[Finding]:
+def findings(view: View, facts: Facts, now: Timestamp | None = None) -> Iterator[Finding]:
     """Nodes that are away, filling disks, and a manager too few."""
     nodes = [node for node in view.nodes().values() if not node.status.has_left]
     for node in nodes:
-        yield from _outage(node, facts)
+        yield from _outage(view, node, facts, now)
         yield from _disk(node, facts)
     yield from _managers([one for one in nodes if one.member and not one.member.is_learner], facts)
 
@@ -41,7 +44,7 @@ def _is_away(node: Node, facts: Facts) -> bool:
     return node.status.state is NodeState.DOWN or node.id in facts.unreachable
 
 
-def _outage(node: Node, facts: Facts) -> Iterator[Finding]:
+def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iterator[Finding]:
     if not _is_away(node, facts):
         return
     name, is_down = _name(node), node.status.state is NodeState.DOWN
@@ -58,6 +61,9 @@ def _outage(node: Node, facts: Facts) -> Iterator[Finding]:
     )
     if _is_drained(node):
         problem = replace(problem, severity=Severity.WARNING, cause="it is drained", grace=None)
+    slots = list_stranded_slots(view, node) if is_down and not lacks_engine else []
+    if advice := advise_if_lost(view, slots, now, hides_names=True):
+        problem = replace(problem, cause=". ".join(filter(None, (problem.cause, advice))))
     yield problem
 
 

@@ -34,6 +34,7 @@ class Topic(StrEnum):
     DEPLOYMENT = "deployment"
     JOB = "job"
     BACKUP = "backup"
+    LOST_DATA = "lost-data"
     CERTIFICATE = "certificate"
     ROUTE = "route"
     LOGIN = "login"

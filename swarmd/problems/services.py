@@ -11,13 +11,14 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
-from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.dispatcher.scheduler.stateful import homes, label_of
 from swarmd.explain.service import refusing_nodes
 from swarmd.model.node import Node, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.task import UNPLACED_STATES, Task, TaskState, ending
 from swarmd.problems.hosts import node_key
+from swarmd.problems.losses import loss_key
 from swarmd.problems.problem import (
     BRIEF,
     CERTAIN,
@@ -132,12 +133,15 @@ class Examiner:
         is_held = any(one.service == service.name for one in view.open_operations().values())
         # It may wait for something that is on its way, such as a dependency.
         grace = BRIEF if self._judge.of(service).has_failed else SLOW
+        follows = node_key(left.id) if left and left.status.state is NodeState.DOWN else ""
+        if (loss := view.losses().get(label_of(view, service, first.slot))) and loss.awaits_restore:
+            follows = loss_key(loss.id)
         return replace(
             base,
             cause=cause.replace(f"{verb}: waiting for ", f"{verb} for ", 1),
             since=min(task.created_at for task in waiting),
             grace=PLANNED if left or is_held else grace,
-            follows=node_key(left.id) if left and left.status.state is NodeState.DOWN else "",
+            follows=follows,
         )
 
     def _node_left_by(self, task: Task) -> Node | None:

@@ -9,6 +9,7 @@ find       looks objects up by id, name or prefix
 usage      the resources that each node's tasks use
 marks      by what nodes are indexed
 homes      compares the homes of slots with what nodes remember
+losses     records that a slot has lost its home, and finds its old copies
 stacks     copies objects into stack revisions
 history    a bounded log of events
 recording  derives those events from entries

@@ -26,6 +26,7 @@ from swarmd.model.reason import Reason
 from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
+from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
@@ -60,6 +61,7 @@ class Kind(StrEnum):
     CERTIFICATE = "certificate"
     LOGIN = "login"
     RECEIVER = "receiver"
+    LOSS = "loss"
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
@@ -177,6 +179,13 @@ class PutReceiver(_Change, frozen=True, kw_only=True, tag="nr"):
     reason: Reason | None = None
 
 
+class PutLoss(_Change, frozen=True, kw_only=True, tag="lo"):
+    """A slot's loss of its home.  From `model.features.LOSSES_LEVEL` on."""
+
+    record: Loss
+    reason: Reason | None = None
+
+
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     """About 100 bytes: a task's new desired state, or what was observed of it."""
 
@@ -211,6 +220,7 @@ Put = (
     | PutCertificate
     | PutLogin
     | PutReceiver
+    | PutLoss
 )
 Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)

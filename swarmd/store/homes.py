@@ -38,7 +38,9 @@ class Whereabouts(NamedTuple):
 
 def whereabouts(view: View, label: str) -> Whereabouts:
     """Where the data of the slot with this `home_label` is."""
-    homes, outdated, since = [], [], 0
+    loss = view.losses().get(label)
+    # A home that is gone still overrules the claims from before its time.
+    homes, outdated, since = [], [], loss.bound_at if loss else 0
     rivals: list[tuple[Timestamp, Node]] = []
     for node in view.nodes_marked(label):
         news = _news(node, label)

@@ -3,6 +3,7 @@
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.settings import home_service
 from swarmd.model.storage.homes import NO_CHANGES
+from swarmd.model.storage.volumes import OLD_COPY
 
 #: A node that is a manager, is to become one, or has not quite ceased to be one.
 MANAGING = "managing"
@@ -17,10 +18,23 @@ def with_tunnel_key(key: str) -> str:
     return f"tunnel key {key}"
 
 
+def former_home_mark(service: str) -> str:
+    """The mark of the nodes that a slot of this service has left."""
+    return f"former home of {service}"
+
+
+def former_home_labels(node: Node) -> set[str]:
+    """The home labels that the node lacks, and that it or its host once had."""
+    remembered = node.description.homes if node.description else NO_CHANGES
+    return {*node.home_changes, *remembered} - node.spec.labels.keys()
+
+
 def marks_of(node: Node) -> set[str]:
-    """The marks above that apply, and each home label that the node has or remembers."""
+    """The marks above that apply, its labels of old copies, and each home label that it has or remembers."""
     remembered = node.description.homes if node.description else NO_CHANGES
     marks = set(filter(home_service, (*node.spec.labels, *remembered)))
+    marks.update(label for label in node.spec.labels if label.startswith(OLD_COPY))
+    marks.update(former_home_mark(home_service(label)) for label in former_home_labels(node))
     if Role.MANAGER in (node.spec.role, node.role) or node.member is not None:
         marks.add(MANAGING)
     if any(label not in node.spec.labels for label in remembered):

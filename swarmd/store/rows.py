@@ -30,6 +30,7 @@ from swarmd.store.entry import (
     PutConfig,
     PutContainer,
     PutLogin,
+    PutLoss,
     PutNetwork,
     PutNode,
     PutOperation,
@@ -225,6 +226,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.receivers().values(),
         write=Tables.put_receiver,
         delete=Tables.delete_receiver,
+    ),
+    Row(
+        kind=Kind.LOSS,
+        put=PutLoss,
+        find=lambda view, identity: view.losses().get(identity),
+        each=lambda view: view.losses().values(),
+        write=Tables.put_loss,
+        delete=Tables.delete_loss,
     ),
 )
 

@@ -30,6 +30,7 @@ from swarmd.model.payload import Config, Payload, Secret, payload_ids
 from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision, stack_in
+from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task
 from swarmd.store.marks import marks_of
@@ -326,6 +327,16 @@ class Tables(View):
         self._take("_operations", "_open_operations")
         self._operations.pop(identity, None)
         self._open_operations.pop(identity, None)
+
+    def put_loss(self, loss: Loss) -> None:
+        """Add or replace."""
+        self._take("_losses")
+        self._losses[loss.id] = loss
+
+    def delete_loss(self, identity: str) -> None:
+        """Delete a loss."""
+        self._take("_losses")
+        self._losses.pop(identity, None)
 
     def put_container(self, container: StandaloneContainer) -> None:
         """Add or replace."""

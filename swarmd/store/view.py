@@ -33,6 +33,7 @@ from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
+from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
@@ -97,6 +98,7 @@ class View:
         self._receivers: dict[str, Receiver] = {}
         self._operations: MutableMapping[str, Operation] = {}
         self._open_operations: MutableMapping[str, Operation] = {}
+        self._losses: MutableMapping[str, Loss] = {}
         #: service → version → spec
         self._specs: MutableMapping[ServiceID, dict[Version, StoredSpec]] = {}
         #: service → id → task: the table of tasks
@@ -272,6 +274,10 @@ class View:
     def open_operations(self) -> Mapping[str, Operation]:
         """Those that have not ended."""
         return self._open_operations
+
+    def losses(self) -> Mapping[str, Loss]:
+        """The slots that have lost their homes, by home label."""
+        return self._losses
 
     # ---- specs
 

@@ -102,7 +102,8 @@ class LocalVolumes:
             has_files = await self._files.has_files(new.path)
             # A dump has nothing of a volume that it left empty.  One that came as files is marked.
             is_restored = not operation.reads_dump or await self._files.is_marked(new.path)
-            if has_files or (has_files is not None and is_restored):
+            is_old_copy = operation.source != operation.node_id
+            if has_files or (has_files is not None and (is_restored or is_old_copy)):
                 live = listed.get(one.name) or await self._engine.create_volume(
                     one.name, one.labels
                 )

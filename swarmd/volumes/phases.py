@@ -32,6 +32,7 @@ from swarmd.model.task import Task, TaskState, ending
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutNode, PutOperation, PutTask
 from swarmd.store.homes import relabelled
+from swarmd.store.losses import end_loss
 from swarmd.store.view import View
 from swarmd.volumes import scratch
 from swarmd.volumes.requests import WaitError, planned, sharer_names, volumes_for
@@ -170,7 +171,8 @@ def _check_slot(view: View, operation: Operation) -> None:
         raise PreconditionError(f"service {operation.service} was removed")
     service, slot = find_slot(view, operation.subject)
     homes = homes_of(view, service.name, slot)
-    if [node.id for node in homes] != list(filter(None, [operation.source])):
+    is_source_gone = operation.action is Action.RESTORE and view.node(operation.source) is None
+    if [node.id for node in homes] != ([] if is_source_gone else [operation.source]):
         raise PreconditionError(f"the home of {operation.subject} changed meanwhile")
     if operation.is_for_lost_home and homes and not absence(homes[0]):
         raise PreconditionError(f"{name_of(homes[0])} is back with the data of {operation.subject}")
@@ -228,6 +230,9 @@ def _next(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
         yield from _stop(view, operation, find_slot(view, operation.subject)[0], now)
     elif operation.phase is Phase.SWITCHING:
         yield from _rehome(view, operation, now)
+    replaces_backup = operation.action is Action.BACKUP and operation.allows_empty
+    if phase is Phase.DONE and (operation.action is Action.RESTORE or replaces_backup):
+        yield from end_loss(view, home_label(operation.service, operation.slot))
     yield PutOperation(
         record=replace(
             operation,

@@ -4,13 +4,14 @@ from collections.abc import Iterator
 
 import msgspec
 
+from swarmd.dispatcher.scheduler.lost_data import describe_loss
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.model.features import DUMP_FILES_LEVEL
 from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
-from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, value
+from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, home_label, value
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, SlotVolume, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
@@ -172,6 +173,9 @@ def _home(view: View, operation: Operation, service: Service) -> Node | None:
         if operation.is_for_lost_home and homes and not absence(homes[0]):
             raise PreconditionError(f"{name_of(homes[0])} is back with the data of {subject}")
         return homes[0] if homes else None
+    loss = view.losses().get(home_label(service.name, operation.slot))
+    if loss and (not homes or (operation.action is Action.BACKUP and not operation.allows_empty)):
+        raise PreconditionError(describe_loss(view, loss, None))
     if not homes:
         raise PreconditionError(f"{subject} has never run, so it has no data")
     if why := doubt(view, service, operation.slot):

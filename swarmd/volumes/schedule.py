@@ -10,10 +10,13 @@ from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.schedule import backup_schedule
 from swarmd.model.service import Service
-from swarmd.model.settings import BACKUP, BACKUP_TRIAL
+from swarmd.model.settings import BACKUP, BACKUP_TRIAL, home_label
+from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutOperation, level_of
+from swarmd.store.homes import homes_of
+from swarmd.store.marks import former_home_mark
 from swarmd.store.view import View
 from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.requests import queued
@@ -45,11 +48,30 @@ def due(view: View, now: Timestamp) -> list[Change]:
         one
         for one in view.operations().values()
         if one.has_ended and one.service and view.service_named(one.service) is None
+        if not _is_still_needed(view, one)
     )
     return [
         *(PutOperation(record=one) for one in new if one.id not in view.open_operations()),
         *(Delete(kind=Kind.OPERATION, id=one.id) for one in gone if now - one.since > HOUR),
+        *(
+            Delete(kind=Kind.LOSS, id=loss.id)
+            for loss in view.losses().values()
+            if _is_obsolete(view, loss)
+        ),
     ]
+
+
+def _is_still_needed(view: View, operation: Operation) -> bool:
+    """A service that is created again must know of its backup, as it knows of its home."""
+    label = home_label(operation.service, operation.slot)
+    has_backup = operation.action is Action.BACKUP and operation.backup is not None
+    return has_backup and bool(homes_of(view, label) or label in view.losses())
+
+
+def _is_obsolete(view: View, loss: Loss) -> bool:
+    """Whether the service is gone, and the loss would keep no later one from wrong data."""
+    has_copies = homes_of(view, loss.id) or any(view.nodes_marked(former_home_mark(loss.service)))
+    return not (view.service_named(loss.service) or loss.awaits_restore or has_copies)
 
 
 def _last(view: View, service: str, slot: int, action: Action) -> Operation | None:

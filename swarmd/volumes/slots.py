@@ -248,7 +248,11 @@ def _refusals(view: View, service: Service, slot: int, home: Node | None) -> Cal
         fork.put_node(msgspec.structs.replace(node, spec=spec))
     # One that follows a partner has no node while that is stopped.
     asked = [
-        (pipeline(fork, new_task(fork, one, view.time, slot=slot)), one, own_counts(fork, one.id))
+        (
+            pipeline(fork, new_task(fork, one, view.time, slot=slot), brings_data=True),
+            one,
+            own_counts(fork, one.id),
+        )
         for one in sharers(view, service, slot)
         if one is service or not options_of(view.spec(one)).shared
     ]

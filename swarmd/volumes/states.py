@@ -144,6 +144,7 @@ class _Specs:
                 else:
                     self._plain.setdefault(name, []).append(service)
         self._labels = {label for node in view.nodes().values() for label in node.spec.labels}
+        self._labels.update(view.losses())
         self._with_homes = set(map(home_service, self._labels))
 
     def naming(self, node: Node, volume: Volume) -> Iterator[_Namer]:
@@ -165,14 +166,14 @@ class _Specs:
             if not slot or ".Slot" not in template:
                 return [self._whole(node, volume, service)]
             label = home_label(service.name, slot)
-            is_elsewhere = label in self._labels and label not in _own(node)
+            is_elsewhere = label in self._labels and label not in _own(self._view, node)
             return [_Namer(f"{service.name}.{slot}", is_elsewhere and self._ties(service, volume))]
         return []
 
     def _whole(self, node: Node, volume: Volume, service: Service) -> _Namer:
         """For a name that all slots have."""
         owner, _ = home_slot(self._view.spec(service).labels, service.name, 1)
-        is_here = owner in map(home_service, _own(node))
+        is_here = owner in map(home_service, _own(self._view, node))
         is_elsewhere = owner in self._with_homes and not is_here
         return _Namer(service.name, is_elsewhere and self._ties(service, volume))
 
@@ -182,6 +183,7 @@ class _Specs:
         return is_local and is_sticky(self._view.spec(service).labels)
 
 
-def _own(node: Node) -> set[str]:
-    """The node's labels, and the homes that it claims: its copy may be the newest."""
-    return {*node.spec.labels, *claims(node)}
+def _own(view: View, node: Node) -> set[str]:
+    """The node's labels, and the homes that it claims or had last: its copy may be the newest."""
+    losses = (loss for loss in view.losses().values() if loss.node_id == node.id)
+    return {*node.spec.labels, *claims(node), *(loss.id for loss in losses)}

@@ -38,6 +38,7 @@ from swarmd.store import apply as store
 from swarmd.store.entry import (
     PutCertificate,
     PutLogin,
+    PutLoss,
     PutNetwork,
     PutNode,
     PutOperation,
@@ -80,7 +81,7 @@ PAYLOADS: tuple[Any, ...] = (
     ),
     *(PutPlan, PutStackObject, PutStackRevision, NodeDescription),
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
-    *(PutCertificate, PutLogin, PutOperation, PutReceiver, Order, Report, Ask, Answer),
+    *(PutCertificate, PutLogin, PutLoss, PutOperation, PutReceiver, Order, Report, Ask, Answer),
     *(Notice, list[Notice], frozenset[Notice]),
     *(Offer, Wanted, Source, Search, list[bytes], _Listing),
     *(

@@ -32,6 +32,7 @@ from swarmd.model.sameness import in_one_order
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, home_service
 from swarmd.model.spec import EndpointSpec, Replicated, ServiceMode, ServiceSpec
+from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.task import Task
 from swarmd.model.user import Caller, UserRole
@@ -149,6 +150,8 @@ class _Check:
                     self._deploys(change.kind, old.spec)
                     self._gives_up(change.kind, old.spec)
                     self._others_secret(change.kind, old.spec)
+            elif change.kind is Kind.LOSS:
+                self._loss(self._before.losses()[change.id])
             elif change.kind not in (Kind.SPEC, Kind.PLAN):  # these only follow from other changes
                 self._refuse(f"remove a {change.kind}", UserRole.ADMINISTER)
 
@@ -166,6 +169,8 @@ class _Check:
                 self._node(change.record)
             case entry.PutOperation():
                 self._operation(change.record)
+            case entry.PutLoss():
+                self._loss(change.record)
             case entry.PutStackRevision() | entry.PutPlan() if self._rights.owns(
                 change.record.stack
             ):
@@ -341,6 +346,12 @@ class _Check:
             ]
             needs = [need for node_id in nodes for need in self._node_needs(node_id)]
             self._require(f"the {operation.title}", needs)
+
+    def _loss(self, loss: Loss) -> None:
+        service = self._before.service_named(loss.service)
+        if service is None:
+            self._refuse(f"give up the data of {loss.subject}", UserRole.ADMINISTER)
+        self._deploys(Kind.SERVICE, self._before.spec(service))
 
     # ---- refusals
 

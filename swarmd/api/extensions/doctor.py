@@ -16,6 +16,7 @@ import msgspec
 
 from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.dispatcher.scheduler.stateful import doubt, homes
 from swarmd.doctor import host_findings, swarm_findings
 from swarmd.doctor.facts import Answered, Finding, Severity
@@ -24,7 +25,9 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.task import TaskState
 from swarmd.ports import Crypto, Timestamp
+from swarmd.problems.losses import find_losses
 from swarmd.routes.report import route_problems
+from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View
 from swarmd.volumes.status import problems
 from swarmd.wire.swarm import Standing
@@ -82,8 +85,15 @@ class Doctor:
             ("", Finding(severity=Severity.PROBLEM, text=text, remedy="swarmd route ls"))
             for text in route_problems(view, self._crypto, now)
         ]
-        found = [*down(view), *doubts(view), *backups(view, now), *routes]
+        found = [*_losses(view, now), *down(view, now), *doubts(view), *backups(view, now), *routes]
         return respond.json(report(nodes, found, without_route(view, nodes)))
+
+
+def _losses(view: View, now: Timestamp) -> list[Told]:
+    return [
+        ("", Finding(severity=Severity.PROBLEM, text=f"{problem.title}: {problem.cause}."))
+        for problem in find_losses(view, now)
+    ]
 
 
 def doubts(view: View) -> list[Told]:
@@ -133,7 +143,7 @@ def backups(view: View, now: Timestamp) -> list[Told]:
     ]
 
 
-def down(view: View) -> list[Told]:
+def down(view: View, now: Timestamp | None = None) -> list[Told]:
     """A finding for each node that is down or never reported, unless it left the swarm."""
     nodes = [node for node in view.nodes().values() if not node.status.has_left]
     return [
@@ -141,7 +151,11 @@ def down(view: View) -> list[Told]:
             (
                 "",
                 swarm_findings.down(
-                    node.hostname, node.id, _waiting(view, node), is_manager=bool(node.member)
+                    node.hostname,
+                    node.id,
+                    _waiting(view, node),
+                    is_manager=bool(node.member),
+                    advice=advise_if_lost(view, list_stranded_slots(view, node), now),
                 ),
             )
             for node in nodes

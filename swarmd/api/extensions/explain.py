@@ -1,6 +1,6 @@
 """`GET /swarmd/services/{id}/explain` and `GET /swarmd/tasks/{id}/explain`."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 import msgspec
 
@@ -8,13 +8,19 @@ from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions.history import newest
 from swarmd.api.message import Response
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, describe_loss, is_lost
+from swarmd.dispatcher.scheduler.stateful import slot_of
 from swarmd.explain.history import EventQuery
 from swarmd.explain.service import explain, with_next_run
 from swarmd.explain.task import explain_task
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, is_sticky
+from swarmd.ports import Timestamp
 from swarmd.routes.table import addresses
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_named_task, find_service
 from swarmd.store.recording import subject_of
+from swarmd.store.view import View
 from swarmd.volumes.status import data_lines
 
 #: Events of a slot that are shown: those of about ten tasks.
@@ -29,8 +35,22 @@ async def service(call: Call) -> Response:
     explanation = explain(view, found, now)
     if found.job is not None:
         explanation = with_next_run(explanation, view.spec(found).labels, now)
-    data, routes = data_lines(view, found.name, now), addresses(view, found)
+    data, routes = (
+        (*_describe_lost_data(view, found, now), *data_lines(view, found.name, now)),
+        addresses(view, found),
+    )
     return respond.json(msgspec.structs.replace(explanation, data=data, routes=routes))
+
+
+def _describe_lost_data(view: View, found: Service, now: Timestamp) -> Iterator[str]:
+    if not is_sticky(view.spec(found).labels):
+        return
+    tasks = view.tasks_of(found.id).values()
+    for slot in sorted({slot_of(view, task) for task in tasks if task.is_wanted}):
+        if loss := view.losses().get(home_label(*slot)):
+            yield describe_loss(view, loss, now)
+        elif is_lost(view, slot):
+            yield advise_if_lost(view, [slot], now)
 
 
 async def task(call: Call) -> Response:

@@ -1,7 +1,8 @@
-"""`/swarmd/operations`: lists, queues and cancels moves, backups and restores."""
+"""`/swarmd/operations`: lists, queues and cancels moves, backups and restores; accepts losses."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
+from typing import Any
 
 import msgspec
 
@@ -11,17 +12,28 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
+from swarmd.dispatcher.scheduler.lost_data import (
+    RESTORE_LOST,
+    advise_if_lost,
+    choose_restore_command,
+    describe_loss,
+    is_lost,
+)
 from swarmd.errors import BadRequestError, NotFoundError, PreconditionError
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
-from swarmd.model.storage.operation import Action, Operation
+from swarmd.model.settings import home_label
+from swarmd.model.storage.loss import Loss
+from swarmd.model.storage.operation import Action, Operation, operation_id
 from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Kind, PutOperation
+from swarmd.store.homes import whereabouts
+from swarmd.store.losses import accept_loss, find_last_backup, keeps_data
 from swarmd.store.view import View
 from swarmd.volumes.phases import failed
 from swarmd.volumes.requests import Request, left_behind, planned, requested
-from swarmd.volumes.slots import absence, bound_slots, describe_unsaved_data, find_slot
+from swarmd.volumes.slots import absence, bound_slots, describe_unsaved_data, find_slot, split_slot
 from swarmd.volumes.status import problems, shown
 
 
@@ -44,10 +56,58 @@ async def list_operations(call: Call) -> Response:
         {
             "Operations": [shown(view, one) for one in operations if is_seen(one.service)],
             "Homes": homes,
+            "Losses": [loss for loss in _list_losses(view, now) if is_seen(loss["Service"])],
             "Silent": call.cluster.silent_nodes(),
             "Problems": [text for one, text in problems(view, now) if is_seen(one.service)],
         }
     )
+
+
+def _list_losses(view: View, now: Timestamp) -> Iterator[dict[str, Any]]:
+    for loss in view.losses().values():
+        slot = loss.service, loss.slot
+        if keeps_data(view, slot) and not whereabouts(view, loss.id).heir:
+            yield {
+                "Service": loss.service,
+                "Slot": loss.subject,
+                "NodeID": loss.node_id,
+                "Hostname": loss.hostname,
+                "IsWaiting": choose_restore_command(view, slot) == RESTORE_LOST,
+                "Text": describe_loss(view, loss, now),
+            }
+
+
+async def accept(call: Call) -> Response:
+    """Let a slot go on without the data that it has lost, and respond whether it had lost any."""
+    reference = call.request.params["id"]
+    check_slot(call.view, call.rights, reference)
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        loss = _find_loss(view, reference, now)
+        return accept_loss(view, loss) if loss else ()
+
+    now = await call.time()
+    loss = _find_loss(call.view, reference, now)
+    await call.write(decide)
+    has_backup = loss and find_last_backup(call.view, (loss.service, loss.slot))
+    return respond.json({"WasLost": loss is not None, "HasBackup": bool(has_backup)})
+
+
+def _find_loss(view: View, reference: str, now: Timestamp) -> Loss | None:
+    """The loss that a user may accept now, also of a removed service.  Raises SwarmError."""
+    slot = split_slot(reference)
+    if home_label(*slot) not in view.losses():
+        service, number = find_slot(view, reference)
+        slot = service.name, number
+    loss = view.losses().get(home_label(*slot))
+    if operation_id(*slot, Action.RESTORE) in view.open_operations():
+        raise PreconditionError(f"{reference} is being restored: see `swarmd volume ps`")
+    if loss is None and is_lost(view, slot):
+        raise PreconditionError(
+            f"{reference} still waits for its node. {advise_if_lost(view, [slot], now)}. "
+            "To give the data up, remove that node first"
+        )
+    return loss
 
 
 async def create(call: Call) -> Response:
@@ -122,4 +182,5 @@ HANDLERS: Mapping[str, CallHandler] = {
     "operation_list": list_operations,
     "operation_create": create,
     "operation_cancel": cancel,
+    "loss_accept": accept,
 }

@@ -12,6 +12,7 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions.plan import Planning
 from swarmd.api.message import Response
 from swarmd.api.writes import service as decide_service
+from swarmd.dispatcher.scheduler.lost_data import advise_restore
 from swarmd.errors import BadRequestError
 from swarmd.explain.differences import volumes_of
 from swarmd.explain.fast_forward import fast_forwarded
@@ -19,9 +20,11 @@ from swarmd.explain.forecast import HORIZON, Forecast, Move, compared
 from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, NodeStatus
 from swarmd.model.settings import autoscaled_hint, home_service, is_autoscaled
+from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.find import find_node, find_service
+from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View
 
 #: The copy has a record for each task.
@@ -56,8 +59,20 @@ class Forecasting:
             await asyncio.sleep(0)
         after = forecast.view()
         moves = compared(view, after)
-        warnings = [*_left_volumes(view, moves), *_lost_quorum(after)]
+        warnings = [
+            *_lost_data(view, after, now),
+            *_left_volumes(view, moves),
+            *_lost_quorum(after),
+        ]
         return respond.json({"Services": moves, "IsExact": is_exact, "Warnings": warnings})
+
+
+def _lost_data(view: View, after: View, now: Timestamp) -> Iterator[str]:
+    for node in view.nodes().values():
+        later = after.node(node.id)
+        goes_down = later and node.status.state is not later.status.state is NodeState.DOWN
+        if goes_down and (advice := advise_restore(view, list_stranded_slots(view, node), now)):
+            yield f"If {node.hostname or node.id} were lost for good: {advice}."
 
 
 def _lost_quorum(view: View) -> Iterator[str]:
@@ -106,7 +121,11 @@ def _added(view: View, text: str, now: Timestamp) -> Sequence[Change]:
     if like.description is None:
         raise BadRequestError(f"node {found[1]} has not reported its resources: name another one")
     # A new node has no data, so it is no slot's home.
-    labels = {key: value for key, value in like.spec.labels.items() if not home_service(key)}
+    labels = {
+        key: value
+        for key, value in like.spec.labels.items()
+        if not (home_service(key) or key.startswith(OLD_COPY))
+    }
     taken = {node.hostname for node in view.nodes().values()}
     names = (name for n in itertools.count(1) if (name := f"new-{n}") not in taken)
     return [

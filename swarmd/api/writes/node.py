@@ -9,20 +9,26 @@ import msgspec
 
 from swarmd.api.cluster import Decide
 from swarmd.ca.former import with_removed
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.errors import PreconditionError
+from swarmd.model.features import LOSSES_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeSpec, NodeState, Role
 from swarmd.model.settings import (
     STANDBY,
     check_node_settings,
-    home_service,
-    is_sticky,
     move_after,
 )
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNode
+from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNode, level_of
 from swarmd.store.find import find_node
-from swarmd.store.homes import relabelled, whereabouts
+from swarmd.store.homes import relabelled
+from swarmd.store.losses import (
+    find_last_backup,
+    list_stranded_slots,
+    record_relabelling,
+    record_removal,
+)
 from swarmd.store.sequencer import check_version
 from swarmd.store.view import View
 from swarmd.wire.node import ManagerStatus
@@ -45,8 +51,9 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
             _check_demotion(view, node, managers)
             labels = {name: value for name, value in spec.labels.items() if name != STANDBY}
             wanted = msgspec.structs.replace(spec, labels=labels)
+        losses = list(record_relabelling(view, node, wanted.labels, now))
         node = relabelled(view, node, wanted.labels, now)
-        return [PutNode(record=msgspec.structs.replace(node, spec=wanted))]
+        return [PutNode(record=msgspec.structs.replace(node, spec=wanted)), *losses]
 
     return decide
 
@@ -97,26 +104,34 @@ def remove(reference: str, *, force: bool) -> Decide:
             )
         if not force and node.status.state is NodeState.READY:
             raise PreconditionError(f"node {node.id} is not down and can't be removed")
-        if not force and (slots := _stranded_slots(view, node)):
-            raise PreconditionError(
-                f"node {node.id} has the data of {', '.join(slots)}, which would start elsewhere "
-                "with empty volumes. Join its host again before you remove it, or add --force"
-            )
+        _check_data(view, node, now, force=force)
+        losses = record_removal(view, node, now)
         assert view.cluster is not None
         cluster = with_removed(view.cluster, node, now).with_expired_gossip_keys(now)
-        return [PutCluster(record=cluster), Delete(kind=Kind.NODE, id=node.id)]
+        return [PutCluster(record=cluster), Delete(kind=Kind.NODE, id=node.id), *losses]
 
     return decide
 
 
-def _stranded_slots(view: View, node: Node) -> list[str]:
-    """The slots that would wait for this node for ever, and whose data no other node has."""
-    slots = []
-    for label in sorted(node.spec.labels):
-        service = view.service_named(home_service(label))
-        labels = view.spec(service).labels if service else {}
-        if service and is_sticky(labels) and move_after(labels) is None:
-            found = whereabouts(view, label)
-            if len(found.homes) == 1 and not found.claimant:
-                slots.append(f"{service.name}.{label.rpartition('.')[2]}")
-    return slots
+def _check_data(view: View, node: Node, now: Timestamp, *, force: bool) -> None:
+    """Raises PreconditionError if the node's removal would give up data unasked."""
+    slots = list_stranded_slots(view, node)
+    saved = [slot for slot in slots if find_last_backup(view, slot)]
+    if saved and level_of(view.cluster) < LOSSES_LEVEL:
+        raise PreconditionError(
+            f"node {node.id} has data that cannot wait for its restore until all managers are "
+            f"upgraded: move or restore it first. {advise_if_lost(view, saved, now)}"
+        )
+    services = filter(None, (view.service_named(name) for name, _ in slots))
+    if force or all(move_after(view.spec(service).labels) is not None for service in services):
+        return
+    names = ", ".join(f"{name}.{number}" for name, number in slots)
+    fate = "wait for a restore" if saved else "start elsewhere with empty volumes"
+    if saved and saved != slots:
+        fate += ", or start empty without a backup"
+    raise PreconditionError(
+        f"node {node.id} has the data of {names}, which would {fate}. Join its host again before "
+        f"you remove it. {advise_if_lost(view, slots, now)}. "
+        f"{'Then run' if saved == slots else 'To give up the data without a backup, run'} "
+        f"`swarmd node rm --force {node.id}`"
+    )

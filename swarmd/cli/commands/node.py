@@ -22,7 +22,10 @@ from swarmd.cli.format.tasks import Names, print_tasks
 from swarmd.cli.plan.dry_run import plannable
 from swarmd.cli.remove import remove_each
 from swarmd.client.http import ApiError, filters, path
+from swarmd.client.operations import OPERATIONS
+from swarmd.client.planned import PlannedClient
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.lib.printable import one_line
 from swarmd.model.settings import STANDBY, wanted_managers
 
 _COLUMNS = (
@@ -230,7 +233,24 @@ def demote(session: Session, args: list[str]) -> None:
 def rm(session: Session, args: list[str], *, force: bool) -> None:
     """Remove one or more nodes from the swarm."""
     query = {"force": "1"} if force else None
-    remove_each(args, lambda reference: session.client.delete(path("nodes", reference), query))
+    earlier = _fetch_losses(session)
+    try:
+        remove_each(args, lambda reference: session.client.delete(path("nodes", reference), query))
+    finally:
+        for key, text in _fetch_losses(session).items():
+            if key not in earlier:
+                click.echo(one_line(f"WARNING: {text}"), err=True)
+
+
+def _fetch_losses(session: Session) -> dict[tuple[str, str], str]:
+    """The text of each loss, by its slot and node.  Docker and older daemons know of none."""
+    if isinstance(session.client, PlannedClient):
+        return {}  # the plan shows what becomes of the slots
+    try:
+        losses = session.client.get(OPERATIONS).get("Losses", ())
+    except ApiError:
+        return {}  # for any other cause, the removal reports its own error
+    return {(loss["Slot"], loss["NodeID"]): loss["Text"] for loss in losses}
 
 
 @command("vacate")

@@ -57,7 +57,7 @@ def backup(session: Session, args: list[str], /, *, allow_empty: bool, **how: bo
 @command("restore", "[SLOT]", count=(0, 1))
 @click.option("--at", default="", help=AT_HELP)
 @click.option("--node", default="", help="Restore it on this node, which becomes its home")
-@switch("--lost", text="Restore every slot whose home is down, each on another node")
+@switch("--lost", text="Restore every slot whose home is down or removed, each on another node")
 @switch("--trial", text="Only try the restore: the slot keeps running on its data")
 @_queuing
 def restore(session: Session, args: list[str], /, *, at: str, node: str, **how: bool) -> None:
@@ -93,19 +93,28 @@ def _restoring(found: Json, node: str) -> Json:
 
 
 def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
-    """Restore each slot whose home is down.  One that cannot be restored keeps waiting for its home."""
-    homes = client.get(OPERATIONS)["Homes"]
+    """Restore each slot whose home is down or gone.  One that cannot be restored keeps waiting."""
+    listed = client.get(OPERATIONS)
+    losses = listed.get("Losses", ())
+    down = {
+        home["Slot"] for home in listed["Homes"] if home["State"] == "down" and home["IsWanted"]
+    }
+    for loss in (loss for loss in losses if not loss["IsWaiting"]):
+        click.echo(one_line(f"WARNING: {loss['Text']}"), err=True)
     requests, problems = [], []
-    for slot in sorted(one["Slot"] for one in homes if one["State"] == "down" and one["IsWanted"]):
+    for slot in sorted(down | {loss["Slot"] for loss in losses if loss["IsWaiting"]}):
         try:
             found = chosen_backup(client.list("/swarmd/backups", {"of": slot}), at, slot)
             request = _restoring(found, node) | {"IfLost": True}
             client.post(OPERATIONS, request, {"dry-run": "1"})
         except SwarmError as error:
-            problems.append(f"{slot} keeps waiting for its node: {_words(error)}")
+            awaited = "its node" if slot in down else "its data"
+            problems.append(f"{slot} keeps waiting for {awaited}: {_words(error)}")
         else:
             requests.append(request)
     if not (requests or problems):
+        if losses:
+            raise PreconditionError("nothing was restored: name each of the slots above")
         click.echo("No slot waits for a node that is down.")
     try:
         carry_out(client, requests, **how)
@@ -113,6 +122,26 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
         problems.append(str(error))
     if problems:
         raise SeveralError(problems)
+
+
+@command("accept-loss", "SLOT", count=(1, 1))
+def accept_loss(session: Session, args: list[str]) -> None:
+    """Let a sticky slot go on without the data that it has lost with its home.
+
+    A slot that waits for its restore starts empty.  For one that has started, `swarmd status` stops
+    reporting the loss.  No volume and no backup is removed.
+    """
+    slot = args[0]
+    answer = json.loads(session.client.call("DELETE", path("swarmd", "losses", slot)).read())
+    if not answer["WasLost"]:
+        click.echo(f"{slot} has its data: nothing was changed.")
+        return
+    click.echo(f"{slot} goes on without its lost data.")
+    if answer["HasBackup"]:
+        click.echo(
+            f"Once it runs, `swarmd volume backup --allow-empty {slot}` makes its new data the "
+            "newest backup."
+        )
 
 
 @command("cancel", "SERVICE|SLOT", count=(1, 1))

@@ -7,7 +7,7 @@ import msgspec
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.slots import in_version, new_task
 from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest, stop_grace
-from swarmd.dispatcher.scheduler.stateful import homes, label_of
+from swarmd.dispatcher.scheduler.stateful import homes, label_of, old_copies
 from swarmd.model.cluster import BEGINNING
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
@@ -22,6 +22,7 @@ from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
 from swarmd.store.homes import homes_of, overruled, relabelled, whereabouts
+from swarmd.store.losses import record_loss, record_new_home
 from swarmd.store.view import View
 
 #: The shortest lease, in heartbeat periods: it must outlast an election.
@@ -41,9 +42,18 @@ def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]
     yield from _follow_data(view, service, now)
     for task in sorted(view.tasks_of(service.id).values(), key=lambda t: (t.created_at, t.id)):
         label = label_of(view, service, task.slot)
-        if not homes_of(view, label) and may_run(view, task):
-            node = _labelled(view, view.nodes()[task.node_id], now, add=label)
-            yield PutNode(record=node, reason=Reason(Cause.HOME_BOUND, service.name))
+        if homes_of(view, label) or not may_run(view, task):
+            continue
+        node = view.nodes()[task.node_id]
+        # A former home may return with a task that it has not stopped yet.
+        if task.is_wanted or node not in old_copies(view, task):
+            yield from _bind(view, node, label, Reason(Cause.HOME_BOUND, service.name), now)
+
+
+def _bind(view: View, node: Node, label: str, reason: Reason, now: Timestamp) -> Iterator[Change]:
+    for change in record_new_home(view, node, label):
+        yield msgspec.structs.replace(change, reason=reason)
+    yield PutNode(record=_labelled(view, node, now, add=label), reason=reason)
 
 
 def _unmark_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
@@ -67,7 +77,7 @@ def _follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Chang
         label = label_of(view, service, slot)
         found = whereabouts(view, label)
         if found.heir:
-            yield PutNode(record=_labelled(view, found.heir, now, add=label), reason=reason)
+            yield from _bind(view, found.heir, label, reason, now)
         if found.heir or found.outdated != found.homes:
             for node in found.outdated:
                 yield PutNode(record=_labelled(view, node, now, remove=label), reason=reason)
@@ -128,6 +138,7 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
         return NOTHING
     patience = lease.kill_after + _LEASE_MARGIN
     changed: dict[NodeID, Node] = {}
+    losses: list[Change] = []
     wake: Wake = None
     restored_at = view.cluster.begun_at if view.cluster else 0
     for task in view.tasks_of(service.id).values():
@@ -142,8 +153,11 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
             else:
                 label = home_label(service.name, task.slot)
                 changed[node.id] = _labelled(view, changed.get(node.id, node), now, remove=label)
+                if not any(label in changed.get(n.id, n).spec.labels for n in homes(view, task)):
+                    losses += record_loss(view, node, (service.name, task.slot), now)
     reason = Reason(Cause.HOME_LOST, service.name)
-    changes = tuple(PutNode(record=node, reason=reason) for node in changed.values())
+    nodes = (PutNode(record=node) for node in changed.values())
+    changes = tuple(msgspec.structs.replace(change, reason=reason) for change in (*nodes, *losses))
     return Step(changes=changes, wake_at=wake)
 
 

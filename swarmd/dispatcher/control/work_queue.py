@@ -69,8 +69,8 @@ class WorkQueue:
                         self._dirty[task.service_id] = None
                 case Kind.SECRET | Kind.CONFIG:
                     self._payload(view, one)
-                case Kind.CONTAINER | Kind.OPERATION:
-                    if one.is_deleted or one.kind is Kind.OPERATION:
+                case Kind.CONTAINER | Kind.OPERATION | Kind.LOSS:
+                    if one.is_deleted or one.kind is not Kind.CONTAINER:
                         self.release_waiting()  # for its addresses, or for its slot
                 case (
                     Kind.CLUSTER

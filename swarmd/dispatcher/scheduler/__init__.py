@@ -6,6 +6,7 @@ refusals     detailed reasons, for `service explain`
 readiness    whether the dependencies of a service are met
 partners     pairs tasks that share namespaces or volumes
 stateful     where and when tasks of sticky and ordered services may start
+lost_data    the advice for slots whose host is down or gone
 quota        what services take of their stack's quota, and which tasks wait for it
 spread       divides tasks by placement preferences
 constraints  checks a node against constraints

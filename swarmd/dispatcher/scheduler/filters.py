@@ -12,9 +12,10 @@ import msgspec
 
 from swarmd.dispatcher.scheduler import refusals
 from swarmd.dispatcher.scheduler.constraints import matches, untolerated
+from swarmd.dispatcher.scheduler.lost_data import advise_restore
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
-from swarmd.dispatcher.scheduler.stateful import homes, label_of
+from swarmd.dispatcher.scheduler.stateful import homes, is_restorable, label_of, old_copies, slot_of
 from swarmd.dispatcher.scheduler.topology import Tally
 from swarmd.lib.memo import Memo
 from swarmd.model.constraints import Term, placement_excess, spread_keys, topology_terms
@@ -23,7 +24,7 @@ from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL
 from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
-from swarmd.model.settings import priority
+from swarmd.model.settings import home_label, priority
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.model.validation.needed_level import feature_level_needed
@@ -66,13 +67,16 @@ def _nodes(count: int) -> str:
     return "1 node" if count == 1 else f"{count} nodes"
 
 
-def pipeline(view: View, task: Task) -> list[Filter]:
-    """The filters that apply to the task, in order; all but its home apply to its whole spec."""
+def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filter]:
+    """The filters that apply to the task, in order; all but the first apply to its whole spec.
+
+    A move or a restore `brings_data`, and sets an old copy aside.
+    """
     spec, service = view.spec_of(task), view.service(task.service_id)
     # A change of labels replaces no task, so the current ones count.
     labels = view.spec(service).labels if service else spec.labels
     made = (
-        _home(view, task),
+        _home(view, task) or (None if brings_data else _old_copy(view, task)),
         _ready(),
         _feature(view, spec),
         _encryption(spec),
@@ -212,6 +216,19 @@ def _home(view: View, task: Task) -> Filter | None:
         passes=lambda c: c.node.id in nodes,
         explain=lambda _: f"the data of slot {task.slot} is on {where}",
         tell=lambda _: refusals.not_home(label, where),
+    )
+
+
+def _old_copy(view: View, task: Task) -> Filter | None:
+    node_ids = {node.id for node in old_copies(view, task)}
+    if not node_ids:
+        return None
+    slot = slot_of(view, task)
+    restore = advise_restore(view, [slot], None) if is_restorable(view, task) else ""
+    return Filter(
+        passes=lambda c: c.node.id not in node_ids,
+        explain=lambda count: f"an old copy of the data of slot {task.slot} is on {_nodes(count)}",
+        tell=lambda c: refusals.old_copy(home_label(*slot), c.node, restore),
     )
 
 

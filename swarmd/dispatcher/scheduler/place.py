@@ -37,7 +37,7 @@ from swarmd.dispatcher.scheduler.ranking import Ranking
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
-from swarmd.dispatcher.scheduler.stateful import held_back, homes
+from swarmd.dispatcher.scheduler.stateful import held_back, homes, old_copies
 from swarmd.model.constraints import spread_keys
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import dependencies
@@ -140,13 +140,13 @@ def _place(
         for version, like in {task.spec_version: task for task in waiting}.items()
         if options_of(view.spec_of(like)).shared
     }
-    #: (the slot, if it has a home; spec version) → tasks with the same filters
+    #: (the slot, if it has a home or old copies; spec version) → tasks with the same filters
     groups: dict[tuple[int, int], list[Task]] = {}
     left = most
     for task in sorted(waiting, key=lambda task: (task.slot, task.id)):
         pairing = pairings.get(task.spec_version)
         if not (task.node_id or pairing):
-            bound = task.slot if homes(view, task) else 0
+            bound = task.slot if homes(view, task) or old_copies(view, task) else 0
             groups.setdefault((bound, task.spec_version), []).append(task)
         elif left:
             change = _pair(view, pairing, task, at.now) if pairing else _confirm(view, task, at.now)
@@ -154,7 +154,7 @@ def _place(
             left -= len(news)
             yield from news
     # Slots with a home go first, so that others do not take their room.
-    for _, group in sorted(groups.items(), key=lambda item: not item[0][0]):
+    for group in sorted(groups.values(), key=lambda tasks: not homes(view, tasks[0])):
         if left:
             news = _news(view, _Group(view, service, group, at).placed(left), left)
             left -= len(news)

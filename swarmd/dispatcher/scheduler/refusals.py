@@ -70,6 +70,14 @@ def not_home(label: str, home: str) -> Refusal:
     return Refusal(text=f"lacks the slot's data, which is on {home}", gaps=(gap,))
 
 
+def old_copy(label: str, node: Node, restore: str) -> Refusal:
+    """The refusal of a node that a slot has left.  `restore` is the advice if it has a backup."""
+    name = shlex.join(("swarmd", "node", "update", "--label-add", f"{label}=yes", node.id))
+    change = restore or f"start on its old copy, or empty if you remove that first (`{name}`)"
+    gap = Gap("home", "no old copy", "old copy", change, 10)
+    return Refusal(text="has an old copy of the slot's data", gaps=(gap,))
+
+
 def too_old(node: Node) -> Refusal:
     """The refusal of a node whose swarmd lacks a feature that the service needs."""
     gap = Gap("swarmd", "newer", f"feature level {node.feature_level}", "upgrade swarmd", 2)

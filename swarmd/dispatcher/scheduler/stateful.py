@@ -9,6 +9,7 @@ remembers it too, and `store.homes` compares the two.  All slots of the services
 from collections.abc import Sequence
 
 from swarmd.dispatcher.control.restart import may_run
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, describe_loss, is_lost
 from swarmd.dispatcher.scheduler.refusals import not_ready
 from swarmd.model.ids import TaskID
 from swarmd.model.node import Node, NodeState
@@ -18,6 +19,7 @@ from swarmd.model.storage.operation import Action, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.model.task import Task
 from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.losses import Slot, find_last_backup, find_old_copies, keeps_data
 from swarmd.store.view import View
 
 _IN_USE = "waiting for the slot's previous task to stop"
@@ -35,6 +37,26 @@ def homes(view: View, task: Task) -> list[Node]:
     if service is None or not is_sticky(view.spec(service).labels):
         return []
     return homes_of(view, label_of(view, service, task.slot))
+
+
+def old_copies(view: View, task: Task) -> list[Node]:
+    """The nodes that the task must avoid: its slot has no home, and may find old data there."""
+    service = view.service(task.service_id)
+    if service is None or not is_sticky(view.spec(service).labels):
+        return []
+    return find_old_copies(view, view.spec(service), task.slot)
+
+
+def slot_of(view: View, task: Task) -> Slot:
+    """The slot whose home the task of an existing service has."""
+    service = view.services()[task.service_id]
+    return home_slot(view.spec(service).labels, service.name, task.slot)
+
+
+def is_restorable(view: View, task: Task) -> bool:
+    """Whether the task's slot has lost its host, and has a backup."""
+    slot = slot_of(view, task)
+    return keeps_data(view, slot) and is_lost(view, slot) and bool(find_last_backup(view, slot))
 
 
 def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[TaskID, str]:
@@ -57,7 +79,8 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
                     found.setdefault(task.id, "waiting for other slots to return to their nodes")
         if labels.get(SHARED_HOME) and pending and not homes(view, pending[0]):
             later = sorted(pending, key=lambda one: (one.slot, one.id))[1:]
-            found |= {task.id: "waiting for the first task to choose the home" for task in later}
+            why = "waiting for the first task to choose the home"
+            found = {task.id: why for task in later} | found
     if view.open_operations():
         found |= {task.id: why for task in pending if (why := _operation_wait(view, service, task))}
     return found
@@ -106,13 +129,18 @@ def doubt(view: View, service: Service, slot: int) -> str:
 def _home_wait(view: View, service: Service, task: Task) -> str:
     if why := doubt(view, service, task.slot):
         return f"waiting for a decision: {why}"
-    nodes = homes(view, task)
+    nodes, slot = homes(view, task), slot_of(view, task)
+    if (loss := view.losses().get(home_label(*slot))) and loss.awaits_restore:
+        return describe_loss(view, loss, None)
     if nodes and not any(node.is_ready for node in nodes):
         node = nodes[0]
-        return (
+        waiting = (
             f"waiting for the node with the data of slot {task.slot}: "
             f"{node.hostname or node.id} ({not_ready(node).text.removeprefix('is ')})"
         )
+        if is_lost(view, slot):
+            return f"{waiting}. {advise_if_lost(view, [slot], None)}"
+        return waiting
     # After a restore, only the node knows whether its data is still the newest.
     if silent := [n for n in nodes if n.is_ready and view.contact.is_silent(n.id)]:
         return f"waiting for {silent[0].hostname} to report: it has the data of slot {task.slot}"

@@ -6,5 +6,6 @@ Modules:
     per_slot   expands the mount option `per=slot`
     homes      when a node became a slot's home, or ceased to be; its lease
     coverage   the mounts that a dump covers, and those that no backup holds
+    loss       a slot that has lost its home, and with it its data
     operation  a move, backup or restore of a slot's data
 """

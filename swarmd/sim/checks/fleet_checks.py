@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.rebalance import obstacle
-from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.dispatcher.scheduler.stateful import homes, label_of, old_copies
 from swarmd.model import settings
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.node import Node, NodeState
@@ -89,7 +89,7 @@ class FleetChecks:
             yield "a due run did not start"
 
     def _homes(self, before: View, view: View, service: Service) -> Iterator[str]:
-        """A slot leaves its volume only by an operation, or if its node was removed or down too long.
+        """A slot leaves its volume only by an operation, or if its node was removed or released.
 
         If the host has joined again and says that it has the volume, the slot follows it.
         """
@@ -100,14 +100,12 @@ class FleetChecks:
                 one.status.state is NodeState.DOWN and one.status.since + patience <= view.time
                 for one in filter(None, (node, before.node(node_id)))
             )
-            if not node or (
-                is_overdue and settings.home_label(DATABASE, slot) not in node.spec.labels
-            ):
+            label = settings.home_label(DATABASE, slot)
+            is_released = is_overdue or (patience is None and label in view.losses())
+            if not node or (is_released and label not in node.spec.labels):
                 del self._volumes[slot]
                 if again := _joined_again(before, view, node_id, slot):
                     self._volumes[slot] = again
-                else:
-                    self._data.forget(slot)
         for task in _wanted(view, service):
             for home in homes(view, task):
                 self._volumes.setdefault(task.slot, home.id)
@@ -157,6 +155,9 @@ class FleetChecks:
 
     def _may_go(self, view: View, service: Service, task: Task, node: Node) -> bool:
         others = _wanted(view, service)
+        loss = view.losses().get(label_of(view, service, task.slot))
+        if (loss and loss.awaits_restore) or node in old_copies(view, task):
+            return False
         if service.name == URGENT:  # it preempts whatever else reserves memory
             return all(other.node_id != node.id for other in others)
         if service.name == DATABASE:

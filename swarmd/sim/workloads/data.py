@@ -1,7 +1,8 @@
 """Moves, backups and restores of the fleet's database, and their invariant.
 
-The invariant: a slot has one writer, and that starts on the newest copy.  Only a restore, or the
-loss of the slot's home, lets it start on other data.
+The invariant: a slot has one writer, and that starts on the newest copy.  A restore gives it a
+backup.  The loss of its home lets it start empty, but never on an old copy; if the home was removed
+and a backup exists, only after a user has accepted that.  Until then no new backup is made.
 """
 
 import base64
@@ -11,12 +12,15 @@ from random import Random
 from swarmd.api.message import Request
 from swarmd.model import settings
 from swarmd.model.labels import NODE_ID_LABEL
+from swarmd.model.node import Node
+from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import OPERATION_LABEL, Action, Operation, Phase
 from swarmd.ports import Container
 from swarmd.sim.checks.history import UnansweredError
 from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.workloads.client import API, Client, at
 from swarmd.sim.world import Machine, World
+from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
 from swarmd.volumes.repository import index_files_by_dump
 
@@ -53,6 +57,21 @@ async def set_up_backups(client: Client, manager: Machine) -> None:
     await client.write("swarm_update", "POST", "", json.dumps(spec).encode(), version=version)
 
 
+def _list_homes(view: View, service: str) -> list[tuple[Node, str, int]]:
+    """Each home of the service, with its label and its slot."""
+    return [
+        (node, label, int(label.rpartition(".")[2]))
+        for node in view.nodes().values()
+        for label in node.spec.labels
+        if settings.home_service(label) == service
+    ]
+
+
+def _has_lease(view: View, name: str) -> bool:
+    service = view.service_named(name)
+    return service is None or settings.MOVE_AFTER in view.spec(service).labels
+
+
 class DataClient:
     """Asks for operations on the slots of one service, cancels some, and breaks disks and storage."""
 
@@ -75,6 +94,10 @@ class DataClient:
         view, roll = manager.manager.store.view(), chance.random()
         if view.cluster is None or settings.BACKUP_TO not in view.cluster.spec.labels:
             await set_up_backups(self._client, manager)
+        elif view.losses() and roll < 0.5:
+            await self._end_loss(view, view.losses()[chance.choice(sorted(view.losses()))])
+        elif roll > 0.6 and (absent := self._list_absent_homes(view)):
+            await self._release(*chance.choice(absent))
         elif roll < 0.06:
             engine = chance.choice(world.machines).engine
             engine.is_full = True
@@ -88,6 +111,34 @@ class DataClient:
             await self._client.write(
                 "operation_create", "POST", "", json.dumps(self._request(view)).encode()
             )
+
+    def _list_absent_homes(self, view: View) -> list[tuple[Node, str]]:
+        """Those that no lease releases, each with its label."""
+        if _has_lease(view, self._service):
+            return []
+        homes = _list_homes(view, self._service)
+        return [(node, label) for node, label, _ in homes if not node.is_ready]
+
+    async def _release(self, node: Node, label: str) -> None:
+        """`node update --label-rm`.  The operators of nodes run `node rm`."""
+        labels = {key: value for key, value in node.spec.labels.items() if key != label}
+        spec = {"Labels": labels, "Role": node.spec.role, "Availability": node.spec.availability}
+        body, version = json.dumps(spec).encode(), str(node.meta.version)
+        await self._client.write("node_update", "POST", node.id, body, version=version)
+
+    async def _end_loss(self, view: View, loss: Loss) -> None:
+        backup = find_last_backup(view, (loss.service, loss.slot))
+        if backup is None or self._chance.random() < 0.3:
+            await self._client.write("loss_accept", "DELETE", loss.subject)
+            return
+        request = {
+            "Action": "restore",
+            "Slot": loss.subject,
+            "Backup": backup.id,
+            "Mode": backup.mode,
+            "IfLost": loss.awaits_restore,
+        }
+        await self._client.write("operation_create", "POST", "", json.dumps(request).encode())
 
     def _request(self, view: View) -> dict[str, object]:
         slot, roll = f"{self._service}.{self._chance.choice((1, 1, 2))}", self._chance.random()
@@ -114,30 +165,67 @@ class DataChecks:
         self._view: View | None = None
         #: (slot, node): the slot was restored elsewhere while that home was down
         self._given_up: set[tuple[int, str]] = set()
+        #: slot → whether it may start empty; from the loss of its home until its next start
+        self._lost: dict[int, bool] = {}
+        #: the first write of each copy on which a slot has run
+        self._origins: set[str] = set()
 
     def forget(self, slot: int) -> None:
-        """The slot has lost its home, and may start on anything."""
+        """A user has chosen the slot's data, so it may start on anything."""
         self._newest.pop(slot, None)
         self._restored.pop(slot, None)
 
     def follow(self, before: View, view: View) -> list[Operation]:
         """Note the restores that have ended.  Returns them, with the moves."""
         self._view, ended = view, []
+        self._follow_homes(before, view)
         for one in view.operations().values():
             old = before.operations().get(one.id)
             is_new = old is None or (old.run, old.phase) != (one.run, one.phase)
             if is_new and one.has_ended:
                 self._world.trace("operation", one.title, one.phase, one.problem)
+            if is_new and one.phase is Phase.DONE and one.action is Action.BACKUP:
+                self._check_backup(before, one)
             if is_new and one.phase is Phase.DONE and one.action in (Action.MOVE, Action.RESTORE):
                 ended.append(one)
                 if one.backup:
                     self._given_up.add((one.slot, one.source))
+                    self._lost.pop(one.slot, None)
                     (saved,) = self._world.storage.contents[one.backup.id].values()
                     assert isinstance(saved, tuple)
                     self._newest[one.slot] = self._own(saved), ""
                     self._restored[one.slot] = one.backup.id
                 self._given_up.discard((one.slot, one.node_id))
         return ended
+
+    def _follow_homes(self, before: View, view: View) -> None:
+        for node, label, slot in _list_homes(before, self._service):
+            later, loss = view.node(node.id), view.losses().get(label)
+            if later is None:
+                self._world.trace("home removed", slot)
+                self._lost.setdefault(slot, not find_last_backup(before, (self._service, slot)))
+            elif label not in later.spec.labels and loss and loss.node_id == node.id:
+                self._world.trace("home released", slot)
+                self._lost[slot] = True
+                if not _has_lease(view, self._service):
+                    self._given_up.add((slot, node.id))
+        self._given_up -= {(slot, node.id) for node, _, slot in _list_homes(view, self._service)}
+        for loss in view.losses().values():
+            if loss.is_accepted and loss.service == self._service:
+                self._lost[loss.slot] = True
+
+    def _check_backup(self, before: View, backup: Operation) -> None:
+        label = settings.home_label(backup.service, backup.slot)
+        if label in before.losses() and not backup.allows_empty:
+            self._world.violate(f"{backup.subject} was saved without its data")
+
+    def _may_start_on(self, slot: int, found: tuple[str, ...], newest: tuple[str, ...]) -> bool:
+        if found == newest or slot not in self._lost:
+            return found == newest
+        if not found:
+            return self._lost[slot]
+        # Its last home may have gone on writing after it was given up.
+        return found[: len(newest)] == newest or found[0] not in self._origins
 
     def _own(self, writes: tuple[str, ...]) -> tuple[str, ...]:
         """Without those of a scratch service."""
@@ -154,11 +242,13 @@ class DataChecks:
         expected, writer = self._newest.get(slot, (None, ""))
         if what == "start":
             self._check_uploads(machine, container, slot)
-            if expected is not None and writes[:-1] != expected:
+            if expected is not None and not self._may_start_on(slot, writes[:-1], expected):
                 self._world.violate(
                     f"{container.name} starts on {machine.name} with {len(writes) - 1} writes, and "
                     f"the newest copy has {len(expected)}"
                 )
+            self._lost.pop(slot, None)
+            self._origins.update(writes[:1])
             for other in self._world.machines:
                 if other is not machine and self._should_have_stopped(other, slot):
                     self._world.violate(

@@ -128,6 +128,14 @@ def test_the_home_is_where_the_current_data_is(tmp_path: Path, there: Swarm, nod
     assert [one.node_id for one in planned(tmp_path, there, a="volumes: [one:/d]").groups] == [node]
 
 
+@pytest.mark.parametrize("copies", ["s_one@n1", "s_one@n1:left"])
+def test_no_copy_becomes_the_home_of_a_lost_slot(tmp_path: Path, copies: str) -> None:
+    there, mounts = swarm(copies), "volumes: [one:/d]"
+    there.volumes()["LostSlots"] = ["s_b.1"]
+    (group,) = planned(tmp_path, there, a=mounts, b=mounts).groups
+    assert (group.owner, group.node_id) == ("s_b", "")
+
+
 def test_copies_in_use_are_refused_with_the_step_that_frees_them(tmp_path: Path) -> None:
     free = "volumes: [one:/d], deploy: {labels: {swarmd.sticky: 'no'}}"
     there = swarm("s_one@n1:in-use s_one@n2:in-use", services=specs_of(planned(tmp_path, a=free)))

@@ -12,7 +12,8 @@ from swarmd.errors import BadRequestError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import SETTINGS
 from swarmd.model.spec import ContainerSpec
-from swarmd.store.entry import Delete, Kind, PutCluster, PutNode
+from swarmd.model.storage.loss import Loss
+from swarmd.store.entry import Delete, Kind, PutCluster, PutLoss, PutNode
 from tests.unit.api.access.parts import Client, owned, spec
 from tests.unit.api.fake_cluster import worker
 
@@ -366,6 +367,19 @@ async def test_nothing_runs_in_a_task_that_the_caller_could_not_have_deployed(ro
     ):
         assert "bind=/etc" in await ci.refused(line, body, version=ci.version), line
     await ci.ok("POST /swarmd/services/shop_job/run")
+
+
+async def test_only_its_own_stack_sees_and_accepts_a_loss(root: Client) -> None:
+    loss = Loss(
+        service="shop_db", slot=2, hostname="h", lost_at=1, node_id="gone", awaits_restore=True
+    )
+    await root.api.cluster.commit(PutLoss(record=loss))
+    line, bank = "DELETE /swarmd/losses/shop_db.2", root.of(stacks="bank")
+    assert (await bank.ok("GET /swarmd/operations"))["Losses"] == []
+    assert (await bank.ask(line)).status == 404
+    assert len((await root.of().ok("GET /swarmd/operations"))["Losses"]) == 1
+    await root.of().ok(line)
+    assert not root.api.cluster.view().losses()[loss.id].awaits_restore
 
 
 async def test_data_is_moved_only_for_the_callers_stack_and_not_to_a_manager(root: Client) -> None:

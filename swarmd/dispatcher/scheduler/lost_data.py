@@ -1,0 +1,102 @@
+"""The advice for slots whose host is down or gone.  Pure.
+
+It is safe to follow in its order: the restore comes first, and no later command undoes it.
+"""
+
+from collections.abc import Sequence
+
+from swarmd.lib.golang import duration_text
+from swarmd.model.node import NodeState
+from swarmd.model.settings import home_label
+from swarmd.model.spec import SECOND
+from swarmd.model.storage.loss import Loss
+from swarmd.ports import Timestamp
+from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.losses import Slot, find_last_backup
+from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
+
+RESTORE_LOST = "swarmd volume restore --lost"
+
+
+def advise_restore(
+    view: View, slots: Sequence[Slot], now: Timestamp | None, *, hides_names: bool = False
+) -> str:
+    """How the slots get their data back and how old that is, or that they have no backup.
+
+    Without `now` it gives a time instead of an age, for a text that is stored.  `hides_names` is for
+    a text that the users of all stacks see; it leaves out the slots that need a command of their own.
+    """
+
+    def name(some: Sequence[Slot]) -> str:
+        if hides_names:
+            return "1 slot" if len(some) == 1 else f"{len(some)} slots"
+        return ", ".join(f"{service}.{number}" for service, number in some)
+
+    times = {slot: backup.at for slot in slots if (backup := find_last_backup(view, slot))}
+    by_command: dict[str, list[Slot]] = {RESTORE_LOST: []}
+    for slot in times:
+        by_command.setdefault(choose_restore_command(view, slot), []).append(slot)
+    parts = []
+    for command, saved in by_command.items():
+        if saved and (command == RESTORE_LOST or not hides_names):
+            source = "its backup" if len(saved) == 1 else "their backups, the oldest"
+            when = _format_time(min(times[slot] for slot in saved), now)
+            parts.append(f"`{command}` restores {name(saved)} from {source} of {when}")
+    if unsaved := [slot for slot in slots if slot not in times]:
+        parts.append(f"{name(unsaved)} {'has' if len(unsaved) == 1 else 'have'} no backup")
+    return "; ".join(parts)
+
+
+def advise_if_lost(
+    view: View, slots: Sequence[Slot], now: Timestamp | None, *, hides_names: bool = False
+) -> str:
+    """`advise_restore` as a sentence on a host that may still return; empty without advice."""
+    advice = advise_restore(view, slots, now, hides_names=hides_names)
+    return advice and f"If the host is lost for good: {advice}"
+
+
+def _format_time(at: Timestamp, now: Timestamp | None) -> str:
+    if now is None:
+        return f"{rfc3339(at)[:19]}Z"
+    return f"{duration_text(max(now - at, SECOND) // SECOND * SECOND)} ago"
+
+
+def choose_restore_command(view: View, slot: Slot) -> str:
+    """`--lost` takes no slot that is scaled away, and none that has new writes to lose."""
+    service, label = view.service_named(slot[0]), home_label(*slot)
+    is_wanted = service is not None and slot[1] <= view.scaled_spec(service).replicas
+    has_gone_on = label in view.losses() and not is_lost(view, slot)
+    if is_wanted and not has_gone_on:
+        return RESTORE_LOST
+    return f"swarmd volume restore {slot[0]}.{slot[1]}"
+
+
+def is_lost(view: View, slot: Slot) -> bool:
+    """Whether the slot's home is down or gone, and its host has not joined again."""
+    label = home_label(*slot)
+    where = whereabouts(view, label)
+    is_away = all(node.status.state is NodeState.DOWN for node in where.homes)
+    return is_away and not where.claimant and bool(where.homes or label in view.losses())
+
+
+def summarize_loss(view: View, loss: Loss) -> str:
+    """What has become of the slot, in a few words."""
+    if loss.awaits_restore:
+        return f"{loss.subject} waits for its restore, because its node was removed"
+    if homes_of(view, loss.id):
+        return f"{loss.subject} has started without the data that it had on {loss.hostname}"
+    return f"{loss.subject} will start without the data that it had on {loss.hostname}"
+
+
+def advise_on_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
+    """Both ways to end the loss.  After the first, the second changes nothing."""
+    restore = advise_restore(view, [(loss.service, loss.slot)], now)
+    if loss.is_accepted:
+        return restore
+    return f"{restore}. To go on without that data, run `swarmd volume accept-loss {loss.subject}`"
+
+
+def describe_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
+    """The summary, and then the advice."""
+    return f"{summarize_loss(view, loss)}: {advise_on_loss(view, loss, now)}"

@@ -1,0 +1,206 @@
+"""Records that a slot has lost its home, ends that record, and finds the slot's old copies.
+
+    the home is removed, and there is a backup    the slot awaits its restore
+    the home is lost in any other way             it starts empty, on a node without an old copy
+
+A restore, the return of the last home, or a user's acceptance ends the loss.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.model.features import LOSSES_LEVEL
+from swarmd.model.node import Node
+from swarmd.model.settings import home_label, home_service, is_sticky
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.loss import Loss
+from swarmd.model.storage.operation import Action, Backup, operation_id
+from swarmd.model.storage.volumes import SHARED_HOME, home_slot, old_copy_label, volumes
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PutLoss, level_of
+from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.marks import former_home_labels, former_home_mark
+from swarmd.store.view import View
+
+#: A service's name and a slot's number.
+Slot = tuple[str, int]
+_MAX_SLOT_DIGITS = 9
+
+
+def find_last_backup(view: View, slot: Slot) -> Backup | None:
+    """The slot's last good backup, at any location: a rebuilt swarm may read a copy of it."""
+    operation = view.operations().get(operation_id(*slot, Action.BACKUP))
+    return operation.backup if operation else None
+
+
+def _parse_slots(labels: Iterable[str]) -> Iterator[Slot]:
+    for label in sorted(filter(home_service, labels)):
+        number = label.rpartition(".")[2]
+        if number.isdecimal() and len(number) <= _MAX_SLOT_DIGITS:
+            yield home_service(label), int(number)
+
+
+def _list_sole_slots(view: View, node: Node) -> list[Slot]:
+    slots = _parse_slots(node.spec.labels)
+    return [slot for slot in slots if homes_of(view, home_label(*slot)) == [node]]
+
+
+def list_stranded_slots(view: View, node: Node) -> list[Slot]:
+    """The slots of existing services whose data only this node has."""
+    return [
+        slot
+        for slot in _list_sole_slots(view, node)
+        if _find_sticky_spec(view, slot) and not whereabouts(view, home_label(*slot)).claimant
+    ]
+
+
+def _find_sticky_spec(view: View, slot: Slot) -> ServiceSpec | None:
+    service = view.service_named(slot[0])
+    spec = view.spec(service) if service else None
+    is_own = spec and is_sticky(spec.labels) and home_slot(spec.labels, spec.name, slot[1]) == slot
+    return spec if is_own else None
+
+
+def keeps_data(view: View, slot: Slot) -> bool:
+    """Whether a service exists that writes to the disk of this slot's home."""
+    spec = _find_sticky_spec(view, slot)
+    return spec is not None and bool(spec.labels.get(SHARED_HOME) or _list_sources(spec))
+
+
+def _list_sources(spec: ServiceSpec) -> list[str]:
+    """The local volumes and the directories that the spec writes to, with their templates."""
+    container = spec.task_template.container_spec
+    mounts = container.mounts if container else ()
+    local = (volume for volume in volumes(msgspec.to_builtins(spec)) if volume.is_local)
+    paths = (mount.source for mount in mounts if mount.type == "bind" and not mount.read_only)
+    return [
+        *(volume.name for volume in local if volume.keeps_data),
+        *(path for path in paths if not path.endswith(".sock")),
+    ]
+
+
+def record_relabelling(
+    view: View, node: Node, labels: Mapping[str, str], now: Timestamp
+) -> Iterator[Change]:
+    """The changes of losses when a user gives the node these labels."""
+    for slot in _list_sole_slots(view, node):
+        if home_label(*slot) not in labels:
+            yield from record_loss(view, node, slot, now)
+    for label in filter(home_service, labels):
+        yield from record_new_home(view, node, label, is_named=True)
+
+
+def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:
+    """The changes of losses when the node is removed from the swarm."""
+    for slot in _list_sole_slots(view, node):
+        yield from record_loss(view, node, slot, now, is_removed=True)
+    # A user has given these slots up.  Without a record, an earlier home would pass for the last.
+    for service, number in _parse_slots(former_home_labels(node) - view.losses().keys()):
+        label = home_label(service, number)
+        if _was_last_home(view, node, label) and not whereabouts(view, label).claimant:
+            loss = Loss(
+                service=service,
+                slot=number,
+                hostname=node.hostname or node.id,
+                lost_at=now,
+                node_id=node.id,
+                is_accepted=True,
+            )
+            yield PutLoss(record=loss)
+
+
+def record_loss(
+    view: View, node: Node, slot: Slot, now: Timestamp, *, is_removed: bool = False
+) -> list[Change]:
+    """The changes for a slot whose last home loses its label, or `is_removed` from the swarm."""
+    label = home_label(*slot)
+    may_return = is_removed and view.service_named(slot[0]) is None
+    if level_of(view.cluster) < LOSSES_LEVEL or not (may_return or keeps_data(view, slot)):
+        return end_loss(view, label)
+    earlier, binding = view.losses().get(label), node.home_changes.get(label)
+    loss = Loss(
+        service=slot[0],
+        slot=slot[1],
+        hostname=earlier.hostname if earlier else node.hostname or node.id,
+        lost_at=earlier.lost_at if earlier else now,
+        node_id=node.id,
+        bound_at=binding.at if binding else 0,
+        awaits_restore=is_removed and find_last_backup(view, slot) is not None,
+        has_started=earlier is not None and earlier.has_started,
+    )
+    return [PutLoss(record=loss)]
+
+
+def record_new_home(view: View, node: Node, label: str, *, is_named: bool = False) -> list[Change]:
+    """The changes for a lost slot that is about to get this home, without a restore.
+
+    A user who names a node may have put the data there.  Still, nothing replaces a backup unasked.
+    """
+    loss, where = view.losses().get(label), whereabouts(view, label)
+    if loss is None or where.homes:
+        return []
+    has_data = node.id == loss.node_id or node is where.claimant
+    is_decided = is_named and find_last_backup(view, (loss.service, loss.slot)) is None
+    if loss.is_accepted or is_decided or (has_data and not loss.has_started):
+        return end_loss(view, label)
+    return [PutLoss(record=replace(loss, awaits_restore=False, has_started=True))]
+
+
+def accept_loss(view: View, loss: Loss) -> list[Change]:
+    """The changes that let the slot go on without its data."""
+    if homes_of(view, loss.id):
+        return end_loss(view, loss.id)
+    return [PutLoss(record=replace(loss, awaits_restore=False, is_accepted=True))]
+
+
+def end_loss(view: View, label: str) -> list[Change]:
+    """The changes that delete the loss of the slot with this home label, if it has one."""
+    return [Delete(kind=Kind.LOSS, id=label)] if label in view.losses() else []
+
+
+def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
+    """The nodes on which a sticky slot without a home could find old data.
+
+    This follows from the records: nobody has looked whether the volumes are still there.
+    """
+    owner, number = home_slot(spec.labels, spec.name, slot)
+    label, is_shared = home_label(owner, number), bool(spec.labels.get(SHARED_HOME))
+    if not is_sticky(spec.labels) or homes_of(view, label):
+        return []
+    if is_shared:
+        specs = map(view.spec, view.services().values())
+        members = [other for other in specs if other.labels.get(SHARED_HOME) == owner]
+    else:
+        members = [spec]
+    sources = [source for member in members for source in _list_sources(member)]
+    found = [node for source in sources for node in view.nodes_marked(old_copy_label(source))]
+    # The labels of a shared home's copies are exact: `down --volumes` removes them with the data.
+    if sources and (not is_shared or label in view.losses()):
+        has_common_source = any(".Task.Slot" not in source for source in sources)
+        found += _find_outdated_homes(view, label, of_any_slot=has_common_source)
+    return list({node.id: node for node in found}.values())
+
+
+def _find_outdated_homes(view: View, label: str, *, of_any_slot: bool) -> Iterator[Node]:
+    service = home_service(label)
+    for node in view.nodes_marked(former_home_mark(service)):
+        labels = {key for key in former_home_labels(node) if home_service(key) == service}
+        if not of_any_slot or service in map(home_service, node.spec.labels):
+            labels &= {label}
+        if any(not _was_last_home(view, node, key) for key in labels):
+            yield node
+
+
+def _was_last_home(view: View, node: Node, label: str) -> bool:
+    where = whereabouts(view, label)
+    if where.homes or where.claimant:
+        return node is where.claimant
+    if loss := view.losses().get(label):
+        return node.id == loss.node_id
+    if level_of(view.cluster) < LOSSES_LEVEL:
+        return False  # a later home may have been removed without a trace
+    former_homes = view.nodes_marked(former_home_mark(home_service(label)))
+    times = {n.id: n.home_changes[label].at for n in former_homes if label in n.home_changes}
+    return times.get(node.id, 0) == max(times.values(), default=0)
