@@ -15,6 +15,7 @@ import msgspec
 from swarmd.agent.actions import (
     Action,
     AwaitNetworks,
+    Blocked,
     BringFiles,
     Create,
     Created,
@@ -45,6 +46,7 @@ from swarmd.config import AgentConfig
 from swarmd.errors import EngineError, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.tasks import expire
 from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, describe_incoming_mount
+from swarmd.model.storage.writers import build_stop_command, describe_source, find_conflicts
 from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
 from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
@@ -207,6 +209,8 @@ class Executor:
             case Inspect(reference=reference):
                 return Inspected(container=await engine.inspect_container(reference))
             case Start(container_id=container_id):
+                if obstacle := await self._check_writers(action):
+                    return obstacle
                 await engine.start_container(container_id)
             case Signal(container_id=container_id, signal=signal):
                 await engine.kill_container(container_id, signal)
@@ -218,6 +222,25 @@ class Executor:
             case _:
                 assert_never(action)
         return Done()
+
+    async def _check_writers(self, action: Start) -> Blocked | Lost | None:
+        """Why the container must not start now; None if it may."""
+        if action.guarded_labels is None:
+            return None
+        if (place := self._place()) is None:
+            return _NO_PLACE
+        try:
+            writers = await self._engine.list_writers(place.cluster_id)
+        except EngineError as error:  # that is not the task's fault
+            return Lost(message=error.message)
+        for own in (writer for writer in writers if writer.id == action.container_id):
+            for foreign, source in find_conflicts(own, action.guarded_labels, writers):
+                return Blocked(
+                    message=f"waiting for container {foreign.name}, which writes to "
+                    f"{describe_source(source)}: run `{build_stop_command(foreign, writers)}` on "
+                    f"{place.description.hostname}"
+                )
+        return None
 
     async def _await_node(self, action: AwaitNetworks | DrainConnections) -> Outcome:
         if isinstance(action, AwaitNetworks):

@@ -245,10 +245,10 @@ def _slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
     where = f"on {node.hostname if node else task.node_id}"
     spent = duration_text((now - task.observed_at) // SECOND * SECOND)
     who = "1 task has" if len(tasks) == 1 else f"{len(tasks)} tasks have"
-    if container is None:
-        why = f"the engine {where} has not started the container yet"
-    elif task.status.err:
+    if task.status.err:
         why = f"the one {where} is {task.status.err}"
+    elif container is None:
+        why = f"the engine {where} has not started the container yet"
     elif container.health_output:
         why = f"the health check {where} printed: {container.health_output}"
     elif options_of(view.spec_of(task)).ready:

@@ -1,4 +1,4 @@
-"""Callbacks from each part of a node to its owner.  No defaults, so none can be forgotten."""
+"""Callbacks from each part of a node to its owner."""
 
 from collections.abc import Awaitable, Callable, Sequence
 
@@ -12,6 +12,7 @@ from swarmd.manager.announce_leader import Announce
 from swarmd.model.assignment import ManagerAddress
 from swarmd.net.serve import Handler
 from swarmd.ports import Credentials
+from swarmd.problems.survey import CollectWriters
 from swarmd.raft.links import Believes
 from swarmd.routes.samples import ReadSamples
 from swarmd.store.store import Store
@@ -55,6 +56,7 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     #: replaces a key that was on the disk unsealed
     renew_certificate: Callable[[], None]
     on_change: Callable[[], None]
+    writers: CollectWriters | None = None
 
 
 class ManagerHooks(msgspec.Struct, frozen=True, kw_only=True):

@@ -127,3 +127,5 @@ RECEIVERS_LEVEL = 8
 DUMP_FILES_LEVEL = 9
 #: Adds the records of slots that have lost their homes.
 LOSSES_LEVEL = 9
+#: A node lists the containers that can write to its volumes and folders.
+WRITERS_LEVEL = 9

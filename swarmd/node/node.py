@@ -167,6 +167,7 @@ class Node:
             believes=self.trust.believes_member,
             announce=self._announce,
             usage=self.collector.current,
+            writers=self.volumes.collect_writers,
             samples=partial(read_samples, self._own, self.peers, self.planes.proxy.samples),
             pull_on=self.images.pull_on,
             offer_on=self.images.offer_on,

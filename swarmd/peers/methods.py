@@ -48,6 +48,7 @@ EXAMINE = "node.examine"
 USAGE = "node.usage"
 SEARCH_LOGS = "node.search_logs"
 VOLUMES = "node.volumes"
+WRITERS = "node.writers"
 REMOVE_VOLUME = "node.remove-volume"
 INVENTORY = "node.inventory"
 SUMMON = "node.summon"
@@ -107,6 +108,7 @@ RULES: Mapping[str, Access] = {
     USAGE: Access.MANAGERS,
     SEARCH_LOGS: Access.MANAGERS,
     VOLUMES: Access.MANAGERS,
+    WRITERS: Access.MANAGERS,
     REMOVE_VOLUME: Access.MANAGERS,
     INVENTORY: Access.MANAGERS,
     SUMMON: Access.MANAGERS,

@@ -8,6 +8,7 @@ losses       slots that have lost their data
 deployments  failed updates and deployments
 jobs         failed and missed runs
 upkeep       backups, certificates, logins and receivers
+writers      containers outside the swarm that write to a task's data
 shortages    names what waiting tasks lack
-survey       the leader's facts beside the records: disks, and which managers answer
+survey       the leader's facts beside the records: disks, writers, and which managers answer
 """

@@ -12,6 +12,7 @@ from swarmd.problems import deployments, hosts, jobs, upkeep
 from swarmd.problems.losses import find_losses
 from swarmd.problems.problem import PLANNED, SLOW, Facts, Finding, Problem, Topic, of_service
 from swarmd.problems.services import Examiner, service_key
+from swarmd.problems.writers import find_foreign_writers
 from swarmd.stacks.progress import Judge
 from swarmd.store.view import View
 
@@ -60,7 +61,11 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
     for service in view.services().values():
         is_work = view.spec(service).runs_to_completion
         own = jobs.findings(view, service, examiner, now) if is_work else examiner.server(service)
-        for one in (*own, *deployments.of_update(service, judge)):
+        for one in (
+            *own,
+            *deployments.of_update(service, judge),
+            *find_foreign_writers(view, service, facts),
+        ):
             yield of_service(view, service, one) if isinstance(one, Problem) else one
     for stack in view.stacks():
         yield from deployments.of_stack(view, stack, now)

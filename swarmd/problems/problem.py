@@ -1,6 +1,6 @@
 """What a problem is, and how long each may last before somebody is told."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from enum import StrEnum
 
@@ -14,6 +14,7 @@ from swarmd.model.service import Service
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Task
 from swarmd.ports import DiskSpace, Timestamp
+from swarmd.ports.engine import Writer
 from swarmd.store.view import View
 
 MINUTE = 60 * SECOND
@@ -39,6 +40,7 @@ class Topic(StrEnum):
     ROUTE = "route"
     LOGIN = "login"
     RECEIVER = "receiver"
+    WRITER = "writer"
 
 
 class Problem(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,6 +85,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     disks: Mapping[NodeID, DiskSpace] = {}
     #: voters without a connection to the leader
     unreachable: AbstractSet[NodeID] = frozenset()
+    #: of the nodes with guarded tasks that have answered
+    writers: Mapping[NodeID, Sequence[Writer]] = {}
 
 
 def stack_of(view: View, service: Service) -> str:

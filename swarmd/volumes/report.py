@@ -2,13 +2,13 @@
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from http import HTTPStatus
 
 import msgspec
 
 from swarmd.errors import ConflictError, EngineError, SwarmError, UnavailableError
-from swarmd.model.features import VOLUME_LISTS_LEVEL
+from swarmd.model.features import VOLUME_LISTS_LEVEL, WRITERS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.peers import methods
@@ -16,6 +16,7 @@ from swarmd.peers.fan_out import for_ready_nodes
 from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Engine, Peer, Seconds, Volume
+from swarmd.ports.engine import Writer
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 
@@ -26,6 +27,8 @@ _ANSWER_S: Seconds = MEASURE_S + 10
 _COLLECT_S: Seconds = 60.0
 #: The engine deletes each file before it answers.
 _REMOVE_S: Seconds = 600.0
+#: `status` waits for the nodes' writers.
+_WRITERS_TIMEOUT_S: Seconds = 3.0
 
 
 class VolumeReports:
@@ -40,7 +43,11 @@ class VolumeReports:
 
     def answers(self) -> Mapping[str, Callable[[Peer, bytes], Awaitable[bytes]]]:
         """By method."""
-        return {methods.VOLUMES: self.answer, methods.REMOVE_VOLUME: self._answer_removal}
+        return {
+            methods.VOLUMES: self.answer,
+            methods.REMOVE_VOLUME: self._answer_removal,
+            methods.WRITERS: self._answer_writers,
+        }
 
     async def _answer_removal(self, _peer: Peer, payload: bytes) -> bytes:
         return pack(await self._remove_own(unpack(payload, str)))
@@ -112,3 +119,32 @@ class VolumeReports:
         link = await self._peers.to_node(node, own.advertise_address)
         answer = await link.call(methods.VOLUMES, pack(with_sizes), timeout_s=None)
         return unpack(answer, list[Volume])
+
+    async def _answer_writers(self, _peer: Peer, payload: bytes) -> bytes:
+        return pack(await self._list_own_writers(with_stopped=unpack(payload, bool)))
+
+    async def _list_own_writers(self, *, with_stopped: bool) -> Sequence[Writer]:
+        return await self._engine.list_writers(
+            self._identity().cluster_id, with_stopped=with_stopped
+        )
+
+    async def collect_writers(
+        self, view: View, node_ids: Collection[NodeID], *, with_stopped: bool = False
+    ) -> Mapping[NodeID, Sequence[Writer]]:
+        """`Engine.list_writers` of those of the nodes that answer.  Older ones are not asked."""
+        found: dict[NodeID, Sequence[Writer]] = {}
+        own = self._identity()
+
+        async def ask(node: Node) -> None:
+            if node.id not in node_ids:
+                return
+            if node.id == own.node_id:
+                found[node.id] = await self._list_own_writers(with_stopped=with_stopped)
+            elif node.feature_level >= WRITERS_LEVEL:
+                link = await self._peers.to_node(node, own.advertise_address)
+                answer = await link.call(methods.WRITERS, pack(with_stopped), timeout_s=None)
+                found[node.id] = unpack(answer, list[Writer])
+
+        each_s = _ANSWER_S if with_stopped else _WRITERS_TIMEOUT_S
+        await for_ready_nodes(view, ask, each_s=each_s, all_s=2 * each_s)
+        return found

@@ -1,7 +1,7 @@
 """`/swarmd/volumes` and `/swarmd/backups`.  The manager that is asked asks the nodes, or restic."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -13,8 +13,10 @@ from swarmd.api.writes.levels import check_level
 from swarmd.errors import ConflictError
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.node import Node, NodeState
+from swarmd.model.storage.writers import build_stop_command, find_shared_source
 from swarmd.model.user import Rights
 from swarmd.ports import Volume
+from swarmd.ports.engine import Writer
 from swarmd.store.find import find_node
 from swarmd.store.view import View
 from swarmd.volumes.catalog import Catalog
@@ -46,7 +48,7 @@ class VolumeHandlers:
         }
 
     async def of_nodes(self, request: Request) -> Response:
-        """Respond with each node's volumes; with their sizes if `sizes` is set."""
+        """Respond with each node's volumes; with their `sizes` and foreign `writers` if those are set."""
         view = self._view()
         found, errors = await self._reports().collect(view, with_sizes=request.flag("sizes"))
         missing = [
@@ -64,7 +66,14 @@ class VolumeHandlers:
             if sees_volume(view, rights, volume.name) or own_tasks.intersection(volume.used_by):
                 volumes.append(_hide_other_users(view, rights, volume))
             await asyncio.sleep(0)  # there may be thousands, each with templates to expand
-        return respond.json({"Volumes": volumes, "Missing": missing})
+        body: dict[str, object] = {"Volumes": volumes, "Missing": missing}
+        if request.flag("writers"):
+            writers = await self._reports().collect_writers(view, found.keys(), with_stopped=True)
+            body["Writers"] = {
+                node_id: list(_show_writers(view, rights, of_node))
+                for node_id, of_node in writers.items()
+            }
+        return respond.json(body)
 
     async def remove(self, request: Request) -> Response:
         """Remove a volume of the node in `node` (204), unless a service names it there."""
@@ -90,6 +99,27 @@ class VolumeHandlers:
         asked = read_json(request, msgspec.json.Decoder(_Repository).decode, _Repository())
         await self._catalog.create(view, asked.location, asked.secret_name)
         return respond.empty()
+
+
+def _show_writers(view: View, rights: Rights, writers: Sequence[Writer]) -> Iterator[object]:
+    """A node's foreign writers, with those of their sources that concern the caller."""
+    paths = [grant.removeprefix("bind=") for grant in rights.grants if grant.startswith("bind=")]
+
+    def is_shown(source: str) -> bool:
+        if source.startswith("/"):
+            return rights.is_root or bool(find_shared_source(paths, [source]))
+        return sees_volume(view, rights, source)
+
+    for writer in writers:
+        if not writer.task_id and (sources := list(filter(is_shown, writer.sources))):
+            yield {
+                "Name": writer.name,
+                "Project": writer.project,
+                "IsRunning": writer.is_running,
+                "Sources": sources,
+                "AnonymousTargets": writer.anonymous_targets if rights.sees_specs else (),
+                "Command": build_stop_command(writer, writers),
+            }
 
 
 def _own_task_names(view: View, rights: Rights) -> set[str]:

@@ -7,6 +7,7 @@ import msgspec
 
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.ports import Volume
+from swarmd.ports.engine import Writer
 from tests.unit.api.access.parts import Client, caller
 from tests.unit.api.fake_cluster import request
 
@@ -19,6 +20,12 @@ class Reports:
 
     async def collect(self, *_args: object, **_flags: object) -> tuple[object, object]:
         return {"n2": self.volumes}, {}
+
+    async def collect_writers(self, *_args: object, **_flags: object) -> object:
+        mine = Writer(
+            id="1", name="mine", sources=("pgdata", "bank_data", "/srv/shop", "/srv/bank")
+        )
+        return {"n2": [mine, Writer(id="2", name="theirs", sources=("bank_data",))]}
 
 
 async def list_volumes(root: Client, reports: Reports, grants: str, **query: str) -> Any:
@@ -47,3 +54,9 @@ async def test_a_node_shows_old_copies_only_of_volumes_that_the_caller_sees(root
     await root.ok("POST /nodes/n2/update", spec, version=root.version)
     shown = (await root.of(grants="volume=pgdata").ok("GET /nodes/n2"))["Spec"]["Labels"]
     assert [mark for mark in marks if mark in shown] == marks[:2]
+
+
+async def test_only_the_writers_of_the_callers_data_are_shown(root: Client) -> None:
+    listed = await list_volumes(root, Reports(), "volume=pgdata bind=/srv/shop", writers="1")
+    (writer,) = listed["Writers"]["n2"]
+    assert (writer["Name"], writer["Sources"]) == ("mine", ["pgdata", "/srv/shop"])

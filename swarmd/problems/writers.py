@@ -1,0 +1,54 @@
+"""Containers outside the swarm that write to the data of a task.  Pure."""
+
+from collections.abc import Iterator
+
+from swarmd.model.receiver import Severity
+from swarmd.model.service import Service
+from swarmd.model.storage.writers import (
+    SIDECAR_LABEL,
+    build_stop_command,
+    describe_source,
+    find_conflicts,
+    needs_guard,
+)
+from swarmd.model.task import Task
+from swarmd.problems.problem import CERTAIN, Facts, Finding, Problem, Topic, Undecided, called
+from swarmd.store.view import View
+
+
+def list_guarded_tasks(view: View, service: Service) -> list[Task]:
+    """The service's tasks whose nodes have to be asked for foreign writers."""
+    tasks = view.tasks_of(service.id).values() if needs_guard(view.spec(service)) else ()
+    return [task for task in tasks if task.node_id and task.is_wanted and not task.is_terminal]
+
+
+def find_foreign_writers(view: View, service: Service, facts: Facts) -> Iterator[Finding]:
+    """The service's problem on each node where a container has a conflict with one of its tasks."""
+    for task in list_guarded_tasks(view, service):
+        key, node = f"writer/{service.id}/{task.node_id}", view.node(task.node_id)
+        writers = facts.writers.get(task.node_id)
+        if writers is None or node is None:
+            yield Undecided(key)
+            continue
+        own = next((writer for writer in writers if writer.task_id == task.id), None)
+        conflicts = list(find_conflicts(own, view.spec(service).labels, writers)) if own else []
+        if not (own and conflicts):
+            continue
+        names = ", ".join(conflict.foreign.name for conflict in conflicts)
+        commands = (build_stop_command(conflict.foreign, writers) for conflict in conflicts)
+        effect = (
+            "Two writers damage a database: end the container, then check the data"
+            if own.is_running
+            else "The task starts once the container has stopped"
+        )
+        yield Problem(
+            key=key,
+            topic=Topic.WRITER,
+            severity=Severity.CRITICAL,
+            title=f"another container writes to the data of {called(view, task)}",
+            cause=f"{describe_source(conflicts[0].source)} is also mounted by {names}. {effect}. "
+            f"A deliberate sidecar needs the label {SIDECAR_LABEL}=yes, or a read-only mount",
+            command=f"{' && '.join(commands)}  # on {node.hostname}",
+            grace=CERTAIN,
+            node_id=node.id,
+        )

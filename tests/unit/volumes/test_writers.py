@@ -1,0 +1,138 @@
+"""No task starts beside a container that writes to its data, and one that comes later is a problem."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from swarmd.model.node import Role
+from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, SIDECAR_LABEL
+from tests.advice import Terminal, find_commands, terminal
+from tests.unit.daemon.swarm import Swarm
+
+FILE = """
+name: blog
+services:
+  db: {image: busybox, volumes: ["data:/d"], deploy: {placement: {constraints: [node.hostname==h2]}}}
+volumes: {data: }
+"""
+UP = "swarmd up --pull never"
+CREATE = (
+    "swarmd service create -d --no-resolve-image --constraint node.hostname==h2 "
+    "--mount source=blog_data,target=/d"
+)
+OF_COMPOSE = {COMPOSE_PROJECT_LABEL: "blog"}
+
+
+@pytest.fixture
+def user(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Terminal]:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    Path("compose.yaml").write_text(FILE)
+    swarm = Swarm(1)
+    try:
+        swarm.loop.run_until_complete(swarm.found())
+        swarm.loop.run_until_complete(swarm.join(swarm.second, Role.WORKER))
+        with terminal(swarm) as made:
+            made.wait(3)
+            yield made
+    finally:
+        swarm.end()
+
+
+def start_foreign(user: Terminal, labels: dict[str, str]) -> str:
+    return user.swarm.second.engine.add_foreign("blog-db-1", "blog_data", labels)
+
+
+def list_running(user: Terminal) -> set[str]:
+    containers = user.swarm.second.engine.containers.values()
+    return {c.name.partition(".")[0] for c in containers if c.status == "running"}
+
+
+def test_up_refuses_until_the_writer_is_gone_and_a_later_one_is_critical(user: Terminal) -> None:
+    manager, engine = user.swarm.first, user.swarm.second.engine
+    foreign = start_foreign(user, OF_COMPOSE)
+    for command in (f"{UP} --dry-run", UP):
+        text = user.refused(manager, command)
+        assert "container blog-db-1 of Docker Compose on h2 writes to volume blog_data" in text
+        assert f"--restart=no {foreign[:12]} && docker stop {foreign[:12]}  # on h2" in text
+    assert not manager.daemon.view().services()
+    engine.lose(foreign)
+    user.ok(manager, UP)
+    user.ok(manager, "swarmd notify add --stack blog ops json://hooks.test/ops")
+
+    foreign = start_foreign(user, OF_COMPOSE)
+    user.wait(40)
+    received = user.swarm.world.notifier.received["json://hooks.test/ops"]
+    assert "another container writes to the data of blog_db.1 on h2" in received[0][1].title
+    ran = user.run(manager, "swarmd status")
+    assert ran.code == 1
+    assert f"docker kill {foreign[:12]}  # on h2" in ran.out
+    assert "docker kill" in user.refused(manager, UP)
+    engine.lose(foreign)
+    user.wait(100)
+    assert ["resolved" in message.title for _, message in received] == [False, True]
+    user.ok(manager, "swarmd status")
+
+
+def test_a_sticky_task_waits_without_using_up_its_restarts(user: Terminal) -> None:
+    manager, foreign = user.swarm.first, start_foreign(user, {})
+    user.ok(manager, f"{CREATE} --name db --sticky --restart-condition none busybox")
+    user.ok(manager, f"{CREATE},readonly --name reader --sticky busybox")
+    user.ok(manager, f"{CREATE} --name plain busybox")
+    user.wait(20)
+    assert list_running(user) == {"blog-db-1", "reader", "plain"}
+    for command in ("swarmd service ps --no-trunc db", "swarmd service explain db"):
+        assert "waiting for container blog-db-1" in user.run(manager, command).out
+    (problem,) = json.loads(user.run(manager, "swarmd status --json").out)
+    assert (problem["Kind"], problem["Severity"]) == ("writer", "critical")
+    user.swarm.second.engine.lose(foreign)
+    user.wait(5)
+    assert "db" in list_running(user)
+    assert "waiting" not in user.ok(manager, "swarmd service ps --no-trunc db")
+
+
+def test_a_task_waits_for_a_writer_that_came_first_after_a_reboot(user: Terminal) -> None:
+    swarm = user.swarm
+    user.ok(swarm.first, UP)
+    swarm.world.kill(swarm.second, power=True)
+    swarm.loop.call_soon(swarm.world.revive, swarm.second)
+    user.wait(0.01)
+    foreign = start_foreign(user, OF_COMPOSE)
+    user.wait(40)
+    assert list_running(user) == {"blog-db-1"}
+    assert f"docker stop {foreign[:12]}" in user.run(swarm.first, "swarmd status").out
+    swarm.second.engine.lose(foreign)
+    user.wait_until(lambda: list_running(user) == {"blog_db"})
+
+
+def test_a_stack_does_not_start_beside_its_own_compose_project(user: Terminal) -> None:
+    foreign = start_foreign(user, OF_COMPOSE)
+    deploy = "swarmd stack deploy --detach=false --resolve-image never -c compose.yaml blog"
+    ran = user.run(user.swarm.first, deploy)
+    assert (ran.code, list_running(user)) == (1, {"blog-db-1"})
+    assert f"docker stop {foreign[:12]}" in find_commands(ran.out + ran.err)
+
+
+def test_a_labelled_sidecar_may_write(user: Terminal) -> None:
+    start_foreign(user, {SIDECAR_LABEL: "yes"})
+    user.ok(user.swarm.first, UP)
+    assert "Nothing is wrong" in user.ok(user.swarm.first, "swarmd status")
+
+
+def test_up_refuses_any_user_of_the_volume_on_an_older_node(
+    user: Terminal, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarmd.volumes.report.WRITERS_LEVEL", 1000)
+    start_foreign(user, {})
+    assert "docker stop blog-db-1  # on h2" in user.refused(user.swarm.first, UP)
+
+
+def test_up_starts_no_new_volume_while_a_node_is_silent(user: Terminal) -> None:
+    Path("compose.yaml").write_text(FILE.replace("==h2", "!=h3"))
+    user.swarm.world.kill(user.swarm.second, power=True)
+    user.wait(30)
+    text = user.refused(user.swarm.first, UP)
+    assert "h2 may have volume blog_data" in text
+    user.ok(user.swarm.first, f"{UP} {text.rpartition(', add ')[2]}")
