@@ -50,7 +50,7 @@ def check_writers(
     lines = [
         "the project's data is in use, and a second writer would damage it:",
         *(f"  {obstacle.text}" for obstacle in obstacles),
-        "Run these commands, which delete no data, and then `swarmd up` again:",
+        "Run these commands, which keep the named volumes, and then `swarmd up` again:",
         *dict.fromkeys(f"  {obstacle.command}  # on {obstacle.host}" for obstacle in obstacles),
         f"A deliberate sidecar needs the label {SIDECAR_LABEL}=yes, or a read-only mount.",
     ]
