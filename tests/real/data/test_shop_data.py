@@ -97,7 +97,14 @@ def test_one_command_rebuilds_the_shop_on_empty_hosts(shop: Shop, store: Store) 
     def statuses() -> set[str]:
         return set(said(shop, "volume", "ps", "--format", "{{.Status}}").splitlines())
 
+    def run_in_database(script: str) -> str:
+        (task,) = swarm.settled("shop_db", 1)
+        return swarm.engine_docker(task.place, "exec", "-u0", task.container_id, "sh", "-c", script)
+
     swarm.eventually("nothing is under way", lambda: statuses() == {"done"})
+    mount = "--mount-add=type=volume,source=shop_invoices,target=/invoices"
+    said(shop, "service", "update", mount, "--dump-covers=/var/lib/postgresql/data", "shop_db")
+    run_in_database("echo paid >/invoices/1")
     with shop.load.running():
         shop.load.next()
         before = confirmed(shop)
@@ -138,3 +145,4 @@ def test_one_command_rebuilds_the_shop_on_empty_hosts(shop: Shop, store: Store) 
     assert "shop_db.1 has the data of the backup now" in log.read_text()
     assert before
     assert before <= shop.orders()
+    assert run_in_database("cat /invoices/1") == "paid\n"
