@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 import msgspec
 
 from swarmd.api import respond
-from swarmd.api.access.ownership import check_slot, sees_task, sees_volume, stack_of
+from swarmd.api.access.ownership import check_slot, sees_named, sees_task, sees_volume, stack_of
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
@@ -18,6 +18,7 @@ from swarmd.model.user import Rights
 from swarmd.ports import Volume
 from swarmd.ports.engine import Writer
 from swarmd.store.find import find_node
+from swarmd.store.homes import homes_of
 from swarmd.store.view import View
 from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.report import VolumeReports
@@ -66,7 +67,12 @@ class VolumeHandlers:
             if sees_volume(view, rights, volume.name) or own_tasks.intersection(volume.used_by):
                 volumes.append(_hide_other_users(view, rights, volume))
             await asyncio.sleep(0)  # there may be thousands, each with templates to expand
-        body: dict[str, object] = {"Volumes": volumes, "Missing": missing}
+        lost = [
+            loss.subject
+            for loss in view.losses().values()
+            if not homes_of(view, loss.id) and sees_named(view, rights, "service", loss.service)
+        ]
+        body: dict[str, object] = {"Volumes": volumes, "Missing": missing, "LostSlots": lost}
         if request.flag("writers"):
             writers = await self._reports().collect_writers(view, found.keys(), with_stopped=True)
             body["Writers"] = {

@@ -226,3 +226,22 @@ def test_a_volume_that_nobody_writes_and_the_dump_of_a_sharer_are_named() -> Non
         assert volume.startswith("backups leave out volume maps")
 
     scene.play(story)
+
+
+def test_a_dump_that_is_restored_on_another_node_sets_all_old_copies_aside() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await deploy(scene, DUMPS | {DUMP_COVERS: "/rows,/wal"}, "rows", "wal")
+        await run(scene, "move", Node=scene.home.node_id)
+        write(scene, "wal", "old")
+        await scene.until(lambda: len(nodes(scene)) == 2)
+        backup = (await run(scene, "backup")).backup
+        await scene.ask("restore", "app.1", Backup=backup.id, Mode="dump", Node=scene.other.node_id)
+        await scene.until(lambda: (last := scene.last("restore", "app")) and last.holds_slot)
+        write(scene, scene.last("restore", "app").incoming("wal"))  # the dump has left it empty
+        await scene.until(lambda: scene.last("restore", "app").has_ended)
+        assert any(name.startswith("wal-before-") for name in scene.last("restore", "app").kept)
+        assert "old" not in scene.writes(scene.other, "wal")
+
+    scene.play(story)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from swarmd.api.extensions.doctor import down
+from swarmd.client.http import Client
 from swarmd.model.node import NodeState, Role
 from swarmd.sim.world import Machine
 from tests.advice import Terminal, find_commands, terminal
@@ -126,6 +127,7 @@ def test_without_a_backup_each_hint_says_so_and_an_old_copy_must_be_named(story:
     story.check_waiting()
     assert "an old copy of the data of slot 1 is on 1 node" in story.read_status()
     assert "old copy" in story.run("swarmd volume ls --no-size")
+    assert Client("unix:///simulated").get("/swarmd/volumes")["LostSlots"] == ["db.1"]
     story.scene.checks.forget(1)
     story.follow(story.read_explanation())
     assert story.await_start(story.old) == old
@@ -196,3 +198,13 @@ def test_only_the_last_home_gets_the_slot_by_joining_again(story: Story) -> None
     story.rejoin(story.old)
     assert story.await_start(story.old) == newest
     assert "Nothing is wrong" in story.read_status()
+
+
+def test_the_simulators_invariant_notices_a_start_on_an_old_copy(
+    story: Story, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarmd.dispatcher.scheduler.filters.old_copies", lambda *_: [])
+    story.lose(story.home)
+    story.run("swarmd node rm --force h3")
+    story.await_start(story.old)
+    assert "the newest copy has" in story.scene.world.violations.pop()
