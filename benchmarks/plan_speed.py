@@ -55,7 +55,9 @@ async def measure(api: Api, what: str, requests: list[object]) -> None:
     began = time.process_time()
     async with asyncio.TaskGroup() as group:
         other = group.create_task(watch(turns))
+        await asyncio.sleep(0)
         answer = await api.ask("plan", body={"Requests": requests})
+        await asyncio.sleep(0)
         other.cancel()
     taken = (time.process_time() - began) * 1e3
     assert isinstance(answer.body, bytes)

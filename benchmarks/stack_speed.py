@@ -83,10 +83,11 @@ async def main() -> None:
         for n in range(IN_STACK)
     ]
     plan = await measure(api, "stack_plan", id="shop", body={"Seed": "x", "Requests": requests})
-    await measure(api, "stack_apply", id="shop", query={"plan": plan["ID"]})
+    await measure(api, "stack_apply", id="shop", query={"plan": plan["ID"]}, body={})
     converge(cluster)
-    for name in ("stack_history", "stack_diff", "stack_rollback_plan", "stack_rollback"):
+    for name in ("stack_history", "stack_diff", "stack_rollback_plan"):
         await measure(api, name, id="shop")
+    await measure(api, "stack_rollback", id="shop", body={})
     await measure_updates(api, "service_update, in the stack", 0, tasks, options.updates)
     await measure_updates(api, "service_update, in no stack", IN_STACK, tasks, options.updates)
 

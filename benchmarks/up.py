@@ -1,12 +1,12 @@
 """`swarmd up --detach` against `docker compose up --build --detach`, with one changed file and with none.
 
-    python -m benchmarks.up [--rounds 7] [--nodes 3]
+    python -m benchmarks.up [--rounds 7] [--nodes 3] [--python 1]
 
 The project is one web app with one replica, on a base image with Python.  One host's engine builds
 for both, with the builder that needs no buildx, and runs Compose's container.  swarmd deploys to
 other hosts, all managers, by a socket.  Both commands end when the new container runs.  A second
 project has plain `swarmd up`, which also watches the task for 5 s; Compose has nothing like it.
-All take turns in each round.  The first deployment is not timed.
+All take turns in each round.  The first deployment is not timed.  `--python 0` builds on busybox.
 
 "Answers" is the time until the published port answers with the new source.  "The build's check" is
 `docker build` alone, from its cache.  The bytes are those that `up` reports: the body of its upload.
@@ -46,6 +46,11 @@ DOCKERFILE = """FROM base
 COPY web.py /app/
 CMD ["gunicorn", "--chdir=/app", "--bind=0.0.0.0:8000", "web:application"]
 """
+BUSYBOX_DOCKERFILE = """FROM busybox
+COPY web.py /app/index.html
+STOPSIGNAL SIGKILL
+CMD ["httpd", "-f", "-p", "8000", "-h", "/app"]
+"""
 SOURCE = """def application(request, start_response):
     start_response("200 OK", [])
     return [b"{text}"]
@@ -63,11 +68,11 @@ class Project:
     address: str
     port: int
 
-    def write(self) -> None:
+    def write(self, dockerfile: str) -> None:
         """All files but the source."""
         self.folder.mkdir()
         (self.folder / "compose.yaml").write_text(COMPOSE.format(port=self.port))
-        (self.folder / "Dockerfile").write_text(DOCKERFILE)
+        (self.folder / "Dockerfile").write_text(dockerfile)
 
     def run(self, *command: str) -> tuple[float, str]:
         """The seconds that a command took, and what it printed."""
@@ -88,7 +93,7 @@ class Project:
         """Deploy a new source: seconds until the command ends and until it answers; what was sent."""
         text = f"{self.folder.name} {time.time_ns()}"
         (self.folder / "web.py").write_text(SOURCE.format(text=text))
-        answers = customer.submit(until, lambda: self._answer() == text, 300, 0.05)
+        answers = customer.submit(until, lambda: text in self._answer(), 300, 0.05)
         took, said = self.run(*self.command)
         return took, answers.result(), "".join(re.findall(r"Shipped web: (.*B),", said))
 
@@ -127,7 +132,7 @@ def measure(projects: Mapping[str, Project], customer: ThreadPoolExecutor, round
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, rounds=7, nodes=3)
+    options = arguments(__doc__, rounds=7, nodes=3, python=1)
     with hosts(options.nodes + 1) as lab, tempfile.TemporaryDirectory() as folder:
         nodes = [swarmd_on(lab, number + 1) for number in range(options.nodes)]
         form(nodes, managers=options.nodes)
@@ -140,10 +145,11 @@ def main() -> None:
             "COMPOSE_BAKE": "false",
             "SWARMD_HOST": f"unix://{nodes[0].process.socket_path}",
         }
-        base = oci.archive(bases.python(), "base:latest")
-        subprocess.run(
-            ["docker", "load"], input=base, env=variables, capture_output=True, check=True
-        )
+        if options.python:
+            base = oci.archive(bases.python(), "base:latest")
+            subprocess.run(
+                ["docker", "load"], input=base, env=variables, capture_output=True, check=True
+            )
         up = (sys.executable, "-m", "swarmd", "up")
         kinds = {
             BASE: (("docker-compose", "up", "--build", "--detach"), own),
@@ -155,7 +161,7 @@ def main() -> None:
             projects[name] = Project(
                 Path(folder, f"p{port}"), command, variables, member.address, port
             )
-            projects[name].write()
+            projects[name].write(DOCKERFILE if options.python else BUSYBOX_DOCKERFILE)
         namespace = (f"/run/netns/{own.host}", CLONE_NEWNET)
         with ThreadPoolExecutor(1, initializer=setns, initargs=namespace) as customer:
             measure(projects, customer, options.rounds)

@@ -1,0 +1,27 @@
+"""Benchmarks that compare swarmd with other programs."""
+
+import pytest
+
+from tests.benchmarks.tiny import check_run
+
+pytestmark = pytest.mark.real
+
+RUNS = {
+    "api_rate": (
+        "--managers=1 --clients=2 --seconds=0.05 --rounds=1 --sync=1",
+        "update 2 # # # # # # (# to #)",
+    ),
+    "deploy": ("--replicas=1 --rounds=1 --connected=1", "swarm mode # # # # (# to #)"),
+    "memory": ("--updates=2 --services=2 --tasks=2 --idle=0", "(the engine included) # # # #"),
+    "traffic": ("--rounds=1", "encrypted # # (# to #) x overlay"),
+    "up": ("--rounds=1 --nodes=1 --python=0", "the build's check # # #"),
+    "volumes": (
+        "--mebibytes=1 --files=4 --rounds=1 --changes=0",
+        "volume backup / restic backup, CPU # #",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", RUNS)
+def test_a_tiny_run_prints_its_figures(name: str) -> None:
+    check_run(name, *RUNS[name])
