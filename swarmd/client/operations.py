@@ -3,7 +3,7 @@
 import re
 import time
 from collections.abc import Callable, Iterator, Sequence
-from datetime import date, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 
 from swarmd.client.http import Client, Json
 from swarmd.errors import (
@@ -17,6 +17,7 @@ from swarmd.lib.golang import moment_ns
 
 OPERATIONS = "/swarmd/operations"
 _POLL_S = 0.2
+_BACKUP_ID = "[0-9a-f]{8,64}"
 _ENDED = ("done", "failed")
 _DAYS_AGO = {"today": 0, "yesterday": 1}
 #: A leader is elected, or the daemon restarts, within this many looks.
@@ -37,7 +38,7 @@ def chosen_backup(backups: Sequence[Json], at: str, what: str) -> Json:
         raise PreconditionError(f"{what} has no backup: check the name, and where the backups are")
     if not at:
         return backups[-1]
-    if re.fullmatch("[0-9a-f]{8,64}", at):
+    if re.fullmatch(_BACKUP_ID, at):
         if named := [one for one in backups if one["ID"].startswith(at)]:
             return named[-1]
         if not re.fullmatch("[0-9]{10}", at):  # a Unix time
@@ -53,6 +54,13 @@ def chosen_backup(backups: Sequence[Json], at: str, what: str) -> Json:
             f"the oldest backup of {what} is from {oldest}: name a later time"
         )
     return earlier[-1]
+
+
+def pin_time(at: str) -> str:
+    """A value of `--at` that means the same later, unlike `2h`.  Raises SwarmError."""
+    if re.fullmatch(_BACKUP_ID, at):
+        return at
+    return f"{datetime.fromtimestamp(int(_moment(at.strip().lower())), UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def _moment(text: str) -> float:

@@ -179,8 +179,9 @@ def _trusting(port_error: str) -> str:
         return "check the clocks of both hosts, then run `swarmd doctor` on the other one"
     return (
         "the hosts have different root certificates. One is in another swarm, or a backup from "
-        "before a root rotation was restored. On the node that the swarm has lost, run "
-        "`swarmd swarm leave --force` and join again"
+        "before a root rotation was restored. On the node that the swarm has lost, first run "
+        "`swarmd backup -o FILE` if it is a manager: it may have the only copy of a swarm's newest "
+        "state. Then run `swarmd swarm leave --force` there, and join again"
     )
 
 

@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from swarmd.cli.command import Parsed, Session, command, switch
-from swarmd.cli.commands.swarm.ca import REMOVE_LOST_NODES, start_rotation
+from swarmd.cli.commands.swarm.ca import advise_removal, start_rotation
 from swarmd.cli.flags.parse import unsigned
 from swarmd.client.files import text
 from swarmd.client.http import Client
+from swarmd.client.operations import pin_time
 from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
 
 if TYPE_CHECKING:
@@ -93,6 +94,7 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     location, at, nodes = flags["from_"], flags["at"], flags["nodes"]
     if bool(location) == bool(args) or (args and (at or nodes or flags["secret_file"])):
         raise InvalidArgumentError("name either a backup file, or a repository with --from")
+    at = at and pin_time(at)
     if location:
         data = rebuild.saved_state(location, flags["secret_file"], at)
     else:
@@ -111,16 +113,17 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
         "'swarmd node promote NODE' when 'swarmd node ls' shows them as ready."
     )
     if flags["new_ca"]:
-        _rotate_root(session.client)
+        _rotate_root(session.client, rebuild.format_restore_command(at))
     if nodes:
         rebuild.bring_back_volumes(session.client, nodes, at)
     elif location:
         click.echo(
-            "\nFor the data of lost nodes, join others and run: swarmd volume restore --lost"
+            "\nFor the data of lost nodes, join others. When the lost ones are shown as down, run: "
+            + rebuild.format_restore_command(at)
         )
 
 
-def _rotate_root(client: Client) -> None:
+def _rotate_root(client: Client, restore_command: str) -> None:
     """Start a rotation, but do not wait: it cannot end until the operator removes the lost nodes."""
     try:
         start_rotation(client, client.get("/swarm"), {})
@@ -132,7 +135,7 @@ def _rotate_root(client: Client) -> None:
     click.echo(
         "\nA new root CA signs all certificates from now on. The backup's CA stays trusted until "
         "every node has a new certificate, so start the nodes that are shown as down, or remove "
-        f"them with {REMOVE_LOST_NODES}. "
+        f"them with {advise_removal(restore_command)}. "
         "The join tokens change then. Back up again when 'docker info' shows 'Root Rotation In "
         "Progress: false'."
     )

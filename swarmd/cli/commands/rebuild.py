@@ -50,11 +50,16 @@ def _pointed_to(data: bytes, location: str) -> bytes:
     return pack(replace(state, slices=tuple(snapshot(tables))))
 
 
+def format_restore_command(at: str) -> str:
+    """The command that restores the lost slots as of the swarm's time, from `pin_time`."""
+    return "swarmd volume restore --lost" + (f" --at {at}" if at else "")
+
+
 def bring_back_volumes(client: Client, nodes: int, at: str) -> None:
     """Wait for so many nodes, and for the verdict on the former ones.  Then restore the lost slots."""
     click.echo()
     show_join_command(client, client.get("/info")["Swarm"]["NodeID"], ("worker",))
-    click.echo("If you stop here, go on later with: swarmd volume restore --lost\n")
+    click.echo(f"If you stop here, go on later with: {format_restore_command(at)}\n")
     told = ""
     while waiting := _waiting(client, nodes):
         if waiting != told:

@@ -239,18 +239,20 @@ def _follow(client: Client, begun: Sequence[Json]) -> None:
     problems = [f"the {one['Title']} {one['Text']}" for one in ended if one["Phase"] == "failed"]
     for one in (one for one in ended if one["Phase"] == "done"):
         problem = _start_problem(client, one["Slot"]) if one["StopsTask"] else ""
-        click.echo("\n".join(_outcome(one)))
+        click.echo("\n".join(_outcome(one, has_started=not problem)))
         problems += [problem] if problem else []
     if problems:
         raise SeveralError(problems)
 
 
-def _outcome(one: Json) -> Iterator[str]:
+def _outcome(one: Json, *, has_started: bool) -> Iterator[str]:
     slot, node, volumes = one["Slot"], one["Node"], " ".join(one["Volumes"])
     match one["Action"]:
         case "move":
             yield f"{slot} is on {node} now."
-            if volumes:
+            if volumes and not has_started:
+                yield f"{one['Source']} keeps the old copy. Leave it there until {slot} runs."
+            elif volumes:
                 prunes = "".join(
                     f"docker container prune -f --filter label=com.docker.swarm.service.name={name} && "
                     for name in one.get("Sharers") or [slot.rpartition(".")[0]]

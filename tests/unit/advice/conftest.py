@@ -78,6 +78,11 @@ class Site:
         self.swarm.loop.call_soon(lambda: self.world.kill(machine, power=power))
         self.user.wait(0.5)
 
+    def erase_state(self, machine: Machine) -> None:
+        self.stop(machine)
+        machine.host.disk.files.clear()
+        self.start(machine)
+
     def wait_until_down(self, manager: Machine, node_id: str) -> None:
         view = manager.daemon.view
         self.user.wait_until(lambda: view().node(node_id).status.state is NodeState.DOWN, 180)

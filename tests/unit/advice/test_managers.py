@@ -11,6 +11,8 @@ from swarmd.doctor.facts import Answered
 from tests.advice import find_commands
 from tests.unit.advice.conftest import Site
 
+pytestmark = pytest.mark.slow
+
 HALF_A_YEAR_S = 180 * 86_400
 
 
@@ -96,6 +98,22 @@ def test_one_manager_has_an_expired_certificate(site: Site) -> None:
     site.user.ok(third, leave)
     site.join(third, first, "manager")
     site.check(first, managers=3)
+
+
+def test_a_worker_with_data_has_an_expired_certificate(site: Site) -> None:
+    first, second, _ = machines = site.form(managers=1)
+    site.lose(second)
+    for _ in range(2):
+        for machine in machines:
+            machine.host.clock.jump(80 * 86_400)
+        site.user.wait(70)
+    site.start(second)
+    assert "leave the swarm and join again" in site.user.refused(second, "swarmd node ls")
+    site.user.ok(second, "swarmd swarm leave")
+    site.join(second, first, "worker")
+    site.user.wait(5)
+    site.user.follow(first, site.user.ok(first, "swarmd service ps --no-trunc db"))
+    site.check(first, managers=1)
 
 
 def test_all_managers_have_expired_certificates(site: Site) -> None:

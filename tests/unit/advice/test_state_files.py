@@ -5,12 +5,21 @@ import re
 
 import pytest
 
+from swarmd.cli.commands.backup import read_backup
+from swarmd.doctor import swarm_findings
+from swarmd.doctor.facts import Reach
 from swarmd.errors import StateError
 from swarmd.lib.tasks import leaves
 from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
+from swarmd.store import apply
+from swarmd.wire.backup import State
+from swarmd.wire.packed import unpack
 from tests.advice import find_commands
 from tests.unit.advice.conftest import Site
+from tests.unit.doctor.test_findings import node as examined_node
+
+pytestmark = pytest.mark.slow
 
 
 def damage(site: Site, machine: Machine, name: str) -> str:
@@ -87,10 +96,30 @@ def test_a_clone_becomes_a_node_of_its_own(site: Site, caplog: pytest.LogCapture
     site.start(clone)
     advice = "on the clone, stop swarmd, move its state directory away, start swarmd and join again"
     site.user.wait_until(lambda: advice in caplog.text)
-    site.stop(clone)
-    clone.host.disk.files.clear()
-    site.start(clone)
+    site.erase_state(clone)
     site.join(clone, first, "worker")
     site.user.wait(15)
     assert site.swarm.node(second).id == node_id != site.swarm.node(clone).id
     assert all(node.is_ready for node in site.swarm.nodes())
+
+
+def test_a_manager_with_another_root_saves_its_swarm_before_it_leaves(site: Site) -> None:
+    first, second, _ = site.form(managers=2)
+    file, old = site.back_up_swarm(first), second.node_id
+    site.user.ok(first, "swarmd swarm ca --rotate --detach")
+    site.user.wait(30)
+    site.user.ok(first, "swarmd secret create later -", typed="secret")
+    site.user.wait(1)
+    site.erase_state(first)
+    site.user.ok(first, f"swarmd restore {file}")
+    reach = Reach(node_id=old, port_error="certificate signature failure")
+    (finding,) = swarm_findings.findings([examined_node("h1", reach)])
+    site.user.follow(second, finding.text, FILE=file)
+    saved = unpack(read_backup(site.folder / "backup", f"{site.folder}/passphrase"), State)
+    assert [secret.spec.name for secret in apply.restore(saved.slices).secrets().values()] == [
+        "later"
+    ]
+    site.join(second, first, "manager")
+    site.wait_until_down(first, old)
+    site.user.ok(first, f"swarmd node rm {old}")
+    site.check(first, managers=2)

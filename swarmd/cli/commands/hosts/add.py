@@ -204,7 +204,7 @@ def _settle(swarm: Client, ids: Mapping[str, str], wanted: int | None) -> None:
     managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
     remote.say(f"Nodes: {len(nodes)}. Managers among them: {managers}.")
     if managers < (wanted or (3 if len(nodes) >= 3 else 1)):
-        remote.say("For more managers, name more hosts, or use `swarmd node promote`.")
+        remote.say("For more managers, name more hosts, or use `swarmd node promote NODE`.")
 
 
 def _remember(host: str) -> None:

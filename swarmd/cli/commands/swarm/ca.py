@@ -14,11 +14,6 @@ from swarmd.cli.wait import Display
 from swarmd.client.http import Client
 from swarmd.errors import InvalidArgumentError, PreconditionError
 
-#: Without --force, `node rm` refuses to give up data that has no backup.
-REMOVE_LOST_NODES = (
-    "`swarmd volume restore --lost`, `swarmd node demote NODE` and `swarmd node rm NODE` if they "
-    "are lost for good"
-)
 _POLL_S = 0.2
 _ROTATION_FLAGS = ("ca_cert", "ca_key", "cert_expiry", "external_ca")
 
@@ -105,6 +100,11 @@ def rotated_spec(spec: Json, flags: Any) -> Json:
     return {**new, "CAConfig": config}
 
 
+def advise_removal(restore: str = "swarmd volume restore --lost") -> str:
+    """How to remove the nodes that a rotation waits for.  Without --force, no data is given up."""
+    return f"`{restore}`, `swarmd node demote NODE` and `swarmd node rm NODE` if they are lost for good"
+
+
 def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...], bool]:
     """The progress lines of a root rotation, and whether it is done."""
     wanted = swarm.get("TLSInfo", {})
@@ -125,7 +125,7 @@ def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...]
         and any(info.get(k) != wanted.get(k) for k in issuer)
     ]
     if away:
-        help_ = f"down: start them, or remove them with {REMOVE_LOST_NODES}"
+        help_ = f"down: start them, or remove them with {advise_removal()}"
         lines = (*lines, Line("  waits for", f"{', '.join(away)} ({help_})"))
     return lines, is_settled and roots == len(nodes)
 

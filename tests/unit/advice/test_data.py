@@ -1,0 +1,157 @@
+"""Advice about nodes and volumes never starts the database without its row."""
+
+import re
+
+import pytest
+
+from swarmd.cli.commands.hosts.turns import stranded
+from swarmd.cli.commands.swarm.ca import rotation_lines
+from swarmd.client.http import Client
+from swarmd.client.operations import OPERATIONS
+from swarmd.sim.fakes.engine import SimEngine
+from swarmd.sim.world import Machine
+from tests.advice import find_commands
+from tests.house.tree import PRODUCT
+from tests.unit.advice.conftest import DATA, Site
+
+pytestmark = pytest.mark.slow
+
+#: It asks the host on which the last command ran.
+API = Client("unix:///simulated")
+
+
+def finish_rotation(site: Site, manager: Machine) -> None:
+    for _ in range(60):
+        if not API.get("/swarm")["RootRotationInProgress"]:
+            return
+        site.user.wait(1)
+    pytest.fail(f"the rotation on {manager.name} does not end")
+
+
+def test_a_rotation_waits_for_a_lost_manager_with_data(site: Site) -> None:
+    first, second, _ = site.form(managers=3)
+    site.back_up_volume()
+    site.lose(second)
+    site.user.ok(first, "swarmd swarm ca --rotate --detach")
+    lines, _ = rotation_lines(API.get("/swarm"), API.list("/nodes"))
+    site.user.follow(first, lines[-1].text, NODE="h2")
+    finish_rotation(site, first)
+    site.check(first, managers=2)
+
+
+def test_a_restore_with_a_new_ca_waits_for_a_lost_node_with_data(site: Site) -> None:
+    first, second, _ = site.form(managers=1)
+    site.back_up_volume()
+    file, lost = site.back_up_swarm(first), [first.node_id, second.node_id]
+    site.stop(second, power=True)
+    site.erase_state(first)
+    text = site.user.ok(first, f"swarmd restore --new-ca {file}")
+    (advice,) = re.findall("A new root CA.*lost for good", text)
+    for node_id in lost:
+        site.wait_until_down(first, node_id)
+    for node_id in lost:
+        site.user.follow(first, advice, NODE=node_id)
+    finish_rotation(site, first)
+    site.check(first, managers=1)
+
+
+def test_a_lost_manager_is_removed_for_its_subnet(site: Site) -> None:
+    first, _, third = site.form(managers=2)
+    (join,) = find_commands(site.user.ok(first, "swarmd swarm join-token manager"))
+    site.user.ok(third, "swarmd swarm leave")
+    site.user.ok(third, f"{join} --data-path-addr 192.0.2.3")
+    site.check(first, managers=3)
+    site.lose(third)
+    create = "swarmd network create -d overlay --subnet 192.0.2.0/24 net"
+    site.user.follow(first, site.user.refused(first, create))
+    site.user.ok(first, create)
+    site.check(first, managers=2)
+
+
+@pytest.mark.parametrize("is_missing", [False, True], ids=["empty", "missing"])
+def test_a_volume_that_lost_its_files_is_restored(site: Site, is_missing: bool) -> None:
+    first, second, _ = site.form(managers=1, flags="--sticky --backup-mode live")
+    site.back_up_volume()
+    second.engine.directories[DATA] = ()
+    if is_missing:
+        del second.engine.directories[DATA]
+    site.user.follow(first, site.user.refused(first, "swarmd volume backup db"))
+    site.check(first, managers=1)
+    site.user.ok(first, "swarmd volume backup db")
+
+
+def test_data_moves_before_a_drain_and_a_reboot(site: Site) -> None:
+    first, _, _ = site.form(managers=1)
+    (flag,) = re.findall(r"add (--\S+)", site.user.run(first, "swarmd node drain h2").err)
+    site.user.ok(first, f"swarmd node drain {flag} h2")
+    site.check(first, managers=1)
+
+    (home,) = site.find_hosts()
+    node, homes = API.get(f"/nodes/{home.name}"), API.get(OPERATIONS)["Homes"]
+    site.user.follow(first, stranded(node, {"Services": []}, homes)["db"])
+    site.check(first, managers=1)
+    assert site.find_hosts() != [home]
+
+
+def test_a_plan_that_leaves_a_volume_behind_says_how_to_keep_it(site: Site) -> None:
+    first, _, _ = site.form(managers=1, flags="--constraint node.hostname==h2")
+    site.user.ok(first, "swarmd node update --label-rm swarmd.home.db.1 h2")
+    site.user.ok(first, "swarmd service update -d --constraint-rm node.hostname==h2 db")
+    site.check(first, managers=1)
+    plan = site.user.run(first, "swarmd node update --dry-run --availability drain h2").out
+    (flag,) = re.findall(r"make the service sticky: (--\w+)", plan)
+    site.user.ok(first, f"swarmd service update -d {flag} db")
+    site.check(first, managers=1)
+    plan = site.user.run(first, "swarmd node rm --force --dry-run h2").out
+    (advice,) = re.findall("To move a task.*", plan)
+    assert advice in (PRODUCT / "console/static/plan.js").read_text()
+    site.user.follow(first, advice, SLOT="db.1", NODE="h3")
+    site.user.ok(first, "swarmd node rm --force h2")
+    site.check(first, managers=1)
+
+
+def test_the_old_copy_of_a_move_is_removed(site: Site) -> None:
+    first, second, _ = site.form(managers=1)
+    text = site.user.ok(first, "swarmd volume move db.1 h3")
+    assert "h2 keeps the old copy" in text
+    prune, remove = find_commands(text)
+    label = prune.removeprefix("docker container prune -f --filter label=")
+    engine, run = SimEngine(second.engine, lambda: True), site.swarm.loop.run_until_complete
+    for container_id in run(engine.list_containers(label)):
+        assert second.engine.containers[container_id].status != "running"
+        run(engine.remove_container(container_id))
+    run(engine.remove_volume(remove.removeprefix("docker volume rm ")))
+    assert DATA not in second.engine.directories
+    site.check(first, managers=1)
+
+
+def test_the_old_copy_stays_if_the_slot_does_not_start(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, _, _ = site.form(managers=1)
+    monkeypatch.setattr("swarmd.cli.commands.volume_operations._start_problem", lambda *_: "failed")
+    ran = site.user.run(first, "swarmd volume move db.1 h3")
+    assert (ran.code, find_commands(ran.out)) == (1, [])
+    assert "h2 keeps the old copy" in ran.out
+
+
+def test_a_rebuild_as_of_an_earlier_time_skips_later_backups(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second, _ = site.form(managers=1, flags="--sticky --backup-mode live")
+    site.back_up_volume()
+    site.user.wait(2)
+    state, at = API.call("POST", "/swarmd/backup").read(), first.host.clock.wall()
+    monkeypatch.setattr("swarmd.cli.commands.rebuild.saved_state", lambda *_: state)
+    site.user.wait(2)
+    second.engine.directories[DATA] = ("what a bad migration left",)
+    site.user.ok(first, "swarmd volume backup db")
+    lost = second.node_id
+    site.stop(second, power=True)
+    site.erase_state(first)
+    monkeypatch.setattr("swarmd.client.operations.time.time_ns", first.host.clock.wall)
+    ago_s = (first.host.clock.wall() - at) // 10**9
+    text = site.user.ok(first, f"swarmd restore --from /backups --at {ago_s}s")
+    site.wait_until_down(first, lost)
+    site.user.follow(first, text, NODE="h3")
+    site.check(first, managers=2)

@@ -1,0 +1,88 @@
+"""The ways out that `swarmd up` and `swarmd down` name keep a project's data."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from swarmd.sim.fakes.engine_state import volume_path
+from tests.advice import find_commands
+from tests.unit.advice.conftest import DATA, ROW, Site
+
+pytestmark = pytest.mark.slow
+
+UP = "swarmd up --pull never"
+
+
+def write_project(**services: dict[str, object]) -> None:
+    project = {
+        "name": "blog",
+        "services": {name: {"image": "busybox", **keys} for name, keys in services.items()},
+        "volumes": {name: {"name": name} for name in ("data", "files")},
+    }
+    Path("compose.yaml").write_text(json.dumps(project))
+
+
+def pin(volume: str, host: str, **deploy: object) -> dict[str, object]:
+    placement = {"constraints": [f"node.hostname=={host}"]}
+    return {"volumes": [f"{volume}:/d"], "deploy": {"placement": placement, **deploy}}
+
+
+@pytest.fixture(autouse=True)
+def _deploy(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The database has its row on the second host, and may run anywhere."""
+    monkeypatch.chdir(site.folder)
+    monkeypatch.setenv("DOCKER_CONFIG", str(site.folder))
+    first, second, third = site.world.machines
+    for machine in (second, third):
+        site.join(machine, first, "worker")
+    for service in (pin("data", "h2"), {"volumes": ["data:/d"]}):
+        write_project(db=service)
+        site.user.ok(first, UP)
+    second.engine.directories[DATA] += (ROW,)
+
+
+def test_a_project_with_a_broken_file_is_removed_without_its_data(site: Site) -> None:
+    first = site.swarm.first
+    write_project(db={"volumes": 1})
+    site.user.follow(first, site.user.refused(first, "swarmd down --volumes"))
+    site.user.wait_until(lambda: not site.find_hosts())
+    write_project(db={"volumes": ["data:/d"]})
+    site.user.ok(first, UP)
+    site.check(first, managers=1)
+
+
+def test_two_volumes_are_brought_together(site: Site) -> None:
+    first, _, third = site.world.machines
+    write_project(db={"volumes": ["data:/d"]}, web=pin("files", "h3"))
+    site.user.ok(first, UP)
+    third.engine.directories[volume_path("files")] += ("an upload",)
+    write_project(db={"volumes": ["data:/d", "files:/f"]})
+    move, up = find_commands(site.user.refused(first, UP))
+    site.user.ok(first, f"{move} blog_db.1 h3")
+    site.user.ok(first, f"{up} --pull never --remove-orphans")
+    site.check(first, managers=1)
+    assert site.find_hosts() == [third]
+    assert "an upload" in third.engine.directories[volume_path("files")]
+
+
+def test_one_of_two_copies_is_marked_as_old(site: Site) -> None:
+    first = site.swarm.first
+    anywhere = {"labels": {"swarmd.sticky": "no"}}
+    write_project(db=pin("data", "h2", **anywhere), other=pin("data", "h3", **anywhere))
+    site.user.ok(first, UP)
+    write_project(db={"volumes": ["data:/d"]})
+    site.user.follow(first, site.user.refused(first, UP), NODE="h3")
+    site.user.ok(first, UP)
+    site.check(first, managers=1)
+
+
+def test_an_old_copy_is_used_once_it_is_named(site: Site) -> None:
+    first, _, third = site.world.machines
+    site.user.ok(first, "swarmd volume move blog_db.1 h3")
+    site.user.ok(first, "swarmd down")
+    site.lose(third)
+    site.user.ok(first, "swarmd node rm --force h3")
+    site.user.follow(first, site.user.refused(first, UP), NODE="h2")
+    site.user.ok(first, UP)
+    site.check(first, managers=1)
