@@ -457,3 +457,21 @@ def test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the
     host.boot()
     running(host, "web")
     host.eventually("it is reported", lambda: vacated() == 2)
+
+
+def test_the_unit_can_confine_a_backup_and_a_restore(host: Booted) -> None:
+    install(host)
+    form_swarm(host)
+    host.run("mkdir", "/var/store")
+    host.run("swarmd", "secret", "create", "store", "-", data=b"a password that is long enough")
+    host.run("swarmd", "swarm", "update", "--backup-to=/var/store", "--backup-secret=store")
+    flags = ("--sticky", "--backup-mode=live", "--mount=type=volume,source=data,target=/data")
+    host.run("swarmd", "service", "create", "--detach", "--name=db", *flags, *SLEEP)
+    running(host, "db")
+    path = host.run("docker", "volume", "inspect", "--format={{.Mountpoint}}", "data").strip()
+    write(host, f"{path}/file", "saved")
+    host.run("swarmd", "volume", "backup", "db")
+    write(host, f"{path}/file", "spoilt")
+    host.run("swarmd", "volume", "restore", "db")
+    assert host.run("cat", f"{path}/file") == "saved"
+    assert path.removesuffix("/_data") not in host.run("cat", "/proc/1/mounts")
