@@ -48,12 +48,25 @@ class AcmeClient:
         """See `Acme`.  A silent address may be a node that is down, so one good answer is enough."""
         if not (addresses := [address] if address else await _addresses(host)):
             return "its name has no address"
-        async with asyncio.TaskGroup() as group:
-            asked = [group.create_task(self._is_ours(host, thumbprint, one)) for one in addresses]
-        answers = [task.result() for task in asked]
+        answers = (await self._probe(host, thumbprint, addresses)).values()
         if False in answers:
             return "another server answers at an address of its name"
         return "" if True in answers else "nothing answers on port 80 at its name's addresses"
+
+    async def find_silent_addresses(self, host: str) -> list[str]:
+        """See `Acme`."""
+        answers = await self._probe(host, "", await _addresses(host))
+        return [address for address, answer in answers.items() if answer is None]
+
+    async def _probe(
+        self, host: str, thumbprint: str, addresses: list[str]
+    ) -> dict[str, bool | None]:
+        async with asyncio.TaskGroup() as group:
+            probes = {
+                address: group.create_task(self._is_ours(host, thumbprint, address))
+                for address in addresses
+            }
+        return {address: probe.result() for address, probe in probes.items()}
 
     async def _is_ours(self, host: str, thumbprint: str, address: str) -> bool | None:
         """None without an answer.  It follows only the redirect to HTTPS of a load balancer."""

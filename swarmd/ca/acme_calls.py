@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -33,11 +34,34 @@ log = logging.getLogger(__name__)
 _ANSWER_S = 30
 #: How long `finish` waits for the CA's work.
 _FINISH_S: Seconds = 90.0
+#: The pauses before a request that got 404 is sent again.
+_NOT_FOUND_PAUSES_S = (0.5, 1.0, 2.0, 4.0, 8.0)
 _TEXT_CHARS = 300
 #: What the library raises for an answer that is not ACME.
 _MALFORMED = (errors.Error, JoseError, ValueError, KeyError, TypeError, AttributeError)
 #: The account or the connection is at fault, not the host.
 _OF_ACCOUNT = ("accountDoesNotExist", "badNonce", "serverInternal", "userActionRequired")
+
+
+class _Network(ClientNetwork):
+    """Waits for a new object: Let's Encrypt answers 404 until its replicas have it."""
+
+    #: the library's errors lack the status and the headers
+    last_response: requests.Response | None = None
+
+    def record(self, response: requests.Response, **_: object) -> None:
+        self.last_response = response
+
+    def post(self, *args: object, **kwargs: object) -> requests.Response:
+        for pause_s in _NOT_FOUND_PAUSES_S if self.account else ():
+            try:
+                return super().post(*args, **kwargs)
+            except messages.Error:
+                last = self.last_response
+                if last is None or last.status_code != HTTPStatus.NOT_FOUND:
+                    raise
+            time.sleep(pause_s)
+        return super().post(*args, **kwargs)
 
 
 def new_key() -> tuple[str, str]:
@@ -97,6 +121,7 @@ def finish(account: Account, host: str, key: str, url: str) -> tuple[str, str]:
     request = crypto_util.make_csr(key.encode(), [host])
     with _client(account) as client:
         waited_s = 0.0
+        answered: set[str] = set()
         while waited_s < _FINISH_S:
             answer = _read(client, url)
             body = messages.Order.from_json(answer.json())
@@ -104,10 +129,10 @@ def finish(account: Account, host: str, key: str, url: str) -> tuple[str, str]:
                 chain = _read(client, body.certificate).text
                 return chain, _issuer(chain)
             if body.status == messages.STATUS_READY:
-                client.begin_finalization(messages.OrderResource(body=body, csr_pem=request))
+                _finalize(client, messages.OrderResource(body=body, csr_pem=request))
             elif body.status != messages.STATUS_PROCESSING:
                 for authorization in body.authorizations:
-                    _authorize(client, authorization)
+                    _authorize(client, authorization, answered)
                 if body.status != messages.STATUS_PENDING:
                     raise AcmeError(f"the CA has given up the order: {_words(body.error)}")
             # The header says when it will have issued.  ZeroSSL names a day if it cannot verify.
@@ -128,8 +153,20 @@ def hint(account: Account, chain: str) -> tuple[Seconds | None, Seconds]:
     return (_until(renew_at) if renew_at else None), _until(ask_at)
 
 
-def _authorize(client: ClientV2, url: str) -> None:
-    """Tell the CA to fetch the challenge, unless it has.  Raises AcmeError if that has failed."""
+def _finalize(client: ClientV2, ready: messages.OrderResource) -> None:
+    """A replica that lags may still call an order ready that is being issued."""
+    try:
+        client.begin_finalization(ready)
+    except messages.Error as error:
+        if error.code != "orderNotReady":
+            raise
+
+
+def _authorize(client: ClientV2, url: str, answered: set[str]) -> None:
+    """Tell the CA to fetch the challenge, unless it has.  Raises AcmeError if that has failed.
+
+    At Let's Encrypt a challenge stays pending meanwhile, so `answered` collects the URLs.
+    """
     found = _read(client, url).json()
     if found["status"] == "expired":  # the library does not know this status
         raise AcmeError("the order has expired")
@@ -140,9 +177,11 @@ def _authorize(client: ClientV2, url: str) -> None:
     if not offered:
         raise AcmeError("the CA does not offer HTTP-01 for this name")
     challenge = offered[0]
-    if body.status == challenge.status == messages.STATUS_PENDING:
+    if body.status == challenge.status == messages.STATUS_PENDING and url not in answered:
+        answered.add(url)
         response = challenge.chall.response(client.net.key)
-        challenge = client.answer_challenge(challenge, response).body
+        with contextlib.suppress(errors.ConflictError):  # an earlier leader has answered it
+            challenge = client.answer_challenge(challenge, response).body
     # A failure need not end the authorization (RFC 8555, 8.2).  With step-ca it stays pending.
     if challenge.error or body.status != messages.STATUS_PENDING:
         raise AcmeError(f"the CA could not verify its name: {_words(challenge.error)}")
@@ -156,13 +195,12 @@ def _read(client: ClientV2, url: str) -> requests.Response:
 @contextlib.contextmanager
 def _client(account: Account) -> Iterator[ClientV2]:
     """Turns every failure within into an AcmeError."""
-    answers: list[requests.Response] = []
     with tempfile.NamedTemporaryFile("w") as roots:
         roots.write(account.roots)
         roots.flush()
         # Without the host's roots, `requests` has its own.
         trusted: Any = roots.name if account.roots else ssl.get_default_verify_paths().cafile
-        net = ClientNetwork(
+        net = _Network(
             JWK.load(account.key.encode()),
             messages.RegistrationResource(uri=account.url) if account.url else None,
             ES256,
@@ -170,13 +208,12 @@ def _client(account: Account) -> Iterator[ClientV2]:
             user_agent=f"swarmd/{__version__}",
             timeout=_ANSWER_S,
         )
-        # The library's errors lack the status and the headers.
-        net.session.hooks["response"].append(lambda answer, **_: answers.append(answer))
+        net.session.hooks["response"].append(net.record)
         try:
             with net.session:
                 yield ClientV2(ClientV2.get_directory(account.directory, net), net)
         except (OSError, x509.ExtensionNotFound, *_MALFORMED) as error:
-            raise _failure(account, error, answers[-1] if answers else None) from error
+            raise _failure(account, error, net.last_response) from error
 
 
 def _failure(account: Account, error: Exception, last: requests.Response | None) -> AcmeError:

@@ -49,6 +49,10 @@ class Acme(Protocol):
         """Why the host's challenges are not answered, at `address` or where its name leads."""
         ...
 
+    async def find_silent_addresses(self, host: str) -> list[str]:
+        """The addresses of the name that do not answer.  `check` allows them, but a CA may not."""
+        ...
+
     async def register(self, account: Account) -> str:
         """Accept the CA's terms; returns the URL of the key's account, which gets the address."""
         ...

@@ -37,6 +37,8 @@ log = logging.getLogger(__name__)
 
 #: Hosts in one round.
 BATCH = 25
+#: Orders that the CA works on at a time.  Each polls it twice a second.
+_MAX_PARALLEL_ORDERS = 5
 _GATHER_S: Seconds = 1.0
 #: How long it waits for all proxies to answer a challenge.  A firewall may hide some.
 _PROXIES_S: Seconds = 20.0
@@ -115,7 +117,9 @@ class Ordering:
         free_at = certificates.paused_until(account, wish)
         if free_at > now:
             return min(free_at, now + HOUR)
-        if batch := sorted((h for h in hosts if turns[h] <= now), key=turns.__getitem__)[:BATCH]:
+        begun = {host for host, record in records.items() if record.url}
+        due = (host for host in hosts if turns[host] <= now)
+        if batch := sorted(due, key=lambda host: (host not in begun, turns[host]))[:BATCH]:
             await self._order_all(batch, wish, account.thumbprint)
             return now
         serving = [records[h] for h in hosts if certificates.due_at(records.get(h), wish) > now]
@@ -147,6 +151,7 @@ class Ordering:
         async with asyncio.TaskGroup() as group:
             checked = hosts if wish.checks else ()
             checks = {h: group.create_task(self._acme.check(h, thumbprint)) for h in checked}
+        begun: dict[str, Account] = {}
         for host in hosts:
             view = self._store.view()
             if certificates.wish_of(view, self._crypto)[0] != wish:
@@ -155,7 +160,13 @@ class Ordering:
                 await self._leads_elsewhere(host, problem)
             elif certificates.paused_until(self._record(ACCOUNT), wish) <= self._store.now():
                 self._checks.pop(host, None)
-                await self._attempt(host, wish)
+                try:
+                    begun[host] = await self._begin(host, wish)
+                except AcmeError as error:
+                    await self._record_outcome({host: error}, wish)
+            if len(begun) == _MAX_PARALLEL_ORDERS or (begun and host == hosts[-1]):
+                await self._finish_all(begun, wish)
+                begun = {}
 
     async def _await_proxies(self, hosts: Sequence[str], thumbprint: str) -> None:
         """The CA may ask any node, and each has to reload first."""
@@ -184,18 +195,23 @@ class Ordering:
         record = self._record(host)
         await self._put_failure(record, replace(record, problem=text))
 
-    async def _attempt(self, host: str, wish: Wish) -> None:
-        try:
-            await self._order(host, wish)
-        except AcmeError as error:
-            now, record, account = self._store.now(), self._record(host), self._record(ACCOUNT)
-            await self._put(account, certificates.account_failed(account, wish, error, now))
+    async def _record_outcome(self, errors: Mapping[str, AcmeError], wish: Wish) -> None:
+        """Failures of one moment count once for the account, and nothing shortens its pause."""
+        now, account = self._store.now(), self._record(ACCOUNT)
+        worst = max(errors.values(), key=lambda error: (error.is_down, error.wait_s), default=None)
+        new = (
+            certificates.account_failed(account, wish, worst, now)
+            if worst
+            else certificates.mended(account)
+        )
+        if certificates.paused_until(account, wish) <= max(now, new.retry_at):
+            await self._put(account, new)
+        for host, error in errors.items():
+            record = self._record(host)
             await self._put_failure(record, certificates.failed(record, wish, error, now))
-        else:
-            account = self._record(ACCOUNT)
-            await self._put(account, certificates.mended(account))
 
-    async def _order(self, host: str, wish: Wish) -> None:
+    async def _begin(self, host: str, wish: Wish) -> Account:
+        """Store an order for the host, unless it has one.  Returns the order's account."""
         own, record = self._record(ACCOUNT), self._record(host)
         if not own.url:
             url = await self._acme.register(self._credentials(wish, own))
@@ -205,7 +221,44 @@ class Ordering:
             keys = replace(keys, key=(await self._acme.new_key())[0])
             url = await self._acme.order(account, host, keys.key)
             begun = self._sealed(replace(record, url=url, thumbprint=own.thumbprint), keys)
-            await self._put(record, record := begun)
+            await self._put(record, begun)
+        return account
+
+    async def _finish_all(self, begun: Mapping[str, Account], wish: Wish) -> None:
+        errors: dict[str, AcmeError] = {}
+        store_errors: list[Exception] = []
+
+        async def finish_one(host: str) -> None:
+            try:
+                await self._finish(host, begun[host])
+            except AcmeError as error:
+                errors[host] = await self._diagnose(host, error) if wish.checks else error
+            except (UnavailableError, SequenceError) as error:  # the group would wrap it
+                store_errors.append(error)
+
+        async with asyncio.TaskGroup() as group:
+            for host in begun:
+                group.create_task(finish_one(host))
+        await self._record_outcome(errors, wish)
+        if store_errors:
+            raise store_errors[0]
+
+    async def _diagnose(self, host: str, error: AcmeError) -> AcmeError:
+        """Let's Encrypt tries only one address of each family, so a silent one can fail an order."""
+        if (
+            error.is_down
+            or error.wait_s
+            or not (silent := await self._acme.find_silent_addresses(host))
+        ):
+            return error
+        return AcmeError(
+            f"{error}. The leader gets no answer on port 80 of {', '.join(silent)}: if clients "
+            "get none either, remove that from the name's DNS records"
+        )
+
+    async def _finish(self, host: str, account: Account) -> None:
+        own, record = self._record(ACCOUNT), self._record(host)
+        keys = opened(self._crypto, record)
         chain, issuer = await self._acme.finish(account, host, keys.key, record.url)
         now = self._store.now()
         try:

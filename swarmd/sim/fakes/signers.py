@@ -70,7 +70,11 @@ def _facts(asked: dict[str, object]) -> CertificateFacts:
 
 
 class SimAcme:
-    """The Acme port of all processes.  Every name leads to all hosts whose proxy runs."""
+    """The Acme port of all processes.  Every name leads to all hosts whose proxy runs.
+
+    As at Let's Encrypt, a validation takes a while, begins only once and asks only one address.  Its
+    failure is final.  An account that orders a name again gets the order that is still pending.
+    """
 
     def __init__(self, hosts: Callable[[], Sequence[Host]], violate: Callable[[str], None]) -> None:
         self._hosts, self._violate = hosts, violate
@@ -80,11 +84,19 @@ class SimAcme:
         self.orders: list[str] = []
         #: order → (host, certificate)
         self.issued: dict[str, tuple[str, str]] = {}
+        self.validation_s: Seconds = 1.0
+        #: (account, host) → its pending order
+        self._pending: dict[tuple[str, str], str] = {}
+        #: by order: when its validation ends, and why that has failed
+        self._validated_at: dict[str, Seconds] = {}
+        self._failures: dict[str, str] = {}
         #: a second certificate for a host is a violation
         self.is_strict = False
         #: faults: names that lead elsewhere; what it answers to orders, by host or "" for all
         self.elsewhere: set[str] = set()
         self.errors: dict[str, AcmeError] = {}
+        #: a fault: host → the first address of its name, at which nothing answers
+        self.silent: dict[str, str] = {}
         self.calls = 0
         #: in how long it wants certificates renewed
         self.renew_s: Seconds | None = None
@@ -102,6 +114,10 @@ class SimAcme:
         is_ours = any(host in one.challenged and one.thumbprint == thumbprint for one in tables)
         return "" if is_ours else "another server answers at an address of its name"
 
+    async def find_silent_addresses(self, host: str) -> list[str]:
+        """As `Acme.find_silent_addresses`."""
+        return [self.silent[host]] if host in self.silent else []
+
     async def register(self, account: Account) -> str:
         """As `Acme.register`."""
         await self._call("")
@@ -111,15 +127,17 @@ class SimAcme:
         """As `Acme.order`."""
         assert account.url == f"account of {account.key}", key
         await self._call(host)
-        self.orders.append(host)
-        return str(len(self.orders) - 1)
+        if (account.url, host) not in self._pending:
+            self._pending[account.url, host] = str(len(self.orders))
+            self.orders.append(host)
+        return self._pending[account.url, host]
 
     async def finish(self, account: Account, host: str, key: str, order: str) -> tuple[str, str]:
         """As `Acme.finish`.  The answer takes a while, so a leader may die without it."""
         assert self.orders[int(order)] == host, key
         await self._call("")
         if order not in self.issued:
-            if problem := await self.check(host, f"print-of-{account.key}"):
+            if problem := await self._validate(account, host, order):
                 raise AcmeError(f"the CA could not verify its name: {problem}")
             if self.is_strict and any(
                 h == host and o != order for o, (h, _) in self.issued.items()
@@ -135,6 +153,14 @@ class SimAcme:
         del account, chain
         await self._call("")
         return self.renew_s, 60.0
+
+    async def _validate(self, account: Account, host: str, order: str) -> str:
+        problem = await self.check(host, f"print-of-{account.key}")
+        self._failures.setdefault(order, "a time-out" if host in self.silent else problem)
+        now = asyncio.get_running_loop().time()
+        await asyncio.sleep(self._validated_at.setdefault(order, now + self.validation_s) - now)
+        self._pending.pop((account.url, host), None)
+        return self._failures[order]
 
     async def _call(self, host: str) -> None:
         self.calls += 1

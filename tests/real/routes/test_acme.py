@@ -1,4 +1,4 @@
-"""Three managers get one certificate from pebble, a real ACME directory, and renew it."""
+"""Three managers get certificates from pebble, a real ACME directory, and renew them."""
 
 import itertools
 import json
@@ -29,7 +29,12 @@ def spawn(swarm: RealSwarm, log: Path, *program: str) -> None:
 
 
 @pytest.fixture
-def folder(hosts: RealSwarm):
+def life_s() -> int:
+    return LIFE_S
+
+
+@pytest.fixture
+def folder(hosts: RealSwarm, life_s: int):
     """With the directory's TLS certificate and its log.  Every name leads to the third node."""
     hosts.reset()
     hosts.form(managers=3)
@@ -42,7 +47,7 @@ def folder(hosts: RealSwarm):
         "certificate": str(folder / "tls.pem"),
         "privateKey": str(folder / "key.pem"),
         "httpPort": 80,
-        "certificateValidityPeriod": LIFE_S,
+        "certificateValidityPeriod": life_s,
         "externalAccountBindingRequired": True,
         "externalAccountMACKeys": {"kid": HMAC},
     }
@@ -58,9 +63,9 @@ def folder(hosts: RealSwarm):
     hosts.lab.poweron(hosts.host(OUTSIDE))
 
 
-def shown(swarm: RealSwarm, node: int) -> x509.Certificate | None:
-    """The node's certificate for the shop, if it is from pebble."""
-    argv = ["openssl", "s_client", "-connect", f"{swarm.ip(node)}:443", "-servername", "shop.test"]
+def shown(swarm: RealSwarm, node: int, host: str = "shop.test") -> x509.Certificate | None:
+    """The node's certificate for the host, if it is from pebble."""
+    argv = ["openssl", "s_client", "-connect", f"{swarm.ip(node)}:443", "-servername", host]
     said = swarm.lab.run(swarm.host(OUTSIDE), argv, text="", is_checked=False)
     return x509.load_pem_x509_certificate(said.encode()) if "Pebble" in said else None
 
@@ -73,6 +78,17 @@ def common(swarm: RealSwarm, *, unlike: x509.Certificate | None = None) -> x509.
     return swarm.awaited("all nodes show the same new certificate", look, 120)
 
 
+def enable_acme(swarm: RealSwarm, folder: Path, port: int, *names: str) -> None:
+    swarmd(swarm, "secret", "create", "root", str(folder / "tls.pem"))
+    swarmd(swarm, "secret", "create", "account", "-", text=f"kid:{HMAC}\n")
+    for node in swarm.numbers:
+        entry = f"echo {swarm.ip(2)} {' '.join(names)} >>/etc/hosts"
+        swarm.lab.run(swarm.host(node), ["sh", "-c", entry])
+    directory = f"--acme-directory=https://{swarm.ip(OUTSIDE)}:{port}/dir"
+    secrets = ("--acme-ca=root", "--acme-binding=account")
+    swarmd(swarm, "swarm", "update", directory, *secrets, "--acme-email=ops@example.com")
+
+
 def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwarm, folder: Path):
     swarm, client = hosts, Client(hosts, folder / "tls.pem")
     # Its auth secret is missing, so the route is closed; and it has no task.
@@ -80,14 +96,7 @@ def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwa
     create = ("service", "create", "-d", "--no-resolve-image", "--replicas=0")
     swarmd(swarm, *create, "--name=web", *routes, *SLEEP)
     swarmd(swarm, *create, "--name=lost", "--route=lost.test:80", "--route-allow=192.0.2.1", *SLEEP)
-    swarmd(swarm, "secret", "create", "root", str(folder / "tls.pem"))
-    swarmd(swarm, "secret", "create", "account", "-", text=f"kid:{HMAC}\n")
-    for node in swarm.numbers:
-        entry = f"echo {swarm.ip(2)} shop.test >>/etc/hosts"
-        swarm.lab.run(swarm.host(node), ["sh", "-c", entry])
-    directory = f"--acme-directory=https://{swarm.ip(OUTSIDE)}:14000/dir"
-    secrets = ("--acme-ca=root", "--acme-binding=account")
-    swarmd(swarm, "swarm", "update", directory, *secrets, "--acme-email=ops@example.com")
+    enable_acme(swarm, folder, 14000, "shop.test")
 
     first = common(swarm)
     listed = swarmd(swarm, "route", "ls")
@@ -110,3 +119,21 @@ def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwa
     seconds = [int(h) * 3600 + int(m) * 60 + int(s) for h, m, s in times]
     gaps = [(later - earlier) % 86_400 for earlier, later in itertools.pairwise(seconds)]
     assert min(gaps) >= LIFE_S // 2, "no certificate was issued before its turn"
+
+
+@pytest.mark.parametrize("life_s", [86_400])
+def test_ten_hosts_get_certificates_from_a_ca_like_boulder_in_two_minutes(
+    hosts: RealSwarm, folder: Path
+):
+    swarm, names = hosts, [f"site{number}.test" for number in range(10)]
+    (log := folder / "boulder.log").write_text("")
+    front = (sys.executable, "-m", "tests.real.routes.boulder", swarm.ip(OUTSIDE), "14001", "14000")
+    spawn(swarm, log, *front, str(folder / "tls.pem"), str(folder / "key.pem"))
+    create = ("service", "create", "-d", "--no-resolve-image", "--replicas=0", "--name=web")
+    swarmd(swarm, *create, *(f"--route={name}:80" for name in names), *SLEEP)
+    swarm.eventually("the front listens", lambda: "Listening on" in log.read_text())
+    enable_acme(swarm, folder, 14001, *names)
+    swarm.eventually("all are served", lambda: all(shown(swarm, 3, name) for name in names), 120)
+    responses = log.read_text()
+    assert re.findall(r"(\d+) /chalZ/", responses) == ["200"] * 10
+    assert responses.count("404 /certZ/") == responses.count("201 /order-plz") == 10

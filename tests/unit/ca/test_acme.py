@@ -4,6 +4,7 @@ import json
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
+from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -13,7 +14,7 @@ from aiohttp.test_utils import RawTestServer
 from josepy.b64 import b64decode
 from msgspec.structs import replace
 
-from swarmd.ca import acme_calls
+from swarmd.ca import acme, acme_calls
 from swarmd.ca.acme import AcmeClient
 from swarmd.ca.crypto import X509Crypto
 from swarmd.ports.acme import Account, AcmeError
@@ -26,6 +27,8 @@ class Server:
         self.status, self.text, self.headers = 200, "", {}
         #: by path, instead of `text`
         self.texts: dict[str, str] = {}
+        #: by path, (status, JSON) of its next answers
+        self.queued: dict[str, list[tuple[int, dict]]] = {}
         self.port = 0
         #: (path, payload) of each request that has one
         self.posted: list[tuple[str, dict]] = []
@@ -40,6 +43,9 @@ class Server:
             return web.Response(headers={"Replay-Nonce": "AAAA"})
         if request.method == "POST" and (payload := (await request.json())["payload"]):
             self.posted.append((request.path, json.loads(b64decode(payload))))
+        if queued := self.queued.get(request.path):
+            status, content = queued.pop(0)
+            return web.json_response(content, status=status, headers=self.headers)
         text = self.texts.get(request.path, self.text).replace(
             "TOKEN", request.path.rpartition("/")[2]
         )
@@ -172,3 +178,48 @@ async def test_a_load_balancers_redirect_to_https_is_followed(port: str, monkeyp
     async with RawTestServer(answer) as running:
         assert await AcmeClient(running.port).check("shop.test", "print", "127.0.0.1") == ""
     assert asked == ["http", "https"]
+
+
+@pytest.mark.parametrize("challenge_status", [200, 409])
+async def test_an_order_outlasts_a_pending_challenge_and_lagging_replicas(
+    server: Server, challenge_status: int, monkeypatch
+):
+    monkeypatch.setattr(acme_calls, "time", SimpleNamespace(sleep=lambda _: None))
+    url, account, crypto = f"http://127.0.0.1:{server.port}/", await server.account(), X509Crypto()
+    now = int(from_now().timestamp()) * 10**9
+    challenge = {"type": "http-01", "url": f"{url}challenge", "token": "A" * 22}
+    order = {
+        "authorizations": [f"{url}authorization"],
+        "finalize": f"{url}finalize",
+        "certificate": f"{url}chain",
+    }
+    missing, states = (
+        (404, {"detail": "not found"}),
+        ("pending", "pending", "ready", "ready", "valid"),
+    )
+    server.queued = {
+        "/order": [missing, *((200, order | {"status": state}) for state in states)],
+        "/authorization": [missing, *[(200, {"status": "pending", "challenges": [challenge]})] * 2],
+        "/challenge": [(challenge_status, challenge)],
+        "/finalize": [(200, order), (403, {"type": "urn:ietf:params:acme:error:orderNotReady"})],
+        "/chain": [missing, missing],
+    }
+    server.text = crypto.new_site_root("id", now)[0]
+    server.headers = {"Replay-Nonce": "AAAA", "Link": f'<{url}>;rel="up"'}
+    chain, _ = await AcmeClient().finish(account, "shop.test", account.key, f"{url}order")
+    assert chain == server.text
+    assert [path for path, _ in server.posted].count("/challenge") == 1
+
+    server.queued["/order"] = [missing] * 6
+    with pytest.raises(AcmeError, match="refuses: not found"):
+        await AcmeClient().finish(account, "shop.test", account.key, f"{url}order")
+
+
+async def test_a_silent_address_passes_the_check_but_is_found(server: Server, monkeypatch):
+    async def resolve(_host: str) -> list[str]:
+        return ["127.0.0.1", "127.0.0.2"]
+
+    monkeypatch.setattr(acme, "_addresses", resolve)
+    server.text, client = "TOKEN.print", AcmeClient(server.port)
+    assert await client.check("shop.test", "print") == ""
+    assert await client.find_silent_addresses("shop.test") == ["127.0.0.2"]

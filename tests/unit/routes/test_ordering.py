@@ -145,7 +145,7 @@ def test_another_directory_gets_a_new_order_and_another_address_a_new_account(sh
     do(shop, "swarm update --acme-email new@example.com")
     assert records_of(shop.view)[""].thumbprint != account.thumbprint
     assert ca.orders == ["a.test"]
-    do(shop, "swarm update --acme-directory https://other.test/")
+    do(shop, "swarm update --acme-directory https://other.test/", wait_s=10)
     assert shown(shop) == {"order1"}
 
 
@@ -182,3 +182,27 @@ def test_the_secrets_of_the_settings_must_exist_and_stay(shop: Shop):
     assert "secret eab has no certificate" in shop(f"{ON} --acme-ca eab").err
     shop.ok(f"{ON} --acme-binding eab")
     assert "is needed to order certificates" in shop("secret rm eab").err
+
+
+def test_slow_validations_overlap_and_a_failed_one_names_the_silent_address(shop, ca):
+    ca.validation_s, ca.silent["h0.test"] = 10, "2001:db8::1"
+    routes = ",".join(f"h{number}.test:80" for number in range(10))
+    do(shop, ON, create("web", f"--replicas 0 --route {routes}"), wait_s=30)
+    listed = shop.ok("route ls")
+    assert listed.count("Simulated CA") == 9
+    assert "no answer on port 80 of 2001:db8::1" in listed
+
+
+def test_an_outage_counts_once_and_the_orders_that_it_interrupted_come_first(shop, ca, monkeypatch):
+    async def fail(*_: object) -> None:
+        raise AcmeError("the CA answers 503", is_down=True)
+
+    hosts = [f"h{number}.test" for number in range(7)]
+    routes = ",".join(f"{host}:80" for host in hosts)
+    with monkeypatch.context() as patch:
+        patch.setattr(ca, "finish", fail)
+        do(shop, ON, create("web", f"--replicas 0 --route {routes}"))
+    assert (records_of(shop.view)[""].failures, ca.orders) == (1, hosts[:5])
+    shop.wait(25)
+    assert ca.orders == hosts
+    assert {host for host, _ in list(ca.issued.values())[5:]} == set(hosts[5:])
