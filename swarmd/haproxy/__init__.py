@@ -1,7 +1,9 @@
-"""The Proxy port of production: the distribution's HAProxy, 2.4 or later.
+"""The Proxy port of production: the distribution's HAProxy, 2.4 or later, with Lua.
 
 config   its configuration files (pure)
 shares   how a backend shares its requests among old tasks and canaries (pure)
+passwords   how it checks passwords without holding up other routes (pure)
+unanswered  how it keeps clients from repeating a request that a task has dropped (pure)
 slots    which of its server slots leads to which task (pure)
 process  starts it, and talks to it
 """

@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Iterator
 from hashlib import blake2b
 
-from swarmd.haproxy import shares
+from swarmd.haproxy import passwords, shares, unanswered
 from swarmd.haproxy.shares import Kind
 from swarmd.lib.sites import BEGINS, path_key, stem
 from swarmd.ports.acme import CHALLENGE_PATH
@@ -23,6 +23,26 @@ _FORWARDED = "X-Forwarded-"
 #: A path's segment `.` or `..`, as any application may read it.
 _DOTS = r"'[/\\]\.{1,2}([/\\;]|$)'"
 
+#: The command that tells a new process that its servers are up to date.
+BEGIN_COMMAND = "swarmd begin"
+#: Tasks may have stopped while the process loaded its files, so the first requests wait for that
+#: command.  They go on after five seconds, in case swarmd has ended.
+_BEGIN_LUA = """\
+local has_begun = false
+core.register_cli({"swarmd", "begin"}, "swarmd begin", function() has_begun = true end)
+
+core.register_action("await_begin", {"http-req"}, function(txn)
+    for _ = 1, 500 do
+        if has_begun then
+            break
+        end
+        core.msleep(10)
+    end
+    has_begun = true
+    txn:set_var("proc.has_begun", 1)
+end)
+"""
+
 _START = """\
 # Written by swarmd, which ignores changes.
 global
@@ -30,6 +50,7 @@ global
     gid 65534
     chroot {folder}/empty
     stats socket {folder}/{socket} mode 600 level admin expose-fd listeners
+    lua-load {folder}/swarmd.lua
     noreuseport
     maxconn 20000
     no strict-limits
@@ -45,6 +66,8 @@ defaults
     option idle-close-on-response
     option redispatch 1
     retries 3
+    # Close idle connections before the task does: a POST that crosses its close would get 502.
+    default-server pool-purge-delay 250ms
     timeout connect 2s
     timeout http-request 20s
     timeout http-keep-alive 10m
@@ -78,6 +101,7 @@ if is_odd !{{ path -m sub %00 }}
 regsub('\\x5c',/,g),regsub(/+,/,g),regsub([?],_,g) if is_vague
     http-request deny deny_status 400 if is_vague {{ var(txn.site) -m found }} \
 !{{ var(txn.site),concat(,txn.loose,/?),{route},strcmp(txn.route) eq 0 }}
+    http-request lua.await_begin unless {{ var(proc.has_begun) -m found }}
     use_backend %[var(txn.route)]
     default_backend unknown
 
@@ -109,6 +133,7 @@ def files(
         *_indented(_challenges(table, folder)),
         *_indented(_client(table.trusted, folder)),
         _FINDING.format(folder=folder, dots=_DOTS, route=f"map_beg({folder}/routes.map,unknown)"),
+        *passwords.build_sections(table.routes),
     ]
     for route in table.routes:
         lines += _backend(route, servers.get(route.service_id, {}), folder)
@@ -117,6 +142,8 @@ def files(
     routes = sorted(table.routes, key=lambda route: -len(path_key(route.path)))
     found = {
         CONFIG: lines,
+        "swarmd.lua": [_BEGIN_LUA, passwords.LUA, unanswered.LUA],
+        **passwords.build_maps(table.routes),
         "hosts.map": [f"{host} {host}" for host in hosts if host[0] != "*"],
         "wildcards.map": [f"{host[2:]} {host}" for host in hosts if host[0] == "*"],
         "routes.map": [f"{one.host}{path_key(one.path)} {backend_name(one)}" for one in routes],
@@ -192,12 +219,10 @@ def _client(trusted: Collection[str], folder: str) -> Iterator[str]:
 
 def _backend(route: ProxyRoute, tasks: Tasks, folder: str) -> Iterator[str]:
     name = backend_name(route)
-    if route.users:
-        yield f"userlist {name}"
-        yield from (f"    user '{user}' password '{hashed}'" for user, hashed in route.users)
     yield f"backend {name}  # {route.host}{route.path}"
     if not route.is_closed:
         yield from _indented(_rules(route, folder))
+        yield from _indented(unanswered.build_rules(route))
         yield from _indented(shares.rules(route, name, folder))
         yield from _indented(_servers(route, tasks))
 
@@ -209,7 +234,7 @@ def _rules(route: ProxyRoute, folder: str) -> Iterator[str]:
     if route.redirects:
         yield "http-request redirect scheme https code 308 if { var(txn.scheme) -m str http }"
     if route.users:
-        yield f"http-request auth realm {route.host} unless {{ http_auth({name}) }}"
+        yield from passwords.build_rules(route, folder)
     if route.max_body_bytes:
         # A body streams through, so only its declared length can be judged.
         length = "req.hdr_val(content-length)"

@@ -31,6 +31,8 @@ _OLDEST = (2, 4)
 _MASTER_SOCKET, _SERVING, _TRIAL = "master.sock", "serving.json", "trial"
 _ANSWER_S: Seconds = 5.0
 _AGAIN_S: Seconds = 0.02
+#: As long as the kernel's port lets a start take.
+_TRIAL_TIMEOUT_S: Seconds = 30.0
 #: Commands in one line, which must fit into HAProxy's buffer.
 _BATCH = 50
 #: Long connections keep old generations alive.  Beyond this number, the oldest is ended.
@@ -52,6 +54,8 @@ class _Generation:
         self.left_at: Seconds | None = None
         #: it was told to end, so it takes no commands
         self.is_ending = False
+        #: it still reads its files, so it takes no commands
+        self.is_starting = False
         self._pid = ""
 
     async def ask(self, commands: Sequence[str]) -> str:
@@ -104,6 +108,7 @@ class _Generation:
     async def follow(self, servers: Servers) -> bool:
         """As `Proxy.set_servers`."""
         slots, self.slots = self.slots, None
+        may_be_new = slots is None
         if slots is None:
             state = await self.ask(["show servers state"])
             if not state.startswith("1\n"):
@@ -114,6 +119,8 @@ class _Generation:
             for line in (await self.ask(commands[first : first + _BATCH])).splitlines():
                 if not _SUCCESS.fullmatch(line):
                     raise ProgramError(f"HAProxy did not change a server: {one_line(line)}")
+        if may_be_new:
+            await self.ask([config.BEGIN_COMMAND])  # one that 0.3.0 started answers with its help
         self.slots = slots
         return slots.has_room
 
@@ -136,7 +143,9 @@ class HAProxy:
         #: oldest first, by the name of the folder; None before the first look
         self._known: dict[str, _Generation] | None = None
         self._totals: dict[str, Counts] = {}
-        self._counting = asyncio.Lock()
+        self._counting, self._following = asyncio.Lock(), asyncio.Lock()
+        #: the newest that it was given
+        self._servers: Servers = {}
 
     def close(self) -> None:
         """Leave the proxy running.  Blocks."""
@@ -170,6 +179,7 @@ class HAProxy:
 
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
         """See `Proxy`."""
+        self._servers = servers
         program, known = await self._program(), await self._generations()
         name = str(max(map(int, known), default=0) + 1)
         about = MemoryFile(name=_SERVING, data=msgspec.json.encode(serving))
@@ -180,6 +190,18 @@ class HAProxy:
             argv += ["-x", f"{last.folder}/{config.WORKER_SOCKET}"]
         # From here on a look finds it, even if this call is cancelled.
         known[name] = new = _Generation(folder, serving)
+        new.is_starting = True
+        try:
+            await self._launch(name, argv)
+        finally:
+            new.is_starting = False
+        await self.set_servers(self._servers)
+        if last:
+            await last.leave()
+
+    async def _launch(self, name: str, argv: Sequence[str]) -> None:
+        known = await self._generations()
+        new = known[name]
         try:
             unit = await apart(self._kernel, "Routes of the swarm", STOPS_LAST)
             await self._kernel.output(*unit, *argv)
@@ -193,24 +215,33 @@ class HAProxy:
             await asyncio.sleep(_AGAIN_S)  # the master opens its socket after it has detached
         else:
             raise ProgramError("HAProxy ended at once: see the system's log")
-        if last:
-            await last.leave()
 
     async def refusal(self, table: ProxyTable) -> str:
         """See `Proxy`."""
         program = await self._program()
         folder = await self._write(_TRIAL, table, {}, (443,) if table.certificates else (80,))
         try:
-            ended = await programs.run([program, "-c", "-f", f"{folder}/{config.CONFIG}"])
+            async with asyncio.timeout(_TRIAL_TIMEOUT_S):
+                ended = await programs.run([program, "-c", "-f", f"{folder}/{config.CONFIG}"])
+        except TimeoutError:
+            return (
+                f"it takes over {_TRIAL_TIMEOUT_S:g} seconds to load: use fewer users, or cheaper "
+                "hashes from `htpasswd -nB USER`"
+            )
         finally:
             await self._files.remove(_TRIAL)
         return (_cause("\n".join(ended.errors)) or ended.how) if ended.status else ""
 
     async def set_servers(self, servers: Servers) -> bool:
         """See `Proxy`."""
+        self._servers = servers
+        async with self._following:
+            return await self._follow(self._servers)
+
+    async def _follow(self, servers: Servers) -> bool:
         has_room, newest = True, self._newest()
         for one in reversed(list((await self._generations()).values())):
-            if one.is_ending:
+            if one.is_ending or one.is_starting:
                 continue
             try:
                 has_room = (await one.follow(servers) or one is not newest) and has_room
@@ -283,9 +314,12 @@ class HAProxy:
         found = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
         if found is None:
             raise ProgramError("HAProxy is not installed: install the package haproxy")
-        version = re.search(r"version (\d+)\.(\d+)", await self._kernel.output(found, "-v"))
+        build = await self._kernel.output(found, "-vv")
+        version = re.search(r"version (\d+)\.(\d+)", build)
         if version and (int(version[1]), int(version[2])) < _OLDEST:
             raise ProgramError(f"HAProxy has {version[0]}: install 2.4 or later")
+        if "-LUA" in build.split():
+            raise ProgramError(f"{found} was built without Lua: replace it by the package haproxy")
         return found
 
 

@@ -15,7 +15,7 @@ _MAINTENANCE = 1
 _KINDS = {kind.value: kind for kind in Kind}
 #: The columns of `show stat` for a server's answers, and for attempts that got none.
 _ANSWERED = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
-_UNANSWERED = ("econ", "eresp", "wretr", "wredis")
+_UNANSWERED = ("econ", "dresp", "wretr", "wredis")
 
 
 class _Backend:
@@ -71,7 +71,9 @@ class Slots:
         rows, classes = {row["svname"]: row for row in _rows(answer)}, len(ANSWER_TIMES_MS) + 1
         for address, slot in self._backends[name].used.items():
             if row := rows.get(slot):
-                lost = sum(int(row[column] or 0) for column in _UNANSWERED)
+                lost = sum(int(row.get(column) or 0) for column in _UNANSWERED)
+                # An answer that broke off is in both.  `eresp` also repeats some of `dresp`.
+                lost += min(int(row.get(column) or 0) for column in ("eresp", "srv_abrt"))
                 yield Sample(
                     service_id=service_of(name),
                     slot=f"{self._folder.rpartition('/')[2]}/{name}/{slot}",

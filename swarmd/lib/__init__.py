@@ -14,6 +14,7 @@ api_tokens   the text of a token of the remote API
 http_log     keeps malformed requests out of the log
 repairs      records a node's recent repairs and unrepaired faults
 sites        the hosts and paths that routes may have
+password_cost  the CPU time of a password's hash
 memo         caches results computed from immutable objects
 layered      cheap copies of large dicts and sets, and their differences
 golang       parses durations, sizes, CPUs and command lines as Docker does

@@ -43,6 +43,8 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     canary_header: str = ""
     #: it leads to canaries only
     is_preview: bool = False
+    #: set with `users`: the routes of a stack share the time for checking passwords
+    stack: str = ""
 
     @property
     def key(self) -> "RouteKey":
@@ -135,7 +137,10 @@ class Proxy(Protocol):
         ...
 
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
-        """Serve this table instead of the last, and lose no request.  On failure the last stays."""
+        """Serve this table instead of the last, and lose no request.  On failure the last stays.
+
+        A call of `set_servers` meanwhile does not wait for it, and holds for the new table too.
+        """
         ...
 
     async def refusal(self, table: ProxyTable) -> str:

@@ -52,6 +52,8 @@ class ProxyLoop:
     def __init__(self, proxy: Proxy, kernel: Kernel, links: ConnectionPool) -> None:
         self._proxy, self._kernel, self._links = proxy, kernel, links
         self._bell, self._poll_bell, self._settled = Bell(), Bell(), Settled()
+        #: for `_follow_tasks`, which must leave the other rings to the next round
+        self._tasks_bell = Bell()
         self._leader = ""
         #: whether `run` and `poll` have had work; most swarms have no route
         self.is_needed = False
@@ -89,6 +91,7 @@ class ProxyLoop:
             self._published = None
             self._poll_bell.ring()
         self._settled.tell()
+        self._tasks_bell.ring()
         self._bell.ring()
 
     async def settled(self) -> None:
@@ -229,8 +232,30 @@ class ProxyLoop:
             if self._failed and self._failed[0] == wanted and now < self._failed[1]:
                 return
             self._failed = wanted, now + RETRY_S
-            await self._start(published.table, wanted)
+            await self._start_while_following(published.table, wanted)
         self._problem, self._failed = "", None
+
+    async def _start_while_following(self, table: ProxyTable, wanted: Serving) -> None:
+        """A start may take many seconds, in which tasks come and go."""
+        failure: OSError | ProgramError | None = None
+        async with asyncio.TaskGroup() as group:
+            following = group.create_task(self._follow_tasks())
+            try:
+                await self._start(table, wanted)
+            except (OSError, ProgramError) as error:  # the group would wrap it
+                failure = error
+            following.cancel()
+        if failure:
+            raise failure
+
+    async def _follow_tasks(self) -> None:
+        """Until cancelled.  The next round reports a proxy that goes on failing."""
+        while True:
+            await self._tasks_bell.wait(LOOK_S)
+            number = self._settled.begin()
+            with contextlib.suppress(OSError, ProgramError):
+                await self._proxy.set_servers(self._servers)
+                self._settled.end(number)
 
     async def _free_ports(self) -> tuple[int, ...]:
         """Those that the proxy has, or can take."""
@@ -263,7 +288,10 @@ class ProxyLoop:
         self._serving = wanted
 
     async def _sift(self, items: Sequence[_Item]) -> dict[_Item, str]:
-        """The items that the proxy refuses, found by halving."""
+        """The items that the proxy refuses, found by halving.  It skips those that are gone."""
+        newest = self._published.table if self._published else ProxyTable()
+        remaining = {*newest.routes, *newest.certificates}
+        items = [item for item in items if item in remaining]
         table = ProxyTable(
             routes=tuple(one for one in items if isinstance(one, ProxyRoute)),
             certificates=tuple(one for one in items if isinstance(one, SiteCertificate)),

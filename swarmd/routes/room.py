@@ -1,6 +1,9 @@
 """Shares the room in the table of routes among the stacks.  Nodes get the table as one message."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import TypeVar
+
+_Key = TypeVar("_Key")
 
 #: A message has at most 16 MiB.  The rest is for certificates that change meanwhile.
 TABLE_BYTES = 12 << 20
@@ -8,7 +11,7 @@ TABLE_BYTES = 12 << 20
 NAMES_BYTES = 1 << 20
 
 
-def left_out(stacks: Mapping[str, Mapping[str, int]], free: int = TABLE_BYTES) -> Iterator[str]:
+def left_out(stacks: Mapping[str, Mapping[_Key, int]], free: int = TABLE_BYTES) -> Iterator[_Key]:
     """The hosts without room, given the bytes of each stack's hosts, the oldest first.
 
     Each stack is sure of an equal share, and larger ones get what smaller ones leave.  A host goes

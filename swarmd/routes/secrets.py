@@ -17,7 +17,7 @@ from swarmd.store.view import View
 #: Over 1,000 users.  The table of routes has them once for each route.
 _MOST_KIB = 128
 _USER = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
-#: The proxy computes the hash for each request, and serves nobody else meanwhile.  So costs are low.
+#: A thread of the proxy serves nobody else while it computes a hash.  So costs are low.
 #: That of SHA-2 grows tenfold with a long password, which any client can send.
 _HASH = re.compile(
     r"\$2[aby]\$(0[4-9]|10)\$[./A-Za-z0-9]{53}"

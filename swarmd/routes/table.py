@@ -24,7 +24,7 @@ from swarmd.model.traefik.routers import Router, Section, traefik_labels
 from swarmd.ports import Crypto
 from swarmd.ports.crypto import SiteFacts
 from swarmd.ports.proxy import ProxyRoute
-from swarmd.routes import room, traefik
+from swarmd.routes import room, start_budget, traefik
 from swarmd.routes.secrets import secret_text, users_in
 from swarmd.routes.traefik import Shadow
 from swarmd.store.view import View
@@ -41,6 +41,10 @@ _ISSUED_BYTES = 1500
 _NO_ROOM = (
     "its host is left out, because the table of routes is full and its stack has over its share: "
     "use fewer routes, fewer users or a shorter certificate"
+)
+_SLOW_PASSWORDS = (
+    "the passwords of its stack would take the proxy too long to load: remove users, or make "
+    "cheaper hashes with `htpasswd -nB -C 5 USER`"
 )
 
 
@@ -113,22 +117,29 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
 
 
 def _fitted(view: View, found: Routes) -> Routes:
-    """Without the hosts for which the table has no room."""
+    """Without the hosts for which the table has no room, and the passwords that take too long."""
+    slow_hosts, slow_users = start_budget.find_excess(
+        [(entry.stack, entry.route) for entry in found.entries if entry.is_served]
+    )
+    checked = [
+        _close(entry, _SLOW_PASSWORDS) if (entry.stack, entry.route.users) in slow_users else entry
+        for entry in found.entries
+    ]
     ordered = {one.host: len(one.sealed) for one in view.certificates().values()}
     sizes: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for entry in (one for one in found.entries if one.is_served):
+    for entry in (one for one in checked if one.is_served):
         hosts, host = sizes[entry.stack], entry.route.host
         if host not in hosts:
             own = found.certificates.get(host)
             pem = len(own.facts.pem) if own else max(ordered.get(host, 0), _ISSUED_BYTES)
             hosts[host] = pem + 2 * len(host)  # its certificate and its challenge name it
         hosts[host] += len(pack(entry.route))
-    out = set(room.left_out(sizes))
+    out = set(room.left_out(sizes)) | slow_hosts
     entries = (
         replace(one, is_served=False, problem=_NO_ROOM)
         if one.is_served and one.route.host in out
         else one
-        for one in found.entries
+        for one in checked
     )
     certificates = {host: one for host, one in found.certificates.items() if host not in out}
     return Routes(tuple(entries), certificates, room.reserved(sizes, out))
@@ -223,7 +234,11 @@ def _of_service(
             )
     for route, router, why in found:
         entry = Entry(
-            service=service.name, stack=stack, route=route, problem=problem, router=router
+            service=service.name,
+            stack=stack,
+            route=replace(route, stack=stack) if route.users else route,
+            problem=problem,
+            router=router,
         )
         entry, host = _close(entry, fault or why) if fault or why else entry, route.host
         if certificate and not any(host_matches(name, host) for name in certificate.facts.names):

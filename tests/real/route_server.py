@@ -2,6 +2,9 @@
 
 After the stop signal it accepts no connection, finishes its requests, and answers the next message
 of each WebSocket with the close frame "going away".
+
+It closes without an answer for a path that begins with /drop, resets the connection for /reset, and
+stays silent for /hang.  Its answers list those paths.  With $DROP it answers nothing.
 """
 
 import base64
@@ -10,6 +13,7 @@ import json
 import os
 import signal
 import socket
+import struct
 import sys
 import threading
 import time
@@ -19,6 +23,7 @@ from pathlib import Path
 _WEBSOCKET = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _GOING_AWAY = b"\x88\x02\x03\xe9"
 stop, talking = threading.Event(), set[threading.Thread]()
+dropped: list[str] = []
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -30,9 +35,13 @@ class Handler(BaseHTTPRequestHandler):
             self._echo(key)
             return
         self.rfile.read(int(self.headers["Content-Length"] or 0))
+        if self.path.startswith(("/drop", "/reset", "/hang")) or "DROP" in os.environ:
+            self._drop()
+            return
         headers = {name.lower(): value for name, value in self.headers.items()}
         told = {"name": sys.argv[1], "task": socket.gethostname(), "path": self.path, **headers}
         told["version"] = os.environ.get("VERSION", "")
+        told["dropped"] = " ".join(dropped)
         body = json.dumps(told).encode()
         time.sleep(float(os.environ.get("DELAY", "0")))
         self.send_response(int(os.environ.get("STATUS", "200")))
@@ -42,6 +51,20 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         self.do_GET()
+
+    def handle_expect_100(self) -> bool:
+        super().handle_expect_100()
+        self.wfile.flush()
+        return True
+
+    def _drop(self) -> None:
+        dropped.append(self.path)
+        self.close_connection = True
+        if self.path.startswith("/hang"):
+            stop.wait()
+        elif self.path.startswith("/reset"):
+            self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            os.close(self.connection.detach())
 
     def _echo(self, key: str) -> None:
         accept = hashlib.sha1((key + _WEBSOCKET).encode(), usedforsecurity=False).digest()

@@ -29,6 +29,7 @@ class ProxyState:
         #: by (service id, address), for this process
         self.samples: dict[tuple[str, str], Sample] = {}
         self.starts = 0
+        self.start_s = START_S
         #: faults: no proxy is installed; it refuses the open routes of these hosts
         self.is_missing = False
         self.refused_hosts: set[str] = set()
@@ -59,6 +60,7 @@ class SimProxy:
 
     def __init__(self, state: ProxyState, is_alive: Callable[[], bool]) -> None:
         self._state, self._is_alive = state, is_alive
+        self._servers: Servers = {}
 
     def may_run(self) -> bool:
         """See `Proxy`."""
@@ -70,12 +72,13 @@ class SimProxy:
 
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
         """See `Proxy`."""
+        self._servers = servers
         if refusal := await self.refusal(table):
             raise ProgramError(refusal)
-        await asyncio.sleep(START_S)
+        await asyncio.sleep(self._state.start_s)
         if self._is_alive():
             state = self._state
-            state.serving, state.table, state.servers = serving, table, servers
+            state.serving, state.table, state.servers = serving, table, self._servers
             state.starts, state.samples = state.starts + 1, {}
 
     async def refusal(self, table: ProxyTable) -> str:
@@ -87,6 +90,7 @@ class SimProxy:
 
     async def set_servers(self, servers: Servers) -> bool:
         """See `Proxy`."""
+        self._servers = servers
         if self._is_alive() and self._state.serving:
             self._state.servers = servers
         return True

@@ -121,6 +121,14 @@ def test_bad_canaries_are_taken_back_and_a_good_one_is_promoted(swarm: RealSwarm
         assert f"because the canaries {grounds}" in ends("rollback_completed")
         swarm.eventually("the old version is back", lambda: versions(client, 5, *lot(1))["1"] == 5)
 
+    def is_rolled_back() -> bool:
+        client.ask(f"{URL}[1-36]", "--http2")
+        return status(swarm).get("State") == "rollback_completed"
+
+    update(swarm, "--env-add=DROP=1")
+    swarm.eventually("the canary drops a request", lambda: client.ask(URL, *lot(1))[0] == 502)
+    swarm.eventually("the update is rolled back", is_rolled_back)
+
     update(swarm, "--env-add=VERSION=3", "--canary-verdict=5s")
     swarm.eventually("the trial has begun", lambda: "Trial" in status(swarm))
     swarm.daemons[3].end()

@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 import sysconfig
+import time
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ pytestmark = pytest.mark.real
 
 #: The password is "open".
 USERS = "ann:$5$salt$MAzCb8agVQohO4.bXCH321t9vubIqkDr7Rk.2wkYqw1\n"
+SLOW_HASH = "$2y$10$abcdefghijklmnopqrstuum4E6BrSumwd/wCAXBzsJ..bueVfWsUu"
 
 
 @pytest.fixture(scope="module")
@@ -89,6 +91,62 @@ def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: 
     assert seen.lost == []
     assert min(seen.answered[kind] for kind in ("HTTP/1.1", "HTTP/2", "WebSocket")) > 100
     assert seen.answered["reconnection"] >= 5
+
+
+def test_a_post_that_its_task_drops_runs_once_and_counts_as_one_error(
+    client: Client, tmp_path: Path
+):
+    swarm, url = client.swarm, "https://pay.test"
+    create(swarm, "pay", "--route=pay.test:8000", "--route-timeout=3s")
+    client.awaits(200, url)
+    (tmp_path / "upload").write_text("x" * 2**20)
+    cases = {
+        "/drop": (502, "-dx"),
+        "/reset": (502, "-dx"),
+        "/drop-continued": (502, "-dx", "-HExpect: 100-continue"),
+        "/reset-upload": (502, f"-d@{tmp_path}/upload"),
+        "/hang": (504, "-dx"),
+    }
+
+    def count_errors() -> int:
+        (row,) = (line for line in swarmd(swarm, "route", "ls").splitlines() if "pay:8000" in line)
+        return int(row.split()[-1])
+
+    sent, errors_before = [], count_errors()
+    for version in ("--http2", "--http1.1"):
+        for path, (status, *options) in cases.items():
+            sent.append(path + version)
+            # The request for `url` comes first, and leaves both connections open.
+            assert client.ask(url + sent[-1], version, *options, url)[0] == status, sent[-1]
+    assert client.told(url)["dropped"].split() == sent
+    assert count_errors() - errors_before == len(sent)
+    swarm.docker(1, "service", "rm", "pay")
+
+
+def test_slow_passwords_hold_up_neither_the_tasks_nor_the_requests_of_others(client: Client):
+    swarm, url = client.swarm, "https://slow.test/0"
+    for count in (20, 1000):
+        users = "".join(f"user{number}:{SLOW_HASH}\n" for number in range(count))
+        swarmd(swarm, "secret", "create", f"users{count}", "-", text=users)
+    create(swarm, "slower", "--replicas=0", "--route=slower.test:80", "--route-auth=users1000")
+    paths, before = (f"--route=slow.test/{n}:80" for n in range(50)), set(swarm.running("web"))
+    update = ("service", "update", "-d", "--update-order=start-first", "--update-parallelism=0")
+    with asking(client) as seen:
+        create(swarm, "slow", "--replicas=0", *paths, "--route-auth=users20")
+        swarm.docker(1, *update, "--force", "web")
+        swarm.eventually("the old tasks are gone", lambda: not before & set(swarm.running("web")))
+        client.awaits(401, url)
+    assert seen.lost == []
+    assert "slower.test: it is closed: the passwords of its stack" in swarmd(swarm, "route", "ls")
+
+    assert client.ask(url, "-u", "user0:open")[0] == 503, "it passes, and finds no task"
+    began = time.perf_counter()
+    assert client.ask(f"{url}?[1-5]", "-u", "user0:wrong")[0] == 401
+    assert time.perf_counter() - began > 1, "there are pauses between the hashes"
+    at_once = (f"{url}?[1-50]", "--parallel", "-i")
+    assert client.ask(*at_once, "-u", "user0:open")[1].count("HTTP/2 503") == 50
+    assert "HTTP/2 429" in client.ask(*at_once, "-u", "user0:" + "wrong" * 20)[1]
+    swarm.docker(1, "service", "rm", "slow", "slower")
 
 
 def test_grpc_gets_its_answers_streams_and_trailers_through_an_h2c_route(client: Client):

@@ -65,8 +65,13 @@ def test_the_first_route_replaces_the_tasks_and_later_changes_need_less(shop: Sh
     assert [proxy.serving for proxy in proxies(shop)] == [None] * 3
 
 
-def test_no_task_is_signalled_while_a_proxy_leads_to_it(shop: Shop):
+@pytest.mark.parametrize("is_starting", [False, True])
+def test_no_task_is_signalled_while_a_proxy_leads_to_it(shop: Shop, is_starting: bool):
     do(shop, create("web", "--replicas 3 --route shop.test:80"))
+    if is_starting:
+        for proxy in proxies(shop):
+            proxy.start_s = 100
+        do(shop, create("slow", "--replicas 0 --route slow.test:80"))
     addresses = {task.id: task.attachments[0].addresses[0] for task in shop.view.tasks()}
     led: list[bool] = []
 
@@ -77,6 +82,8 @@ def test_no_task_is_signalled_while_a_proxy_leads_to_it(shop: Shop):
     shop.swarm.world.on_act = acted
     do(shop, "service update -d --force web", wait_s=40)
     assert (len(led) >= 3, any(led)) == (True, False)
+    web = shop.view.service_named("web").id
+    assert [(proxy.starts, len(proxy.servers[web])) for proxy in proxies(shop)] == [(1, 3)] * 3
 
 
 def test_a_host_belongs_to_one_stack_also_after_a_rollback(shop: Shop):

@@ -2,10 +2,13 @@
 
 import base64
 
+import pytest
+
 from swarmd.ca.crypto import X509Crypto
 from swarmd.haproxy.config import files
-from swarmd.ports.proxy import ProxyTable
+from swarmd.ports.proxy import ProxyRoute, ProxyTable
 from swarmd.routes.room import NAMES_BYTES, TABLE_BYTES, left_out, reserved
+from swarmd.routes.start_budget import find_excess
 from swarmd.routes.table import all_routes
 from swarmd.wire.packed import pack
 from tests.unit.api.access.parts import Client, owned, spec
@@ -49,3 +52,49 @@ async def test_a_stack_with_too_many_users_and_routes_loses_only_its_own_hosts(
     made = files(table, {}, [80], "/run", has_ipv6=False)
     assert "b.test b.test\n" in made["hosts.map"], "so no wildcard is looked up for it"
     assert "b.test" not in made["routes.map"]
+    assert made["haproxy.cfg"].count("user 'user0'") == 1, "80 routes share the list"
+
+
+@pytest.mark.parametrize(
+    ("count", "prefix", "is_closed"),
+    [
+        (1800, "$2y$05$", False),
+        (1600, "$5$salt$", False),
+        (140, "$2y$10$", False),
+        (1000, "$2y$10$", True),
+        (1500, "$5$rounds=9999$s$", True),
+    ],
+)
+async def test_slow_passwords_close_only_their_own_route(
+    root: Client, count: int, prefix: str, is_closed: bool
+) -> None:
+    users = "".join(f"user{number}:{prefix}{'a' * 53}\n" for number in range(count))
+    data = base64.b64encode(users.encode()).decode()
+    await root.ok("POST /secrets/create", owned("shop_users", Data=data))
+    labels = {"swarmd.route": "a.test/admin:80", "swarmd.route-auth": "users"}
+    await root.ok("POST /services/create", spec("shop_admin", labels=labels))
+    await root.ok("POST /services/create", spec("shop_web", labels={"swarmd.route": "a.test:80"}))
+    entries = all_routes(root.api.cluster.view(), X509Crypto()).entries
+    admin, web = sorted(entries, key=lambda entry: entry.service)
+    assert (admin.is_served, admin.route.is_closed, web.problem) == (True, is_closed, "")
+    assert "too long to load" in admin.problem if is_closed else admin.route.stack == "shop"
+
+
+def build_route(host: str, *, users: int = 0, canary_room: int = 0) -> ProxyRoute:
+    hashes = tuple((f"{host}{number}", f"$2y$10${'a' * 53}") for number in range(users))
+    return ProxyRoute(service_id="id", host=host, port=80, users=hashes, canary_room=canary_room)
+
+
+def test_the_password_files_of_a_stack_share_its_budget() -> None:
+    old, new, other = (build_route(host, users=100) for host in "abc")
+    routes = [("shop", old), ("shop", old), ("shop", new), ("bank", other)]
+    assert find_excess(routes) == (set(), {("shop", new.users)})
+
+
+@pytest.mark.parametrize(("count", "canary_room"), [(6000, 0), (500, 512)])
+def test_a_stack_that_would_slow_each_start_loses_its_newest_hosts(
+    count: int, canary_room: int
+) -> None:
+    routes = [("shop", build_route(f"h{n}", canary_room=canary_room)) for n in range(count)]
+    hosts, users = find_excess([*routes, ("bank", build_route("bank", users=100))])
+    assert (hosts & {"h0", f"h{count - 1}", "bank"}, users) == ({f"h{count - 1}"}, set())

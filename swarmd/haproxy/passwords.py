@@ -1,0 +1,81 @@
+"""Checks the passwords of routes, so that one stack's hashes do not hold up other requests.
+
+A thread of HAProxy serves nobody else while it computes a hash.  So the proxy remembers a digest of
+each correct login, and all other checks of a stack take turns, with pauses between them.
+"""
+
+from collections.abc import Iterable, Iterator
+from hashlib import blake2b
+
+import msgspec
+
+from swarmd.lib.password_cost import estimate_hash_ms
+from swarmd.ports.proxy import ProxyRoute
+
+LUA = """\
+local MAX_WAIT_MS = 10000
+local next_turns = {}
+
+core.register_action("await_turn", {"http-req"}, function(txn, stack)
+    local now = txn.f:date(0, "ms")
+    local last = next_turns[stack] or {at = now, wait_ms = 0}
+    -- The clock may have been set back.
+    local wait_ms = math.max(0, last.wait_ms - math.abs(now - last.at))
+    if wait_ms <= MAX_WAIT_MS then
+        next_turns[stack] = {at = now, wait_ms = wait_ms + txn:get_var("txn.turn_ms")}
+        if wait_ms > 0 then
+            core.msleep(wait_ms)
+        end
+        txn:set_var("txn.has_turn", 1)
+    end
+end, 1)
+"""
+#: A turn lasts this many times as long as its hash.
+_TURN_FACTOR = 4
+#: A long password makes SHA-2 over ten times as slow, so a long header gets a longer turn.
+_LONG_HEADER, _LONG_EXTRA_MS = 100, 250
+
+
+def build_sections(routes: Iterable[ProxyRoute]) -> Iterator[str]:
+    """Each list of users once, because HAProxy computes every hash that it reads."""
+    for users in dict.fromkeys(route.users for route in routes if route.users):
+        yield f"userlist users-{_digest(users)}"
+        yield from (f"    user '{user}' password '{hashed}'" for user, hashed in users)
+        yield f"backend logins-{_digest(users)}"
+        yield "    stick-table type binary len 32 size 16k expire 1h"
+
+
+def build_maps(routes: Iterable[ProxyRoute]) -> dict[str, list[str]]:
+    """By the name of the file, the lines that give each user's turn its length."""
+    return {
+        f"turns-{_digest(users)}.map": [
+            f"{user} {round(_TURN_FACTOR * estimate_hash_ms(hashed))}" for user, hashed in users
+        ]
+        for users in {route.users for route in routes if route.users}
+    }
+
+
+def build_rules(route: ProxyRoute, folder: str) -> Iterator[str]:
+    """The rules of a backend that asks for a password.  An unknown user costs no hash or turn."""
+    name, header = _digest(route.users), "req.fhdr(authorization,1)"
+    ask = f"http-request auth realm {route.host}"
+    yield f"http-request set-var(txn.turn_ms) http_auth_user,map_str_int({folder}/turns-{name}.map)"
+    yield f"{ask} unless {{ var(txn.turn_ms) -m int gt 0 }}"
+    yield (
+        f"http-request set-var(txn.turn_ms) var(txn.turn_ms),add({_LONG_EXTRA_MS}) "
+        f"if {{ {header},length gt {_LONG_HEADER} }}"
+    )
+    yield f"http-request set-var(txn.login) {header},sha2"
+    yield f"acl is_known var(txn.login),in_table(logins-{name}) -m bool"
+    yield f"http-request lua.await_turn {_digest(route.stack)} unless is_known"
+    yield (
+        "http-request return status 429 content-type text/plain "
+        r'string "429 Too many passwords to check: try again later\n" hdr Retry-After 10 '
+        "unless { var(txn.has_turn) -m found } || is_known"
+    )
+    yield f"{ask} unless is_known || {{ http_auth(users-{name}) }}"
+    yield f"http-request track-sc1 var(txn.login) table logins-{name}"
+
+
+def _digest(value: object) -> str:
+    return blake2b(msgspec.msgpack.encode(value), digest_size=16).hexdigest()

@@ -1,0 +1,13 @@
+"""Estimates the CPU time of a password's hash, by measurements on one x86-64 core."""
+
+_BCRYPT_ROUND_MS, _BCRYPT_SETUP_MS = 0.068, 1.0
+_SHA2_ROUND_MS, _SHA2_DEFAULT_ROUNDS, _SHA2_MIN_ROUNDS = 0.0007, 5000, 1000
+
+
+def estimate_hash_ms(hashed: str) -> float:
+    """For a valid hash of bcrypt or SHA-2, as crypt(3) writes it."""
+    _, scheme, parameter, _ = hashed.split("$", 3)
+    if scheme.startswith("2"):
+        return _BCRYPT_SETUP_MS + _BCRYPT_ROUND_MS * (1 << int(parameter))
+    rounds = int(parameter.partition("rounds=")[2] or _SHA2_DEFAULT_ROUNDS)
+    return _SHA2_ROUND_MS * max(rounds, _SHA2_MIN_ROUNDS)
