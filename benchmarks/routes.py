@@ -6,10 +6,14 @@ One host runs two tasks that answer at once, and three proxies before them: swar
 is configured by hand, and Traefik (`tools/get-traefik .traefik`).  `wrk` takes turns between them,
 with 32 kept connections.  Ratios are the medians of the rounds' ratios of swarmd's rate to the other's.
 
+The rules that run a POST only once are measured in HAProxy's CPU time: swarmd's configuration with
+them, without them, and with a second hop in their place.
+
 Then there are 1,000 routes: on 10 hosts, and each on a host with a certificate of its own.
 """
 
 import contextlib
+import os
 import re
 import shutil
 import subprocess
@@ -22,7 +26,9 @@ from statistics import median
 import yaml
 
 from benchmarks.peers import Api, arguments, form, hosts, median_ratio, sleeper, swarmd_on, until
+from swarmd.haproxy import config, unanswered
 from swarmd.model.routes import HTTP, ROUTE
+from swarmd.ports.proxy import ProxyRoute, ProxyTable
 from tools.lab.lab import Lab
 
 HOST, SITE, PORT = "bench1", "shop.test", 8000
@@ -55,6 +61,17 @@ frontend routes
     use_backend web if {{ req.hdr(host) -i {site} }}
 backend web
     balance roundrobin
+"""
+#: HAProxy answers 502 by itself to the first request of a connection, which this makes of each POST.
+_HOP_RULE = "    use_backend hop unless { method GET HEAD OPTIONS }\n"
+_HOP = """\
+backend hop
+    option http-server-close
+    server inner abns@hop
+frontend inner
+    bind abns@hop
+    option http-server-close
+    default_backend {backend}
 """
 
 
@@ -113,14 +130,18 @@ def other_proxies(lab: Lab, folder: Path, tasks: Sequence[str]) -> Iterator[None
             process.wait()
 
 
+def run_wrk(lab: Lab, url: str, seconds: int, *options: str) -> str:
+    """Its output, if no request has failed."""
+    argv = ["wrk", "-t1", "-c32", f"-d{seconds}s", "-H", f"Host: {SITE}", *options, url]
+    said = lab.run(HOST, argv)
+    if "Requests/sec" not in said or "Non-2xx" in said or "Socket errors" in said:
+        raise SystemExit(f"requests to {url} failed:\n{said}")
+    return said
+
+
 def rate(lab: Lab, url: str, seconds: int) -> float:
     """Requests per second."""
-    argv = ["wrk", "-t1", "-c32", f"-d{seconds}s", "-H", f"Host: {SITE}", url]
-    said = lab.run(HOST, argv)
-    found = re.search(r"Requests/sec:\s*([\d.]+)", said)
-    if found is None or "Non-2xx" in said or "Socket errors" in said:
-        raise SystemExit(f"requests to {url} failed:\n{said}")
-    return float(found[1])
+    return float(re.findall(r"Requests/sec:\s*([\d.]+)", run_wrk(lab, url, seconds))[0])
 
 
 def compare(lab: Lab, seconds: int, rounds: int) -> None:
@@ -132,6 +153,67 @@ def compare(lab: Lab, seconds: int, rounds: int) -> None:
         print(f"{scheme}: {median(runs[::3]):.0f} requests a second")
         for other, name in list(enumerate(PORTS))[1:]:
             print(f"  against {name}: {median_ratio(runs[::3], runs[other::3])}", flush=True)
+
+
+@contextlib.contextmanager
+def run_variant(
+    lab: Lab, folder: Path, tasks: Sequence[str], variant: str, port: int
+) -> Iterator[None]:
+    """An HAProxy with a variant of swarmd's configuration runs meanwhile."""
+    route = ProxyRoute(service_id="web", host=SITE, port=PORT)
+    table, servers = ProxyTable(routes=(route,)), {"web": dict.fromkeys(tasks)}
+    files = config.files(table, servers, [port], str(folder), has_ipv6=False)
+    text = files[config.CONFIG]
+    for rule in unanswered.build_rules(route) if variant != "rules" else ():
+        text = text.replace(rule, "")
+    if variant == "hop":
+        text = text.replace("    use_backend", f"{_HOP_RULE}    use_backend")
+        text += _HOP.format(backend=config.backend_name(route))
+    (folder / "empty").mkdir(parents=True)
+    for name, content in (files | {config.CONFIG: text}).items():
+        (folder / name).write_text(content)
+    argv = ["/usr/sbin/haproxy", "-f", str(folder / config.CONFIG)]
+    process = lab.popen(HOST, argv, output=subprocess.DEVNULL)
+    try:
+        curl = ["curl", "-qfs", "--noproxy", "*", "-m9", f"-HHost: {SITE}", f"127.0.0.1:{port}"]
+        until(lambda: bool(lab.run(HOST, curl, is_checked=False)))
+        yield
+    finally:
+        process.kill()
+        process.wait()
+
+
+def measure_cpu_us(lab: Lab, port: int, script: Path, seconds: int) -> float:
+    """The CPU time that the proxy on this port needs for a request."""
+    pid = listener(lab, port).partition("pid=")[2].partition(",")[0]
+
+    def read_cpu_s() -> float:
+        user, system = lab.run(HOST, ["cat", f"/proc/{pid}/stat"]).split()[13:15]
+        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+    before = read_cpu_s()
+    output = run_wrk(lab, f"http://127.0.0.1:{port}/", seconds, "-s", str(script))
+    return 1e6 * (read_cpu_s() - before) / int(re.findall(r"(\d+) requests in", output)[0])
+
+
+def compare_post_rules(
+    lab: Lab, folder: Path, tasks: Sequence[str], seconds: int, rounds: int
+) -> None:
+    """Print what it costs to run a POST only once."""
+    ports, script = {"neither": 83, "rules": 84, "hop": 85}, folder / "request.lua"
+    with contextlib.ExitStack() as stack:
+        for variant, port in ports.items():
+            stack.enter_context(run_variant(lab, folder / variant, tasks, variant, port))
+        for method, body in (("GET", "nil"), ("POST", '"order"')):
+            script.write_text(f'wrk.method, wrk.body = "{method}", {body}')
+            runs = [
+                measure_cpu_us(lab, port, script, seconds) for port in [*ports.values()] * rounds
+            ]
+            print(f"{method}: {median(runs[::3]):.0f} µs of CPU time without rules or hop")
+            for index, variant in list(enumerate(ports))[1:]:
+                print(
+                    f"  with the {variant}: {median_ratio(runs[index::3], runs[::3])}", flush=True
+                )
 
 
 def update(api: Api, name: str, spec: dict[str, object]) -> None:
@@ -158,9 +240,9 @@ def new_route_s(lab: Lab, api: Api, spec: dict[str, object], site: str) -> float
     return time.perf_counter() - began
 
 
-def listener(lab: Lab) -> str:
-    """The process that has port 443."""
-    return lab.run(HOST, ["ss", "-Htlnp", "sport = :443"])
+def listener(lab: Lab, port: int = 443) -> str:
+    """The process that has this port."""
+    return lab.run(HOST, ["ss", "-Htlnp", f"sport = :{port}"])
 
 
 def main() -> None:
@@ -177,6 +259,7 @@ def main() -> None:
         tasks = re.findall(r"'Addresses': \['([\d.]+)/", str(api.rows("/tasks")))
         with other_proxies(lab, Path(folder), tasks):
             compare(lab, options.seconds, options.rounds)
+        compare_post_rules(lab, Path(folder), tasks, options.seconds, options.rounds)
         for service in range(SERVICES):
             api.ask("POST", "/services/create", sleeper(f"idle{service}", 0))
         for sites in (10, ROUTES):

@@ -12,6 +12,11 @@ from swarmd.ports.proxy import ProxyRoute
 
 LUA = """\
 core.register_action("answer_failure", {"tcp-res"}, function(txn, timeout_ms)
+    -- HAProxy 3 also gets here if the client has cancelled.  2.4 lacks `may_recv`.
+    local request = txn.req
+    if request.may_recv and not request:may_recv() and request:input() + request:output() == 0 then
+        return act.CONTINUE
+    end
     -- A time-out looks like a closed connection here.
     local is_late = txn.f:date(0, "ms") - txn:get_var("txn.began") >= tonumber(timeout_ms)
     local reply = txn:reply({
