@@ -240,6 +240,8 @@ def _follow(client: Client, begun: Sequence[Json]) -> None:
     for one in (one for one in ended if one["Phase"] == "done"):
         problem = _start_problem(client, one["Slot"]) if one["StopsTask"] else ""
         click.echo("\n".join(_outcome(one, has_started=not problem)))
+        for warning in one.get("Warnings", ()):
+            click.echo(f"WARNING: {warning}", err=True)
         problems += [problem] if problem else []
     if problems:
         raise SeveralError(problems)
