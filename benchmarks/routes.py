@@ -1,6 +1,6 @@
 """Requests per second through a route, and how soon a change among 1,000 routes takes effect.
 
-    python -m benchmarks.routes [--seconds 3] [--rounds 7] [--changes 5]
+    python -m benchmarks.routes [--seconds 3] [--rounds 7] [--changes 5] [--services 100]
 
 One host runs two tasks that answer at once, and three proxies before them: swarmd's, an HAProxy that
 is configured by hand, and Traefik (`tools/get-traefik .traefik`).  `wrk` takes turns between them,
@@ -25,17 +25,29 @@ from statistics import median
 
 import yaml
 
-from benchmarks.peers import Api, arguments, form, hosts, median_ratio, sleeper, swarmd_on, until
+from benchmarks.peers import (
+    PREFIX,
+    Api,
+    arguments,
+    form,
+    hosts,
+    median_ratio,
+    sleeper,
+    swarmd_on,
+    until,
+)
 from swarmd.haproxy import config, unanswered
 from swarmd.model.routes import HTTP, ROUTE
 from swarmd.ports.proxy import ProxyRoute, ProxyTable
 from tools.lab.lab import Lab
 
-HOST, SITE, PORT = "bench1", "shop.test", 8000
+HOST, SITE, PORT = f"{PREFIX}1", "shop.test", 8000
 TRAEFIK = Path(__file__).parents[1] / ".traefik/bin/traefik"
 #: Of HTTP and HTTPS.
 PORTS = {"swarmd": (80, 443), "by hand": (81, 444), "Traefik": (82, 445)}
-SERVICES, ROUTES = 100, 1000
+ROUTES_PER_SERVICE = 10
+#: On a busy machine, a short run may end before the first answer.  It is repeated for this long.
+_LONG_RUN_S = 10
 
 _DEFAULTS = """\
 defaults
@@ -132,8 +144,20 @@ def other_proxies(lab: Lab, folder: Path, tasks: Sequence[str]) -> Iterator[None
 
 def run_wrk(lab: Lab, url: str, seconds: int, *options: str) -> str:
     """Its output, if no request has failed."""
-    argv = ["wrk", "-t1", "-c32", f"-d{seconds}s", "-H", f"Host: {SITE}", *options, url]
+    argv = [
+        "wrk",
+        "-t1",
+        "-c32",
+        f"--timeout={_LONG_RUN_S}s",
+        f"-d{seconds}s",
+        "-H",
+        f"Host: {SITE}",
+        *options,
+        url,
+    ]
     said = lab.run(HOST, argv)
+    if " 0 requests in" in said and seconds < _LONG_RUN_S:
+        return run_wrk(lab, url, _LONG_RUN_S, *options)
     if "Requests/sec" not in said or "Non-2xx" in said or "Socket errors" in said:
         raise SystemExit(f"requests to {url} failed:\n{said}")
     return said
@@ -223,10 +247,10 @@ def update(api: Api, name: str, spec: dict[str, object]) -> None:
     api.ask("POST", f"/services/{name}/update?version={version['Index']}", spec)
 
 
-def set_routes(api: Api, sites: int) -> None:
+def set_routes(api: Api, sites: int, services: int) -> None:
     """Give the idle services their routes."""
-    for service in range(SERVICES):
-        numbers = range(service, ROUTES, SERVICES)
+    for service in range(services):
+        numbers = range(service, services * ROUTES_PER_SERVICE, services)
         routes = " ".join(f"s{number % sites}.test/p{number}:{PORT}" for number in numbers)
         name = f"idle{service}"
         update(api, name, {**sleeper(name, 0), "Labels": {ROUTE: routes}})
@@ -247,7 +271,7 @@ def listener(lab: Lab, port: int = 443) -> str:
 
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, seconds=3, rounds=7, changes=5)
+    options = arguments(__doc__, seconds=3, rounds=7, changes=5, services=100)
     if not (shutil.which("wrk") and TRAEFIK.exists()):
         raise SystemExit("install the package wrk, and run `tools/get-traefik .traefik`")
     with hosts(1) as lab, tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
@@ -260,10 +284,10 @@ def main() -> None:
         with other_proxies(lab, Path(folder), tasks):
             compare(lab, options.seconds, options.rounds)
         compare_post_rules(lab, Path(folder), tasks, options.seconds, options.rounds)
-        for service in range(SERVICES):
+        for service in range(options.services):
             api.ask("POST", "/services/create", sleeper(f"idle{service}", 0))
-        for sites in (10, ROUTES):
-            set_routes(api, sites)
+        for sites in sorted({10, options.services * ROUTES_PER_SERVICE}):
+            set_routes(api, sites, options.services)
             _, *runs = (
                 new_route_s(lab, api, spec, f"new{sites}-{n}.test")
                 for n in range(options.changes + 1)

@@ -36,6 +36,7 @@ from tests.real.swarm import SLEEP, RealSwarm
 _LARGE_BITS = 8 << 20
 #: The fewest that give a confidence interval.
 _CLOCK_ROUNDS = 6
+_LONG_RUN_S = 10
 #: What is measured → the page, more options of wrk, and what one request counts.
 _LOADS = {
     "kept, requests/s": ("small", ("-c8",), 1.0),
@@ -163,13 +164,17 @@ def clients_cpu_s() -> float:
     return ended.ru_utime + ended.ru_stime
 
 
-def rates(ways: Mapping[str, Route], servers: Mapping[str, int], load: str) -> dict[str, Rate]:
-    """Run wrk on all these routes at once, for a second."""
+def rates(
+    ways: Mapping[str, Route], servers: Mapping[str, int], load: str, seconds: int = 1
+) -> dict[str, Rate]:
+    """Run wrk on all these routes at once, and again for longer if one got no answer in time."""
     page, options, unit = _LOADS[load]
     began = {name: server_cpu_s(servers[name]) for name in ways}
     clients, found = {}, {}
     for name, route in ways.items():
-        argv = inside(route.client, "wrk", "-t1", "-d1", *options, f"http://{route.address}/{page}")
+        argv = inside(
+            route.client, "wrk", "-t1", f"-d{seconds}", *options, f"http://{route.address}/{page}"
+        )
         clients[name] = subprocess.Popen(argv, stdout=subprocess.PIPE, text=True)
     for name, client in clients.items():
         before_s = began[name] + clients_cpu_s()
@@ -179,6 +184,8 @@ def rates(ways: Mapping[str, Route], servers: Mapping[str, int], load: str) -> d
         assert counts, said
         assert "Non-2xx" not in said, said
         found[name] = Rate(int(counts[1]) * unit / cpu_s, float(counts[2]) * unit)
+    if seconds < _LONG_RUN_S and not all(rate.by_cpu for rate in found.values()):
+        return rates(ways, servers, load, _LONG_RUN_S)
     return found
 
 
