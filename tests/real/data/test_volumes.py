@@ -163,3 +163,21 @@ def test_a_dump_is_whole_although_the_storage_stalls_at_its_end(swarm: RealSwarm
     pipe = f"{sys.executable} -m swarmd pipe /run/docker.sock {task.container_id}"
     script = f"for n; do {pipe} head -c $n /dev/zero | {{ head -c 1; sleep 4; cat; }} | wc -c & done; wait"
     assert sorted(swarm.lab.run(swarm.host(2), ["sh", "-c", script, "sh", *sizes]).split()) == sizes
+
+
+def test_a_dump_comes_back_with_the_volumes_that_it_does_not_cover(swarm: RealSwarm) -> None:
+    old = said(swarm, "volume", "backups", "db", "--format", "{{.ID}} {{.Mode}}").split()
+    mount = "--mount-add=type=volume,source=moved-uploads,target=/uploads"
+    update = ("service", "update", "--update-monitor=1s", "--restore-command=dd of=/data/link")
+    assert "swarmd.dump-covers" in said(swarm, *update, mount, "db")
+    within(swarm, 2, f'{FILL}python3 -c "{XATTR}" .', "moved-uploads")
+    before = within(swarm, 2, SHOW, "moved-uploads")
+    said(swarm, "volume", "backup", "db")
+    within(swarm, 2, "rm -r folder", "moved-uploads")
+    assert "WARNING" not in said(swarm, "volume", "restore", "db")
+    assert within(swarm, 2, SHOW, "moved-uploads") == before
+    assert within(swarm, 2, "ls") == "link\n"
+
+    restored = said(swarm, "volume", "restore", "db", "--at", old[old.index("dump") - 1])
+    assert "WARNING: this backup has nothing of volume moved-uploads" in restored
+    assert within(swarm, 2, SHOW, "moved-uploads") == before
