@@ -316,10 +316,8 @@ class DockerEngine:
         return volumes.add_aliases(writers, await self._calls.call("GET", "/volumes"))
 
     async def _restarts_always(self, container_id: str) -> bool:
-        with _forgiving(404):
-            inspected = await self._calls.call("GET", f"/containers/{container_id}/json")
-            return volumes.restarts_always(inspected)
-        return False
+        path = f"/containers/{container_id}/json"
+        return bool(await self._inspected(path, volumes.restarts_always))
 
     async def volume_sizes(self) -> Mapping[str, int]:
         """Bytes by name.  An engine before 23.0 measures its images and containers too."""
