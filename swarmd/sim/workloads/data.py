@@ -107,6 +107,8 @@ class DataClient:
             world.loop.call_later(4.0, setattr, world.storage, "is_reachable", True)
         elif roll < 0.15 and (found := sorted(one.run for one in view.open_operations().values())):
             await self._client.write("operation_cancel", "DELETE", chance.choice(found))
+        elif roll > 0.9:
+            self._start_foreign_writer()
         else:
             await self._client.write(
                 "operation_create", "POST", "", json.dumps(self._request(view)).encode()
@@ -139,6 +141,26 @@ class DataClient:
             "IfLost": loss.awaits_restore,
         }
         await self._client.write("operation_create", "POST", "", json.dumps(request).encode())
+
+    def _start_foreign_writer(self) -> None:
+        """A container joins a task on its volume, and the task crashes.  The next one has to wait."""
+        running = [
+            (machine.engine, container.id)
+            for machine in self._world.machines
+            for container in machine.engine.containers.values()
+            if container.status == "running" and container.name.startswith(f"{self._service}.")
+        ]
+        if not running:
+            return
+        engine, own = self._chance.choice(running)
+        foreign = engine.add_foreign("foreign", engine.volumes_of(own)[0], {})
+        engine.exited(own, 1)
+
+        def remove() -> None:
+            if foreign in engine.containers:
+                engine.lose(foreign)
+
+        self._world.loop.call_later(4.0, remove)
 
     def _request(self, view: View) -> dict[str, object]:
         slot, roll = f"{self._service}.{self._chance.choice((1, 1, 2))}", self._chance.random()
