@@ -90,7 +90,7 @@ async def run(  # noqa: PLR0913 - options of a process
     passed = {name: value for name, value in os.environ.items() if _PASSED.fullmatch(name)}
     # Not asyncio's: see `kernel._Command`.
     start = partial(
-        subprocess.Popen,
+        subprocess.Popen[bytes],
         [find("setpriv"), "--pdeathsig=KILL", "--", find(argv[0]), *argv[1:]],
         env={**passed, **(environment or {})},
         cwd=cwd,

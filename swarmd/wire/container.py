@@ -187,7 +187,9 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
         volumes=tuple(_mount(mount, fields) for mount in container.mounts if wished_driver(mount)),
         node_local=node_local(spec),
         volume_names=tuple(
-            mount.get("Source", "") for mount in host_config.mounts if mount["Type"] == "volume"
+            str(mount.get("Source", ""))
+            for mount in host_config.mounts
+            if mount["Type"] == "volume"
         ),
     )
 
