@@ -11,7 +11,6 @@ import sys
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -88,18 +87,20 @@ async def run(  # noqa: PLR0913 - options of a process
             errors.append(one_line(text[:_LINE_CHARS]))
 
     passed = {name: value for name, value in os.environ.items() if _PASSED.fullmatch(name)}
+
     # Not asyncio's: see `kernel._Command`.
-    start = partial(
-        subprocess.Popen[bytes],
-        [find("setpriv"), "--pdeathsig=KILL", "--", find(argv[0]), *argv[1:]],
-        env={**passed, **(environment or {})},
-        cwd=cwd,
-        stdin=stdin,
-        stdout=subprocess.PIPE if callable(stdout) else stdout,
-        stderr=subprocess.PIPE,
-        pass_fds=inherits,
-        start_new_session=True,
-    )
+    def start() -> "subprocess.Popen[bytes]":
+        return subprocess.Popen(
+            [find("setpriv"), "--pdeathsig=KILL", "--", find(argv[0]), *argv[1:]],
+            env={**passed, **(environment or {})},
+            cwd=cwd,
+            stdin=stdin,
+            stdout=subprocess.PIPE if callable(stdout) else stdout,
+            stderr=subprocess.PIPE,
+            pass_fds=inherits,
+            start_new_session=True,
+        )
+
     async with _manage_process(start, volumes) as process:
         _lose_protection(process.pid)
         async with asyncio.TaskGroup() as group:
