@@ -57,6 +57,7 @@ async def test_a_task_runs_after_its_hooks_and_a_restart_of_swarmd_repeats_none(
     assert world.machine.started_execs == ["first", "second"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("what", "err"),
     [

@@ -227,6 +227,7 @@ def test_recorded_load_causes_no_oscillation():
     check_stability([int(percent) / 15 for percent in RECORDED.split()])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_random_load_causes_no_oscillation(seed):
     chance = Random(seed)

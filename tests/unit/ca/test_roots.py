@@ -127,6 +127,7 @@ def test_a_node_sees_by_its_certificate_that_another_root_signs_now() -> None:
     assert needs_renewal(of_new, next_one[0] + old[0], CRYPTO)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "key",
     [ec.generate_private_key(ec.SECP384R1()), rsa.generate_private_key(65537, 2048), None],

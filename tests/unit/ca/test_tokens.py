@@ -17,6 +17,7 @@ def test_a_token_has_dockers_form() -> None:
     assert int(root, 36) == int(hashlib.sha256(ROOT.encode()).hexdigest(), 16)
 
 
+@pytest.mark.slow
 @given(st.text(max_size=100), st.binary(min_size=16, max_size=16))
 def test_a_token_gives_back_what_it_was_made_of(root: str, token: bytes) -> None:
     parsed = parse_token(join_token(root, new_secret(token)))

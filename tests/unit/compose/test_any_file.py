@@ -3,6 +3,7 @@
 import contextlib
 import json
 
+import pytest
 from hypothesis import given, settings, strategies
 
 from swarmd.compose import ComposeError, load, specs
@@ -118,6 +119,7 @@ def test_the_file_itself_is_deployed() -> None:
     assert sorted(specs(found, "s", read_data=read_data).services) == ["s_db", "s_web"]
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(strategies.sampled_from(_PATHS), _ANYTHING)
 def test_a_file_with_anything_anywhere_is_deployed_or_refused(

@@ -57,6 +57,7 @@ MULTIPLYING = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", MULTIPLYING)
 def test_small_files_that_expand_without_end_are_refused(kind: str) -> None:
     with pytest.raises(InvalidArgumentError, match=f"more than {MAX_STEPS} values: split it"):

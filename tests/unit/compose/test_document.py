@@ -90,6 +90,7 @@ def test_a_hundred_thousand_brackets_do_not_end_the_process() -> None:
         parse("f.yml", "a: " + "[" * 100_000)
 
 
+@pytest.mark.slow
 def test_an_alias_bomb_is_refused() -> None:
     levels = "".join(f"b{i}: &b{i} [{','.join([f'*b{i - 1}'] * 9)}]\n" for i in range(1, 9))
     with pytest.raises(ComposeError, match="excessive aliasing or nesting"):

@@ -50,6 +50,7 @@ async def test_no_route_reaches_the_daemon_without_a_session(
     assert daemon.requests == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "status", "text"),
     [
@@ -102,6 +103,7 @@ async def test_other_sites_are_refused(page: Page, headers: dict[str, str]) -> N
         await page.http.ws_connect("/stream/state", headers=headers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "allowed"),
     [
@@ -134,6 +136,7 @@ async def test_what_each_role_may_do(
     assert found | ({"variables"} if "private" in seen else set()) == set(allowed.split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["user_update", "user_remove"])
 async def test_a_changed_account_loses_its_sessions(
     daemon: Daemon, shared: SimpleNamespace, change: str
@@ -184,6 +187,7 @@ async def test_a_node_that_is_no_manager_says_so_at_login(
     await shared.page.log_in(name="bob", password=PASSWORD)
 
 
+@pytest.mark.slow
 async def test_guessing_is_limited(daemon: Daemon, shared: SimpleNamespace) -> None:
     page, right = await logged_in(daemon, shared, "read"), {"name": "bob", "password": PASSWORD}
     for guess in [{"name": "eve"}, *[{"password": "x"}] * (MAX_ATTEMPTS - 1)]:
@@ -234,6 +238,7 @@ async def test_changes_of_accounts_are_in_the_history(daemon: Daemon) -> None:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "ending"), [("read", "failed"), ("operate", '"PW": its value is not a valid template')]
 )

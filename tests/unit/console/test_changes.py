@@ -100,6 +100,7 @@ async def test_an_upload_sees_its_own_variables_only(
     assert await page.status("/api/stacks/apply", agreed) == 404
 
 
+@pytest.mark.slow
 async def test_an_upload_finds_no_variable_of_the_console_or_its_planner(
     page: Page, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -110,6 +111,7 @@ async def test_an_upload_finds_no_variable_of_the_console_or_its_planner(
         assert (status, "unset" in answer["message"]) == (400, True)
 
 
+@pytest.mark.slow
 async def test_an_upload_that_needs_too_much_memory_is_refused(
     page: Page, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -120,6 +122,7 @@ async def test_an_upload_that_needs_too_much_memory_is_refused(
     assert (status, "more than 96 MiB of memory" in answer["message"]) == (400, True)
 
 
+@pytest.mark.slow
 async def test_an_upload_whose_file_never_answers_is_given_up(
     page: Page, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -137,6 +140,7 @@ async def test_a_plan_that_cannot_be_saved_is_refused(daemon: Daemon, page: Page
     assert "Deploy this file with swarmd stack deploy" in answer["message"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "words"),
     [
@@ -165,6 +169,7 @@ async def test_an_autoscaled_service_says_why_its_replicas_stay(daemon: Daemon, 
     assert "replicas is ignored" in (await page.ok("/api/actions/plan", update))["notes"]
 
 
+@pytest.mark.slow
 async def test_a_rollback_needs_its_images(daemon: Daemon, page: Page) -> None:
     for files in (upload(WEB), upload(WEB.replace("busybox", "nginx"))):
         planned = await page.ok("/api/stacks/plan", files)

@@ -12,6 +12,8 @@ from swarmd.cli.main import run
 from swarmd.console import passwords
 from tests.unit.console.parts import Daemon, Page
 
+pytestmark = pytest.mark.slow
+
 
 async def swarmd(daemon: Daemon, line: str) -> int:
     return await asyncio.to_thread(run, ["--host", daemon.host, *line.split()])

@@ -36,6 +36,7 @@ async def deploy(page: Page, text: str) -> None:
     await page.ok("/api/stacks/apply", {"stack": "shop", "version": plan["version"]})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", ["read", "deploy"])
 async def test_the_feed_and_the_lists_show_only_the_own_stacks(
     daemon: Daemon, shared: SimpleNamespace, role: str
@@ -78,6 +79,7 @@ async def test_other_stacks_and_the_whole_swarm_are_refused(
     assert await page.status("/api/actions/apply", drain) == 403
 
 
+@pytest.mark.slow
 async def test_a_deployer_deploys_and_rolls_back_as_far_as_the_api_allows(
     daemon: Daemon, shared: SimpleNamespace
 ) -> None:
@@ -101,6 +103,7 @@ async def test_a_deployer_deploys_and_rolls_back_as_far_as_the_api_allows(
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "lines",
     [

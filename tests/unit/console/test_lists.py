@@ -50,6 +50,7 @@ async def test_a_limited_user_gets_only_its_deployments_backups_routes_and_runs(
     assert await page.status("/api/services/bank_web/runs") == 404
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", ["read", "operate", "deploy"])
 async def test_only_an_administrator_sees_and_revokes_tokens(
     daemon: Daemon, shared: SimpleNamespace, role: str

@@ -52,6 +52,7 @@ async def test_a_problem_that_comes_with_time_needs_no_listing(
     assert [request.path for request in daemon.requests].count("/services") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "stacks"), [("administer", []), ("operate", []), ("read", []), ("deploy", ["shop"])]
 )
@@ -78,6 +79,7 @@ async def test_a_user_sees_the_problems_that_the_api_would_show(
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("role", "cause"), [("read", ""), ("operate", "bind=/private")])
 async def test_why_a_deployment_failed_needs_the_role_operate(
     daemon: Daemon, shared: SimpleNamespace, role: str, cause: str

@@ -25,6 +25,7 @@ async def agreed(page: Page, web: str, verb: str) -> dict[str, object]:
     return action | {"version": (await page.ok("/api/actions/plan", action))["version"]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("verbs", "share", "buttons"),
     [
@@ -71,6 +72,7 @@ async def test_a_version_that_came_after_the_plan_is_not_promoted(
     assert (await shown(page, web))[0] == 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "stack", "verb", "status"),
     [

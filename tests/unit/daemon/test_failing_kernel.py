@@ -12,6 +12,8 @@ from swarmd.doctor.host_findings import findings
 from swarmd.sim.fakes.kernel import SimKernel
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
 
+pytestmark = pytest.mark.slow
+
 REFUSAL = "nft: Could not process rule: No such file or directory"
 
 

@@ -17,6 +17,8 @@ from swarmd.daemon import main, systemd
 from tests.beside import beside
 from tests.unit.engine.fake import FakeEngine, says
 
+pytestmark = pytest.mark.slow
+
 _CRASH = """
 import os, resource
 from swarmd.daemon import main

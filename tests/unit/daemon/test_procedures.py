@@ -3,6 +3,7 @@
 import asyncio
 
 import msgspec
+import pytest
 
 from swarmd.ca.locks import parse_unlock_key
 from swarmd.model.node import NodeState, Role
@@ -11,6 +12,8 @@ from tests.unit.daemon.asking import ask, key_of, lock
 from tests.unit.daemon.lifecycle.test_recover import FORCE, back_as_worker, force, managers
 from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
+
+pytestmark = pytest.mark.slow
 
 
 async def restart(swarm: Swarm, *machines: Machine, later_s: float = 0) -> None:

@@ -26,6 +26,7 @@ def quick_rotations(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("swarmd.manager.gossip_keys.SPREAD_S", SPREAD_S)
 
 
+@pytest.mark.slow
 def test_the_debug_log_holds_no_token_key_or_secret(
     swarm: Swarm, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -105,6 +106,7 @@ def test_a_manager_keeps_no_usage_of_services_that_do_not_exist(swarm: Swarm) ->
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("quick_rotations")
 @pytest.mark.parametrize("cause", ["removal", "new root"])
 def test_revoking_access_replaces_all_gossip_keys(swarm: Swarm, cause: str) -> None:

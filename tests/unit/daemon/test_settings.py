@@ -5,6 +5,7 @@ import itertools
 from functools import partial
 
 import msgspec
+import pytest
 
 from swarmd.daemon.daemon import Daemon
 from swarmd.dispatcher.sessions import TICK_S
@@ -20,6 +21,7 @@ from swarmd.store.view import View
 from tests.unit.daemon.scene import INIT, Scene
 
 
+@pytest.mark.slow
 def test_gossip_keys_rotate_twice_a_day_and_the_newest_seals_only_when_all_have_it(
     scene: Scene,
 ) -> None:

@@ -19,6 +19,8 @@ from swarmd.overlay.entries import moved
 from swarmd.overlay.prober import Prober
 from tests.planes import HostTables
 
+pytestmark = pytest.mark.slow
+
 
 class Node:
     """The pure parts of a node with one container."""

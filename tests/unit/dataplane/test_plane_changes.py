@@ -149,6 +149,7 @@ def test_records_that_came_and_went_are_found_wherever_they_are(seed):
         assert (set(gone), set(come)) == (set(old) - set(new), set(new) - set(old))
 
 
+@pytest.mark.slow
 def test_names_are_the_same(seed):
     titles = [f"{start}{n}" for start in ("s", "shop_s", "name", "pair") for n in range(7)]
     names = [*titles, *(f"tasks.{title}" for title in titles), *(f"10.1.2.{n}" for n in range(7))]
@@ -212,6 +213,7 @@ def in_container():
     return of
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", [in_host, in_container])
 def test_the_kernel_has_the_same_rules(seed, place):
     follow, before, kernel = place(), (None,) * 3, ""
@@ -223,6 +225,7 @@ def test_the_kernel_has_the_same_rules(seed, place):
         assert meaning(kernel) == meaning(anew) or has_clash(plane)
 
 
+@pytest.mark.slow
 def test_the_same_routes_are_added_and_deleted(seed):
     before, *later = planes(random.Random(seed))
     for plane in later:
@@ -230,6 +233,7 @@ def test_the_same_routes_are_added_and_deleted(seed):
         before = plane
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("search_cost", [1, 50])
 def test_the_same_tasks_serve(seed, search_cost, monkeypatch):
     monkeypatch.setattr(filtered_plane, "_SEARCH_COST", search_cost)
@@ -269,6 +273,7 @@ def test_the_same_tasks_serve(seed, search_cost, monkeypatch):
         assert serving.plane() == expected(plane)
 
 
+@pytest.mark.slow
 def test_the_same_entries_are_added_and_deleted(seed):
     joins = 0
     for before, plane in itertools.pairwise(planes(random.Random(seed))):

@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import AsyncGenerator
 
+import pytest
+
 from swarmd.dataplane.stream import PlaneStream
 from swarmd.lib.repairs import Repairs
 from swarmd.model.ids import NodeID
@@ -10,6 +12,8 @@ from swarmd.model.networking.dataplane import DataPlane, PlaneNode
 from swarmd.model.networking.dataplane_delta import NodePart, PlaneChange, digest_of, form
 from swarmd.wire.packed import pack
 from tests.beside import beside
+
+pytestmark = pytest.mark.slow
 
 N1, N2 = (
     NodePart(id=NodeID(name), node=PlaneNode(id=NodeID(name), data_path=f"192.0.2.{name[1:]}"))

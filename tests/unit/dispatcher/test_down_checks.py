@@ -149,6 +149,7 @@ async def test_a_node_that_is_said_to_have_left_stays_if_its_session_answers() -
         assert not await worker.checks.found.wait(10.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("cut_off", "down"), [(400, 0), (300, 300)])
 @in_virtual_time
 async def test_a_third_of_a_large_swarm_is_doubted_although_its_checks_take_turns(

@@ -15,6 +15,7 @@ PIECES = (
 )
 
 
+@pytest.mark.slow
 def test_results_equal_those_of_re() -> None:
     chance, matched = random.Random(0), 0
     for _ in range(6000):
@@ -45,6 +46,7 @@ def test_what_cannot_be_matched_cheaply_is_refused(pattern: str) -> None:
         parse_pattern(pattern)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::FutureWarning")
 def test_classes_are_read_and_refused_as_by_re() -> None:
     pieces = r"[ [ [^ ] ] a c Z - - ^ * ä \ \d \W \b \t \q \- \] \x61 \x6 \u00e4 \141 \7 \8 \777"

@@ -35,5 +35,6 @@ async def test_one_whose_daemon_is_stopped_is_reached_all_the_same(there: socket
     assert await is_answered(SERVER, port=port)
 
 
+@pytest.mark.slow
 async def test_one_that_never_answers_is_not_reached(there: socket.socket) -> None:
     assert not await is_answered(SERVER, port=there.getsockname()[1])

@@ -217,6 +217,7 @@ async def test_the_first_answer_waits_for_the_vip_table() -> None:
         assert addresses(await first) == ["10.0.0.200"]
 
 
+@pytest.mark.slow
 async def test_a_table_that_is_never_written_holds_only_the_first_answer() -> None:
     port = free_port()
     held = []

@@ -93,6 +93,7 @@ SPECS = st.builds(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(st.lists(SPECS, max_size=4), SPECS)
 def test_tasks_stop_and_start_where_it_was_said(
@@ -281,6 +282,7 @@ def test_what_an_update_under_way_would_do_anyway_is_nobody_s_consequence() -> N
     assert beyond([web], [usual]) == [msgspec.structs.replace(web, tasks=(after,))]
 
 
+@pytest.mark.slow
 def test_a_long_update_is_followed_in_larger_steps_to_its_end() -> None:
     def ready(cluster: Cluster, count: int, delay: int = 0) -> tuple[View, Service]:
         slow = UpdateConfig(parallelism=1, max_failure_ratio=0.0, delay=delay)

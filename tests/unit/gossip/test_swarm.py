@@ -8,6 +8,8 @@ from swarmd.gossip.incarnations import MOST_AHEAD_S
 from swarmd.gossip.messages import MOST_INCARNATION, MOST_REFUTED, GossipMember, Status
 from tests.unit.gossip.swarm import BEGAN_S, Swarm, address_of
 
+pytestmark = pytest.mark.slow
+
 DAY_S = 24 * 3600
 
 

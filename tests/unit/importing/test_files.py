@@ -164,6 +164,7 @@ def at(value: Any, path: str) -> object:
     return value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", [SHOP, GROUP], ids=["kubernetes", "marathon"])
 def test_a_value_of_the_wrong_type_causes_no_crash(text: str) -> None:
     documents = list(yaml.safe_load_all(text))

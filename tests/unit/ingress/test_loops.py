@@ -296,6 +296,7 @@ async def test_the_resolvers_port_is_kept_from_nobody() -> None:
         assert recorder.held == {("tcp", 8080)}
 
 
+@pytest.mark.slow
 async def test_a_port_that_a_program_has_is_left_to_it_and_that_is_said_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

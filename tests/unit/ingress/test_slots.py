@@ -21,6 +21,7 @@ LESS = with_replicas(BASE, [n for n in range(10, 40) if n != 15])
 REPLACED = with_replicas(BASE, [n for n in range(10, 41) if n != 15])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_each_backend_has_one_slot_and_the_fallback_gets_little_more_than_its_share(seed):
     draw, targets, addresses = random.Random(seed), NO_TARGETS, set()

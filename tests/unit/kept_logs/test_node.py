@@ -99,6 +99,7 @@ async def test_a_pattern_sees_only_what_the_container_wrote(host: Host) -> None:
     assert await host.texts(pattern="-v") == ["-v\0\x1b"]
 
 
+@pytest.mark.slow
 async def test_a_pattern_that_is_malformed_or_takes_for_ever_is_stopped(host: Host) -> None:
     host.ran("t1", {0: "a" * 5_000})
     with pytest.raises(InvalidArgumentError, match="grep refuses the pattern: Unmatched"):

@@ -23,6 +23,8 @@ from tests.unit.api.access.parts import caller
 from tests.unit.daemon.swarm import API
 from tests.unit.stacks.simulated import Shop, simulated
 
+pytestmark = pytest.mark.slow
+
 CRASH = f"service create -d --no-resolve-image --restart-condition none --mode global --name web {BROKEN}"
 
 

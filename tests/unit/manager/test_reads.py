@@ -11,6 +11,8 @@ from swarmd.raft.guard import Guard
 from swarmd.sim.world import Machine
 from tests.unit.daemon.swarm import API, WITHIN_S, Swarm
 
+pytestmark = pytest.mark.slow
+
 
 async def create(machine: Machine, name: str) -> None:
     body = {

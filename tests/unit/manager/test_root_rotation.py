@@ -105,6 +105,7 @@ def test_who_has_stolen_the_roots_key_is_shut_out_by_a_rotation(swarm: Swarm) ->
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", [Role.WORKER, Role.MANAGER])
 def test_a_node_that_is_away_is_waited_for_and_comes_back_in(swarm: Swarm, role: Role) -> None:
     async def story() -> None:
@@ -123,6 +124,7 @@ def test_a_node_that_is_away_is_waited_for_and_comes_back_in(swarm: Swarm, role:
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after_s", [0.0, 0.2, 0.5, 1.0, 2.0])
 def test_another_leader_goes_on_with_a_rotation(swarm: Swarm, after_s: float) -> None:
     async def story() -> None:

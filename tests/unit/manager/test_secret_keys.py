@@ -67,6 +67,7 @@ def test_a_manager_that_was_away_destroys_the_key_when_it_is_back(swarm: Swarm) 
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 def test_the_key_of_a_secret_that_never_came_to_be_is_destroyed_too(swarm: Swarm) -> None:
     """Its leader was cut off before anybody else had heard of it."""
 

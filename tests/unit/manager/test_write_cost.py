@@ -3,9 +3,13 @@
 import asyncio
 import cProfile
 
+import pytest
+
 from swarmd.daemon.daemon import Daemon
 from tests.unit.daemon.asking import ask
 from tests.unit.daemon.scene import INIT, Scene
+
+pytestmark = pytest.mark.slow
 
 
 async def create(daemon: Daemon, name: str) -> None:

@@ -283,6 +283,7 @@ async def test_a_flood_of_calls_is_refused_not_queued(monkeypatch: pytest.Monkey
         desk.go_on.set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["echo", "refused", "nonesuch", "pour", "refuse"])
 @pytest.mark.parametrize(
     ("caller", "most"), [(WORKER, MOST_CALLS), (Peer(host="10.0.0.9"), MOST_CALLS_OF_STRANGER)]

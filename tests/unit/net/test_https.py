@@ -35,6 +35,7 @@ FACTS = CertificateFacts(
 )
 
 
+@pytest.mark.slow
 async def test_a_certificate_says_what_it_was_to_say_though_the_ca_dates_it(tmp_path: Path) -> None:
     request, _ = CRYPTO.new_request()
     with serving(ROOT, OWN.trusted, tmp_path) as (url, asked):
@@ -63,6 +64,7 @@ async def test_a_next_root_is_signed_as_one(tmp_path: Path) -> None:
     assert CRYPTO.issuer(CRYPTO.issue(request, new, FACTS), certificate) is not None
 
 
+@pytest.mark.slow
 async def test_who_is_not_the_ca_is_told_nothing(tmp_path: Path) -> None:
     """Its certificate is of another root, or names another host."""
     request, _ = CRYPTO.new_request()
@@ -123,6 +125,7 @@ async def test_a_mistyped_url_is_refused_without_its_password(place: str) -> Non
     assert "hush" not in f"{asked.value} {reached.value}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wish", ["name", "authority", "second request"])
 async def test_a_ca_gets_no_request_that_asks_for_more_than_a_key(
     tmp_path: Path, wish: str

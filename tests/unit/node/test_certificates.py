@@ -37,6 +37,7 @@ def test_a_lone_manager_that_slept_until_its_certificate_ended_gives_itself_anot
     scene.run(story())
 
 
+@pytest.mark.slow
 def test_a_clock_that_is_set_while_the_daemon_runs_leaves_no_certificate_that_has_ended(
     scene: Scene,
 ) -> None:
@@ -61,6 +62,7 @@ def test_a_clock_that_is_set_while_the_daemon_runs_leaves_no_certificate_that_ha
     scene.run(story())
 
 
+@pytest.mark.slow
 def test_a_host_whose_clock_is_far_ahead_does_not_renew_its_certificate_all_the_time(
     swarm: Swarm,
 ) -> None:
@@ -161,6 +163,7 @@ def test_whoever_shows_no_certificate_may_not_stay(scene: Scene) -> None:
     scene.run(story())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", Role)
 @pytest.mark.parametrize("ahead_s", [2 * 3600, 365 * DAY_S], ids=["two hours", "a year"])
 def test_nodes_join_and_renew_after_the_leaders_clock_was_ahead_and_is_corrected(

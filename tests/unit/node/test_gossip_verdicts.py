@@ -11,6 +11,8 @@ from swarmd.node.gossip_verdicts import QUIET_S, UNCHECKED, VERIFY_S
 from swarmd.node.manager_addresses import RETRY_S
 from tests.unit.peers.test_methods import node_of
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("role", "lie"), [(Role.MANAGER, Status.DEAD), (Role.WORKER, Status.LEFT)])
 def test_repeated_reports_of_a_death_are_verified(swarm, role, lie):

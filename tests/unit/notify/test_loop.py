@@ -2,9 +2,13 @@
 
 import json
 
+import pytest
+
 from swarmd.explain.event_text import event_text
 from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.stacks.simulated import Shop
+
+pytestmark = pytest.mark.slow
 
 CREATE = "service create -d --no-resolve-image --name"
 LOOP = "--restart-delay 1s broken"

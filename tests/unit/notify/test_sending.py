@@ -13,6 +13,8 @@ from swarmd.ports.notifier import Message
 from tests.real.receivers import mail_server, webhook
 from tools.lab.shell import sh
 
+pytestmark = pytest.mark.slow
+
 TEXT = Message(title="wéb is down", body="<b>bold</b> *star*\nNext: look", kind="failure")
 send, check = AppriseNotifier().send, AppriseNotifier().check
 

@@ -71,6 +71,7 @@ async def refusal(node: Node, peer: Peer, method: str) -> str:
     return ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", CALLS)
 def test_without_a_certificate_nothing_is_answered_but_what_joining_takes(
     scene: Scene, method: str

@@ -12,6 +12,8 @@ from swarmd.problems.problem import DAY, Facts
 from swarmd.sim.fakes.crypto import SimCrypto
 from tests.unit.stacks.simulated import Shop
 
+pytestmark = pytest.mark.slow
+
 CREATE = "service create -d --no-resolve-image --name"
 
 

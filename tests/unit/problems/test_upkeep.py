@@ -1,5 +1,7 @@
 """Backups, routes and certificates in the list of problems."""
 
+import pytest
+
 from swarmd.model.storage.operation import Phase
 from swarmd.problems.find import find
 from swarmd.problems.problem import DAY, Facts
@@ -7,6 +9,8 @@ from swarmd.sim.fakes.crypto import SimCrypto
 from tests.unit.problems.test_find import CREATE, listed
 from tests.unit.stacks.simulated import Shop
 from tests.unit.volumes.test_operations import MINUTELY, Scene
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_failed_backup_is_a_problem_and_an_overdue_one_follows_from_its_dead_host() -> None:

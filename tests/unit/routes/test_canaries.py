@@ -10,6 +10,8 @@ from tests.unit.routes.test_swarm import create, do, proxies, routes
 from tests.unit.stacks.simulated import Shop, simulated
 from tests.unit.stacks.test_deployments import deploy, images
 
+pytestmark = pytest.mark.slow
+
 OLD, NEW = "busybox:1", "busybox:2"
 UPDATE = f"service update --no-resolve-image --image {NEW} shop_web"
 LABELS = {"swarmd.route": "shop.test:80", "swarmd.canary": "10%", "swarmd.canary-verdict": "1m"}

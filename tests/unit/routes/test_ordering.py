@@ -16,6 +16,8 @@ from swarmd.store.apply import restore, snapshot
 from tests.unit.routes.test_swarm import create, do, proxies
 from tests.unit.stacks.simulated import Shop, simulated
 
+pytestmark = pytest.mark.slow
+
 ON = "swarm update --acme-directory https://ca.test/ --acme-email ops@example.com"
 WEB = create("web", "--replicas 0 --route a.test:80")
 

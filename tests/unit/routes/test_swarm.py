@@ -11,6 +11,8 @@ from swarmd.ports.proxy import Counts, ProxyRoute
 from swarmd.sim.fakes.proxy import ProxyState
 from tests.unit.stacks.simulated import Shop, simulated
 
+pytestmark = pytest.mark.slow
+
 USER = "ann:$2y$05$" + "a" * 53
 
 

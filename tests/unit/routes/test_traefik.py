@@ -158,6 +158,7 @@ def states(shop: Shop) -> dict[str, bool]:
     return {address: not one.is_closed for address, one in routes(shop).items()}
 
 
+@pytest.mark.slow
 def test_the_switch_updates_the_running_services_that_have_routers(shop: Shop):
     services = {"web": service(), "off": service("enable=false"), "db": {}}
     shop.deploy(services)
@@ -177,6 +178,7 @@ def test_the_switch_updates_the_running_services_that_have_routers(shop: Shop):
     assert "no longer reads" in shop("service rollback -d shop_web").err
 
 
+@pytest.mark.slow
 def test_a_rollback_to_before_the_switch_closes_the_route_until_an_update(shop: Shop):
     shop.deploy({"web": service(), "admin": service(rule=f"{HOST} && PathPrefix(`/admin`)")})
     do(shop, ON, "service rollback -d shop_admin")
@@ -196,6 +198,7 @@ def test_the_switch_is_refused_while_two_stacks_name_one_host(shop: Shop):
     assert "does Traefik's work" in shop(traefik).err
 
 
+@pytest.mark.slow
 def test_a_router_closes_the_routes_of_its_stack_that_could_get_its_requests(shop: Shop):
     do(shop, ON, create("other", "--route other.test:80"))
     base = {"web": service(), "api": service(rule=f"{HOST} && PathPrefix(`/api/`)")}
@@ -214,6 +217,7 @@ def test_a_router_closes_the_routes_of_its_stack_that_could_get_its_requests(sho
     assert "its rule names no host" in shop.ok("service explain shop_third")
 
 
+@pytest.mark.slow
 def test_a_middleware_comes_from_the_own_stack_only(shop: Shop):
     definition = {"traefik.http.middlewares.m.basicauth.users": USER.replace("$", "$$")}
     do(shop, ON, create("other", "-l traefik.http.middlewares.m.compress=true"))

@@ -7,6 +7,8 @@ import pytest
 from tests.unit.stacks.simulated import Shop
 from tests.unit.stacks.test_deployments import deploy, images
 
+pytestmark = pytest.mark.slow
+
 OLD, NEW = "busybox:1", "busybox:2"
 
 

@@ -16,6 +16,8 @@ from swarmd.model.spec import SECOND
 from tests.unit.cli.conftest import Ran
 from tests.unit.stacks.simulated import Shop
 
+pytestmark = pytest.mark.slow
+
 AFTER = {"migrate": {"condition": "service_completed_successfully"}}
 SAFE = {"order": "start-first", "failure_action": "rollback"}
 NOWHERE = {"placement": {"constraints": ["node.labels.x==y"]}}

@@ -53,6 +53,7 @@ def test_a_new_service_is_verified_before_it_is_done() -> None:
     assert progress(scene).text == "starting, 2/3 running; a task exited with 137 (out of memory)"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wanted", "cause"),
     [

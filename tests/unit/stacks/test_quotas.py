@@ -9,6 +9,8 @@ from swarmd.client.http import ApiError
 from swarmd.model.spec import Limits
 from tests.unit.stacks.simulated import Shop
 
+pytestmark = pytest.mark.slow
+
 CREATE = "service create -d --no-resolve-image --label com.docker.stack.namespace=shop --name"
 MIB = 1 << 20
 

@@ -94,6 +94,7 @@ def test_new_data_and_the_update_that_follows_are_one_revision(shop: Shop) -> No
     assert shop.state() == renewed
 
 
+@pytest.mark.slow
 def test_revisions_are_bounded_and_keep_their_configs(shop: Shop) -> None:
     for number in range(1, KEPT + 6):
         shop.deploy({**WITH_CONFIG, "db": {}}, page=str(number))
@@ -107,6 +108,7 @@ def test_revisions_are_bounded_and_keep_their_configs(shop: Shop) -> None:
     assert shop.specs().keys() == {"shop_web", "shop_db"}
 
 
+@pytest.mark.slow
 def test_a_config_of_the_largest_size_is_updated_and_restored(shop: Shop) -> None:
     for letter in "ab":
         shop.deploy(WITH_CONFIG, page=letter * 1_023_000)
@@ -160,6 +162,7 @@ def test_the_revisions_of_a_removed_stack_expire_or_are_purged(shop: Shop) -> No
     assert not shop.view.stacks()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "error"),
     [

@@ -33,6 +33,7 @@ def test_a_plan_survives_its_leader_and_applies_once(shop: Shop) -> None:
     assert "applies once" in shop(apply).err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "reason"),
     [

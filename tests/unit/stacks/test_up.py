@@ -8,6 +8,8 @@ from tests.unit.cli.conftest import Ran
 from tests.unit.stacks.simulated import Shop
 from tests.unit.stacks.test_deployments import images
 
+pytestmark = pytest.mark.slow
+
 DEPLOY = {"replicas": 2, "update_config": {"failure_action": "rollback", "monitor": "20s"}}
 
 

@@ -6,6 +6,8 @@ import pytest
 
 from tests.unit.stacks.simulated import Shop
 
+pytestmark = pytest.mark.slow
+
 
 def autoscaled(**keys: object) -> dict[str, Any]:
     labels = {

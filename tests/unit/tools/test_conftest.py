@@ -9,6 +9,8 @@ import pytest
 
 from tests.house.tree import ROOT
 
+pytestmark = pytest.mark.slow
+
 #: Has an eighth of a processor at most, and needs a fifth of the limit's time on it.
 _STARVED = """
 import os, subprocess, sys, time, pytest

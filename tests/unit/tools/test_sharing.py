@@ -6,7 +6,11 @@ import sys
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from tools.sharing import read_results, slowest
+
+pytestmark = pytest.mark.slow
 
 _ROOT = Path(__file__).parents[3]
 _FILES = 6

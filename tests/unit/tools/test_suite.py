@@ -60,6 +60,7 @@ def ended(suite: "subprocess.Popen[str]") -> Ended:
     return Ended(suite.returncode, lines)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("foreground", "others", "wanted"),
     [
@@ -99,6 +100,7 @@ def test_what_computes_gives_way() -> None:
     assert (beside, other) == (own, min(own + 10, 19))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_an_interruption_is_passed_on_and_the_cleaning_up_is_waited_for(
     tmp_path: Path, number: signal.Signals

@@ -53,6 +53,7 @@ def test_only_the_source_and_the_tests_choose_the_shard(tmp_path):
     assert len(set(vary("docs/a.md"))) == 1
 
 
+@pytest.mark.slow
 def test_the_tiers_and_shards_together_select_each_test_once(tmp_path):
     files = {f"tests/{name}": f"import pytest\n{source}" for name, source in FILES.items()}
     files |= {"pytest.ini": "", "tests/durations.json": "{}"}

@@ -10,6 +10,8 @@ from swarmd.model.storage.operation import Phase
 from swarmd.sim.world import Machine
 from tests.unit.volumes.scene import DUMPS, Scene
 
+pytestmark = pytest.mark.slow
+
 MOVE = (Phase.ONLINE, Phase.STOPPING, Phase.OFFLINE, Phase.SWITCHING)
 RESTORE = (Phase.ONLINE, Phase.LOADING, Phase.UNLOADING, Phase.STOPPING, Phase.SWITCHING)
 

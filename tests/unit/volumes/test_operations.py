@@ -22,6 +22,7 @@ from tests.unit.volumes.scene import DUMPS, Scene
 MINUTELY = {settings.BACKUP: "* * * * *"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("request_", "error"),
     [
@@ -119,6 +120,7 @@ def test_a_slot_is_not_stopped_if_it_could_not_start_again() -> None:
     scene.play(story)
 
 
+@pytest.mark.slow
 def test_a_stopped_copy_that_hangs_gives_the_slot_back() -> None:
     scene = Scene()
 
@@ -135,6 +137,7 @@ def test_a_stopped_copy_that_hangs_gives_the_slot_back() -> None:
         scene.play(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("labels", [{}, DUMPS])
 def test_a_volume_that_was_made_anew_is_no_backup_but_one_that_moved_is(labels: dict) -> None:
     scene = Scene()
@@ -172,6 +175,7 @@ def test_a_missing_or_emptied_volume_is_no_backup() -> None:
     scene.play(story, {settings.BACKUP_MODE: "live"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("labels", [{}, {settings.BACKUP_COMMAND: "dump"}, DUMPS])
 def test_a_scheduled_backup_is_followed_by_a_trial_a_prune_and_the_state(labels: dict) -> None:
     scene = Scene()
@@ -188,6 +192,7 @@ def test_a_scheduled_backup_is_followed_by_a_trial_a_prune_and_the_state(labels:
     scene.play(story, MINUTELY | labels)
 
 
+@pytest.mark.slow
 def test_a_backup_that_fails_or_is_late_is_told() -> None:
     scene = Scene()
 
@@ -207,6 +212,7 @@ def test_a_backup_that_fails_or_is_late_is_told() -> None:
     scene.play(story, MINUTELY)
 
 
+@pytest.mark.slow
 def test_a_restore_of_the_swarm_ends_the_move_that_its_backup_had_seen() -> None:
     scene = Scene()
 
@@ -251,6 +257,7 @@ def test_a_lost_slot_waits_for_a_node_and_its_restore_despite_move_after() -> No
     scene.play(story, {settings.MOVE_AFTER: "40s"})
 
 
+@pytest.mark.slow
 def test_the_repository_has_a_state_from_which_the_swarm_returns() -> None:
     scene = Scene()
 

@@ -34,6 +34,7 @@ def nodes(scene: Scene) -> list[str]:
     return [task.node_id for task in tasks if task.is_running and task.is_wanted]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 def test_all_tasks_run_on_one_node_and_move_and_are_saved_together(seed: int) -> None:
     scene = Scene(seed=seed)

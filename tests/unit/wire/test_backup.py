@@ -7,6 +7,8 @@ from swarmd.model.ids import Version
 from swarmd.wire.backup import SALT_BYTES, VERSION, State, check, seal, unseal
 from swarmd.wire.packed import pack, unpack
 
+pytestmark = pytest.mark.slow
+
 SALT = bytes(range(SALT_BYTES))
 STATE = State(release="1", index=Version(7), as_of=5, is_current=True, slices=(b"hush",))
 

@@ -112,6 +112,7 @@ DOORS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("grants", "field", "body"), DOORS, ids=[one[0] for one in DOORS])
 async def test_a_door_opens_only_with_its_grant(
     root: Client, grants: str, field: str, body: dict

@@ -24,6 +24,8 @@ from tests.unit.api.docker.bodies import INIT, JOIN, NETWORK, NODE, SECRET, SERV
 from tests.unit.api.fake_cluster import Api, FakeCluster, request, service, worker
 from tests.unit.dispatcher.feed.follower import data_plane
 
+pytestmark = pytest.mark.slow
+
 #: Docker gives the texts of its control API that have no code with 500, and clients know them so;
 #: the same of a network that a service names.
 KNOWN_500 = (

@@ -166,6 +166,7 @@ async def test_a_task_is_a_container_with_our_label(
     assert (None if sent is None else msgspec.json.decode(sent)) == asked
 
 
+@pytest.mark.slow
 async def test_an_engine_that_hangs_does_not_hang_the_ping(
     client: aiohttp.ClientSession, engine: FakeEngine
 ) -> None:

@@ -31,6 +31,7 @@ def passphrase(tmp_path: Path) -> str:
     return str(file)
 
 
+@pytest.mark.slow
 def test_a_backup_is_sealed_for_its_owner(cli: Cli, tmp_path: Path, passphrase: str) -> None:
     cli.answers({"POST /swarmd/backup": Answer(pack(STATE))})
     file = tmp_path / "swarm.backup"
@@ -42,6 +43,7 @@ def test_a_backup_is_sealed_for_its_owner(cli: Cli, tmp_path: Path, passphrase: 
     assert sorted(tmp_path.glob(".swarm*")) == [], "nothing half written"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_passphrase_is_the_same_however_an_editor_saved_it(
     cli: Cli, tmp_path: Path, encoding: str
@@ -60,6 +62,7 @@ def test_a_passphrase_is_the_same_however_an_editor_saved_it(
     )
 
 
+@pytest.mark.slow
 def test_a_backup_of_version_0_2_whose_passphrase_began_with_a_mark_still_opens(
     cli: Cli, tmp_path: Path, passphrase: str
 ) -> None:
@@ -69,6 +72,7 @@ def test_a_backup_of_version_0_2_whose_passphrase_began_with_a_mark_still_opens(
     assert cli("restore", str(file), "--passphrase-file", passphrase).code == 0
 
 
+@pytest.mark.slow
 def test_a_backup_may_go_through_a_pipe_and_replaces_no_device(
     cli: Cli, tmp_path: Path, passphrase: str
 ) -> None:
@@ -85,6 +89,7 @@ def test_a_backup_may_go_through_a_pipe_and_replaces_no_device(
     assert pipe.is_fifo()
 
 
+@pytest.mark.slow
 def test_a_link_to_a_backup_goes_on_leading_to_it(
     cli: Cli, tmp_path: Path, passphrase: str
 ) -> None:
@@ -95,6 +100,7 @@ def test_a_link_to_a_backup_goes_on_leading_to_it(
     assert unseal((tmp_path / "monday").read_bytes(), "correct horse")
 
 
+@pytest.mark.slow
 def test_a_manager_without_a_leader_says_so(cli: Cli, tmp_path: Path, passphrase: str) -> None:
     state = State(release="1", index=Version(7), as_of=1, is_current=False, slices=())
     cli.answers({"POST /swarmd/backup": Answer(pack(state))})
@@ -180,6 +186,7 @@ def test_a_node_without_a_swarm_needs_a_backup(cli: Cli) -> None:
     assert "swarmd restore FILE" in cli("recover").err
 
 
+@pytest.mark.slow
 def test_a_mistyped_passphrase_does_not_spoil_a_backup_on_standard_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsysbinary: pytest.CaptureFixture[bytes]
 ) -> None:
@@ -224,6 +231,7 @@ def test_a_recovery_does_not_wait_for_a_leader_that_is_known_to_be_gone(cli: Cli
     assert not cli.canned.queries("GET /nodes")
 
 
+@pytest.mark.slow
 def test_a_restore_rotates_the_ca_on_request_and_reports_a_failure(
     cli: Cli, tmp_path: Path, passphrase: str
 ) -> None:
@@ -253,6 +261,7 @@ def test_a_recovery_on_a_terminal_needs_a_yes(
     assert len(cli.canned.bodies("POST /swarm/init")) == recoveries
 
 
+@pytest.mark.slow
 def test_a_restore_asks_for_the_passphrase_and_a_wrong_one_changes_nothing(
     cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -269,6 +278,7 @@ def test_a_restore_asks_for_the_passphrase_and_a_wrong_one_changes_nothing(
     assert cli.canned.bodies("POST /swarmd/restore") == [pack(STATE)]
 
 
+@pytest.mark.slow
 def test_a_short_passphrase_opens_an_old_backup_but_makes_no_new_one(
     cli: Cli, tmp_path: Path
 ) -> None:

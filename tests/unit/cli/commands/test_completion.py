@@ -69,6 +69,7 @@ def test_the_next_word_is_offered(cli: Cli, line: str, offered: list[str]) -> No
     assert _offered(cli.canned.host, line) == offered
 
 
+@pytest.mark.slow
 def test_nothing_is_said_without_a_manager(cli: Cli, tmp_path: Path) -> None:
     cli.answers({"GET /services": Answer({"message": "This node is not a swarm manager."}, 503)})
     assert _offered(cli.canned.host, "service rm ") == []

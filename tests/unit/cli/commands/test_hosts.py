@@ -357,6 +357,7 @@ print(*sys.modules)
 KERNEL = {"conntrack", "kernel", "mounts", "netlink", "nft_sockets", "nftables", "rtnetlink"}
 
 
+@pytest.mark.slow
 def test_client_commands_import_nothing_that_only_linux_has() -> None:
     modules = subprocess.check_output([sys.executable, "-c", ELSEWHERE], text=True).split()
     assert "swarmd.cli.commands.hosts.add" in modules
@@ -374,6 +375,7 @@ main()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", ["node add", "node upgrade", "up", "stack deploy", "service ls"])
 def test_a_client_command_starts_without_the_modules_for_unix(words: str) -> None:
     argv = [sys.executable, "-c", WITHOUT_UNIX, *words.split(), "--help"]

@@ -121,6 +121,7 @@ def db(swarm: Swarm) -> Database:
     return made
 
 
+@pytest.mark.slow
 def test_a_restore_leaves_a_slot_where_it_has_moved(swarm: Swarm, db: Database) -> None:
     async def story() -> None:
         await swarm.join(swarm.third, Role.WORKER)
@@ -168,6 +169,7 @@ def test_a_task_that_was_about_to_start_in_the_backup_starts_on_no_old_data(
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 def test_the_operator_may_choose_the_old_data(swarm: Swarm, db: Database) -> None:
     async def story() -> None:
         await db.restore_after_a_move()
@@ -184,6 +186,7 @@ def test_the_operator_may_choose_the_old_data(swarm: Swarm, db: Database) -> Non
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 def test_a_slot_that_was_moved_back_by_hand_stays_there(swarm: Swarm, db: Database) -> None:
     async def story() -> None:
         await swarm.join(swarm.third, Role.WORKER)

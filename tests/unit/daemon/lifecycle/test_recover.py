@@ -86,6 +86,7 @@ def test_the_survivor_goes_on_and_the_others_come_back_as_workers(swarm: Swarm) 
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 def test_former_managers_that_are_a_majority_together_give_way(swarm: Swarm) -> None:
     """They elect a leader among themselves, and lead the former swarm until they are found."""
 
@@ -105,6 +106,7 @@ def test_former_managers_that_are_a_majority_together_give_way(swarm: Swarm) -> 
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("apart_s", [0.0, 0.1, 5.0, 120.0])
 def test_of_two_survivors_that_begin_anew_the_later_one_counts(
     swarm: Swarm, apart_s: float
@@ -285,6 +287,7 @@ def test_when_all_certificates_have_ended_the_swarm_is_begun_anew_and_the_nodes_
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 def test_a_manager_whose_certificate_expired_answers_info_doctor_and_backup(swarm: Swarm) -> None:
     """`swarmd recover` reads `/info` first, and leaving would delete the swarm."""
 
@@ -390,6 +393,7 @@ async def _removed_and_back(swarm: Swarm, role: Role) -> Daemon:
     return swarm.third.daemon
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", [Role.WORKER, Role.MANAGER])
 def test_a_removed_node_that_comes_back_says_so_and_can_join_again(
     swarm: Swarm, role: Role
@@ -409,6 +413,7 @@ def test_a_removed_node_that_comes_back_says_so_and_can_join_again(
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 def test_a_removed_manager_recovers_the_swarm_only_once_the_others_are_lost(swarm: Swarm) -> None:
     async def story() -> None:
         daemon = await _removed_and_back(swarm, Role.MANAGER)

@@ -142,6 +142,7 @@ def test_the_later_of_two_restores_counts(swarm: Swarm) -> None:
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 def test_managers_that_are_younger_than_the_backup_do_not_lead_on() -> None:
     """They are a majority together, and the swarm that came back has no record of them."""
     swarm = Swarm(hosts=5)
@@ -257,6 +258,7 @@ def test_a_manager_that_the_backup_knows_by_an_older_certificate_can_be_one_agai
     swarm.loop.run_until_complete(story())
 
 
+@pytest.mark.slow
 def test_a_former_manager_is_locked_with_the_key_of_the_backup(swarm: Swarm) -> None:
     """Managers had got another key since, which nobody may have kept."""
 

@@ -97,6 +97,7 @@ def test_a_release_that_fits_on_no_node_costs_one_replica_however_often_it_is_de
         assert scene.images() == ["v1"] * 2
 
 
+@pytest.mark.slow
 @both_orders
 @pytest.mark.parametrize("replicas", [3, None])
 @pytest.mark.parametrize("loss", ["crash", "reboot"])

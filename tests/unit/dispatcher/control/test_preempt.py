@@ -137,6 +137,7 @@ def test_a_forecast_names_the_preempting_service() -> None:
     assert compared(view, forecast.view())[0].reason.startswith("preempted by web; ")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_competing_services_converge_within_their_budgets(seed: int) -> None:
     chance, cluster = Random(seed), having(4, sized("low", 12, 2, 0, "5"))

@@ -157,6 +157,7 @@ def unevenness(cluster):
     return [sum(n * n for n in one.values()) for one in counts]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_every_move_is_a_gain_within_the_budget(seed):
     chance = Random(seed)

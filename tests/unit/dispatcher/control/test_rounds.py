@@ -106,6 +106,7 @@ def test_the_tasks_of_a_node_that_is_gone_for_a_day_are_given_up_in_several_roun
     assert all(task.state is TaskState.ORPHANED for task in on_node)
 
 
+@pytest.mark.slow
 def test_tasks_that_must_leave_a_node_leave_it_in_several_rounds() -> None:
     cluster = Counting(2)
     cluster.change_node("n2", labels={"zone": "a"})
@@ -120,6 +121,7 @@ def test_tasks_that_must_leave_a_node_leave_it_in_several_rounds() -> None:
     assert cluster.nodes_of() == ["n2"] * 2 * MANY
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", UpdateOrder)
 def test_a_large_update_of_all_at_once_is_carried_out_in_several_rounds(
     order: UpdateOrder,

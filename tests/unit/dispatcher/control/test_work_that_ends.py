@@ -82,6 +82,7 @@ def test_a_job_that_outlasts_its_time_limit_is_stopped_and_has_failed() -> None:
     assert given_up_task(scene.tables, scene.service("migrate")) == ended
 
 
+@pytest.mark.slow
 def test_the_time_limit_covers_all_attempts_and_frees_the_next_scheduled_run() -> None:
     labels = {TIME_LIMIT: "1m", SCHEDULE: "*/10 * * * *"}
     scene = Scene(migration("bad", "job", attempts=0, labels=labels))

@@ -66,6 +66,7 @@ def test_a_node_forgets_a_network_that_it_left_while_it_had_no_leader():
     assert [network.id for network in follower.next().networks] == ["ingress"]
 
 
+@pytest.mark.slow
 @given(EVENTS)
 @settings(max_examples=40)
 def test_a_resumed_plane_is_the_whole_one_wherever_the_last_stream_broke(events):

@@ -23,6 +23,7 @@ AFTER = "migrate:completed"
 both_kinds = pytest.mark.parametrize("kind", ["job", "one-shot"])
 
 
+@pytest.mark.slow
 @both_kinds
 @pytest.mark.parametrize("order", UpdateOrder)
 @pytest.mark.parametrize("action", FailureAction)

@@ -11,6 +11,8 @@ from swarmd.model.task import TaskState
 from swarmd.store.entry import Delete, Kind
 from tests.unit.dispatcher.cluster import Cluster, no_delay, spec
 
+pytestmark = pytest.mark.slow
+
 
 def choices(seed: int) -> list[tuple[str, str, str]]:
     """Each task's node and runner-up, after random deployments and failures."""

@@ -168,6 +168,7 @@ def test_a_failed_task_restarts_while_a_lower_slot_is_missing() -> None:
     assert places(cluster).keys() == {2, 3}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_a_slot_never_changes_its_node_or_has_two_containers(seed: int) -> None:
     chance, more = random.Random(seed), {ORDERED: "yes" if seed % 2 else "no"}
