@@ -31,6 +31,7 @@ from swarmd.net import rpc
 from swarmd.net.frames import FrameDecoder, frame_header
 from swarmd.node.container_inventory import _Listing
 from swarmd.peers.manager_picker import Directory
+from swarmd.ports.engine import Writer
 from swarmd.raft import messages as raft
 from swarmd.raft import snapshot
 from swarmd.raft.membership import Configuration
@@ -82,7 +83,7 @@ PAYLOADS: tuple[Any, ...] = (
     *(PutPlan, PutStackObject, PutStackRevision, NodeDescription),
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
     *(PutCertificate, PutLogin, PutLoss, PutOperation, PutReceiver, Order, Report, Ask, Answer),
-    *(Notice, list[Notice], frozenset[Notice]),
+    *(Notice, list[Notice], frozenset[Notice], list[Writer]),
     *(Offer, Wanted, Source, Search, list[bytes], _Listing),
     *(
         standalone.AttachRequest,

@@ -32,6 +32,7 @@ TESTED: Mapping[str, str] = {
     "Restart an engine or a host": "test_package.py::test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the_host",
     "Upgrade": "test_upgrade.py::test_hosts_are_upgraded_one_after_another_and_no_container_notices",
     "A host gets another address": "test_addresses.py::test_nodes_that_get_another_address_are_found_there_in_every_role",
+    "A node's files are damaged": "test_state_files.py::test_a_damaged_node_joins_again_with_its_data",
     "A disk was rolled back": "test_operations.py::test_a_manager_whose_disk_was_set_back_gets_again_what_it_has_lost",
     "A disk is full": "test_full_disk.py::test_a_full_disk_refuses_writes_and_loses_none_and_the_node_recovers_by_itself",
     "Take swarmd off a host": "test_operations.py::test_a_host_is_rid_of_swarmd",
@@ -56,7 +57,8 @@ def test_each_procedure_of_the_page_is_tested() -> None:
     assert sorted(headings()) == sorted(TESTED)
     for place in TESTED.values():
         file, _, name = place.partition("::")
-        assert f"def {name}(" in (PAGE.parents[1] / "tests" / "real" / file).read_text()
+        paths = (PAGE.parents[1] / "tests").rglob(file)
+        assert any(f"def {name}(" in path.read_text() for path in paths), place
 
 
 def test_everything_is_lost_and_the_swarm_comes_back_elsewhere(

@@ -113,9 +113,6 @@ def test_one_command_rebuilds_the_shop_on_empty_hosts(shop: Shop, store: Store) 
     swarm.eventually("the state is saved", lambda: statuses() == {"done"})
 
     swarm.reset()
-    for number in swarm.numbers:
-        if volumes := swarm.engine_docker(number, "volume", "ls", "-qf", "name=shop_").split():
-            swarm.engine_docker(number, "volume", "rm", *volumes)
     swarm.start()
     source = ("--from", store.location, "--secret-file", str(store.secret_file))
     restore = ("restore", *source, "--nodes=3", "--advertise-addr", swarm.ip(1))
