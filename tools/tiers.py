@@ -94,15 +94,24 @@ def load_durations() -> Durations:
     return dict(json.loads(_DURATIONS.read_text()))
 
 
-def save_durations(measured: Durations) -> None:
-    """Record these durations, keep the others, and drop those of files that are gone."""
-    recorded, files = load_durations(), set(list_test_files())
+def merge_durations(recorded: Durations, measured: Durations, files: Collection[str]) -> Durations:
+    """Replace what a run has measured, and drop the files that are not among `files`.
+
+    A file that has run loses its entry in each measured tier in which it no longer has a test.
+    """
+    kept = set(files).difference(*measured.values())
     merged = {
         tier: {
-            file: round(seconds, 1)
-            for file, seconds in {**recorded.get(tier, {}), **measured.get(tier, {})}.items()
-            if file in files
+            file: seconds[file] for file in seconds.keys() & (kept if tier in measured else files)
         }
-        for tier in {*recorded, *measured}
+        for tier, seconds in recorded.items()
     }
+    for tier, seconds in measured.items():
+        merged.setdefault(tier, {}).update({file: round(seconds[file], 1) for file in seconds})
+    return merged
+
+
+def save_durations(measured: Durations) -> None:
+    """Record the durations of a run."""
+    merged = merge_durations(load_durations(), measured, list_test_files())
     _DURATIONS.write_text(json.dumps(merged, indent=1, sort_keys=True) + "\n")
