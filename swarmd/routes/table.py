@@ -42,6 +42,10 @@ _NO_ROOM = (
     "its host is left out, because the table of routes is full and its stack has over its share: "
     "use fewer routes, fewer users or a shorter certificate"
 )
+_SLOW_START = (
+    "its host is left out, because the proxy would take too long to start and its stack has over "
+    "its share: use fewer hosts, routes or canaries"
+)
 _SLOW_PASSWORDS = (
     "the passwords of its stack would take the proxy too long to load: remove users, or make "
     "cheaper hashes with `htpasswd -nB -C 5 USER`"
@@ -125,23 +129,23 @@ def _fitted(view: View, found: Routes) -> Routes:
         _close(entry, _SLOW_PASSWORDS) if (entry.stack, entry.route.users) in slow_users else entry
         for entry in found.entries
     ]
-    ordered = {one.host: len(one.sealed) for one in view.certificates().values()}
+    ordered = {record.host: len(record.sealed) for record in view.certificates().values()}
     sizes: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for entry in (one for one in checked if one.is_served):
+    for entry in (entry for entry in checked if entry.is_served):
         hosts, host = sizes[entry.stack], entry.route.host
         if host not in hosts:
             own = found.certificates.get(host)
             pem = len(own.facts.pem) if own else max(ordered.get(host, 0), _ISSUED_BYTES)
             hosts[host] = pem + 2 * len(host)  # its certificate and its challenge name it
         hosts[host] += len(pack(entry.route))
-    out = set(room.left_out(sizes)) | slow_hosts
+    out = dict.fromkeys(slow_hosts, _SLOW_START) | dict.fromkeys(room.left_out(sizes), _NO_ROOM)
     entries = (
-        replace(one, is_served=False, problem=_NO_ROOM)
-        if one.is_served and one.route.host in out
-        else one
-        for one in checked
+        replace(entry, is_served=False, problem=out[entry.route.host])
+        if entry.is_served and entry.route.host in out
+        else entry
+        for entry in checked
     )
-    certificates = {host: one for host, one in found.certificates.items() if host not in out}
+    certificates = {host: own for host, own in found.certificates.items() if host not in out}
     return Routes(tuple(entries), certificates, room.reserved(sizes, out))
 
 
