@@ -46,7 +46,7 @@ from swarmd.config import AgentConfig
 from swarmd.errors import EngineError, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.tasks import expire
 from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, describe_incoming_mount
-from swarmd.model.storage.writers import build_stop_command, describe_source, find_conflicts
+from swarmd.model.storage.writers import describe_wait
 from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
 from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
@@ -233,14 +233,10 @@ class Executor:
             writers = await self._engine.list_writers(place.cluster_id)
         except EngineError as error:  # that is not the task's fault
             return Lost(message=error.message)
-        for own in (writer for writer in writers if writer.id == action.container_id):
-            for foreign, source in find_conflicts(own, action.guarded_labels, writers):
-                return Blocked(
-                    message=f"waiting for container {foreign.name}, which writes to "
-                    f"{describe_source(source)}: run `{build_stop_command(foreign, writers)}` on "
-                    f"{place.description.hostname}"
-                )
-        return None
+        message = describe_wait(
+            action.container_id, action.guarded_labels, writers, place.description.hostname
+        )
+        return Blocked(message=message) if message else None
 
     async def _await_node(self, action: AwaitNetworks | DrainConnections) -> Outcome:
         if isinstance(action, AwaitNetworks):

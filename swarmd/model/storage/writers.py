@@ -111,6 +111,19 @@ def build_stop_command(foreign: Writer, writers: Sequence[Writer]) -> str:
     return f"{command} && docker {'kill' if is_beside_task else 'stop'} {reference}"
 
 
+def describe_wait(
+    container_id: str, labels: Mapping[str, str], writers: Sequence[Writer], hostname: str
+) -> str:
+    """Why a task's container must not start yet, with the remedy; empty if it may start."""
+    for own in (writer for writer in writers if writer.id == container_id):
+        for foreign, source in find_conflicts(own, labels, writers):
+            return (
+                f"waiting for container {foreign.name}, which writes to {describe_source(source)}: "
+                f"run `{build_stop_command(foreign, writers)}` on {hostname}"
+            )
+    return ""
+
+
 def build_network_command(network: str, project: str) -> str:
     """The command that frees the name of a Compose network.  `down` would orphan anonymous volumes."""
     return (
