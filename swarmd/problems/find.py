@@ -12,7 +12,7 @@ from swarmd.problems import deployments, hosts, jobs, upkeep
 from swarmd.problems.losses import find_losses
 from swarmd.problems.problem import PLANNED, SLOW, Facts, Finding, Problem, Topic, of_service
 from swarmd.problems.services import Examiner, service_key
-from swarmd.problems.writers import find_foreign_writers
+from swarmd.problems.writers import find_foreign_writers, find_unchecked_nodes
 from swarmd.stacks.progress import Judge
 from swarmd.store.view import View
 
@@ -33,40 +33,51 @@ class Found(msgspec.Struct, frozen=True):
 def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
     """Examine the whole swarm."""
     findings = list(_findings(view, facts, crypto, now))
-    unresolved = frozenset(one.key for one in findings)
-    known = {one.key: one for one in findings if isinstance(one, Problem)}
-    causes = {key: _cause_of(view, one, known) for key, one in known.items()}
+    unresolved = frozenset(finding.key for finding in findings)
+    known = {finding.key: finding for finding in findings if isinstance(finding, Problem)}
+    causes = {key: _cause_of(view, problem, known) for key, problem in known.items()}
     problems, undecided = {}, unresolved - known.keys()
-    for key, one in known.items():
-        root, grace = _root(key, causes), one.grace
-        if grace and one.service_id and deployments.stack_key(one.stack) in undecided:
+    for key, problem in known.items():
+        root, grace = _root(key, causes), problem.grace
+        if grace and problem.service_id and deployments.stack_key(problem.stack) in undecided:
             grace = max(grace, SLOW)  # the deployment's verdict comes first
-        cause = one.cause[:_CAUSE_CHARS]
-        problems[key] = replace(one, cause=cause, grace=grace, follows="" if root == key else root)
-    for one in [one for one in problems.values() if one.follows]:
-        problems[one.follows] = _worsened(problems[one.follows], one)
+        cause = problem.cause[:_CAUSE_CHARS]
+        problems[key] = replace(
+            problem, cause=cause, grace=grace, follows="" if root == key else root
+        )
+    for problem in [problem for problem in problems.values() if problem.follows]:
+        problems[problem.follows] = _worsened(problems[problem.follows], problem)
 
-    def order(one: Problem) -> tuple[bool, str, str, bool, str]:
-        root = problems[one.follows or one.key]
-        return root.severity is Severity.WARNING, root.title, root.key, root is not one, one.title
+    def order(problem: Problem) -> tuple[bool, str, str, bool, str]:
+        root = problems[problem.follows or problem.key]
+        return (
+            root.severity is Severity.WARNING,
+            root.title,
+            root.key,
+            root is not problem,
+            problem.title,
+        )
 
-    return Found({one.key: one for one in sorted(problems.values(), key=order)}, unresolved)
+    return Found(
+        {problem.key: problem for problem in sorted(problems.values(), key=order)}, unresolved
+    )
 
 
 def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding]:
     yield from hosts.findings(view, facts, now)
     yield from find_losses(view, now)
+    yield from find_unchecked_nodes(view, facts)
     judge = Judge(view, now)
     examiner = Examiner(judge)
     for service in view.services().values():
         is_work = view.spec(service).runs_to_completion
         own = jobs.findings(view, service, examiner, now) if is_work else examiner.server(service)
-        for one in (
+        for finding in (
             *own,
             *deployments.of_update(service, judge),
             *find_foreign_writers(view, service, facts),
         ):
-            yield of_service(view, service, one) if isinstance(one, Problem) else one
+            yield of_service(view, service, finding) if isinstance(finding, Problem) else finding
     for stack in view.stacks():
         yield from deployments.of_stack(view, stack, now)
     yield from upkeep.backups(view, now)
@@ -85,9 +96,9 @@ def _cause_of(view: View, problem: Problem, known: Mapping[str, Problem]) -> str
         if status and (status.state.is_paused or status.state.is_under_way):
             keys.append(deployments.update_key(service.id))
         needed = filter(None, map(view.service_named, awaited_names(view.spec(service))))
-        troubles = filter(None, (known.get(service_key(one.id)) for one in needed))
+        troubles = filter(None, (known.get(service_key(other.id)) for other in needed))
         if problem.topic in _OF_TASKS:
-            keys += (one.key for one in troubles if one.severity is Severity.CRITICAL)
+            keys += (trouble.key for trouble in troubles if trouble.severity is Severity.CRITICAL)
     return next((key for key in keys if key in known), "")
 
 

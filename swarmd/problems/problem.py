@@ -87,6 +87,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     unreachable: AbstractSet[NodeID] = frozenset()
     #: of the nodes with guarded tasks that have answered
     writers: Mapping[NodeID, Sequence[Writer]] = {}
+    #: the nodes that were asked for their writers, and have not answered
+    unchecked: AbstractSet[NodeID] = frozenset()
 
 
 def stack_of(view: View, service: Service) -> str:

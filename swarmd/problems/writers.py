@@ -1,7 +1,10 @@
 """Containers outside the swarm that write to the data of a task.  Pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
+from swarmd.model.features import WRITERS_LEVEL
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.storage.writers import (
@@ -12,7 +15,7 @@ from swarmd.model.storage.writers import (
     needs_guard,
 )
 from swarmd.model.task import Task
-from swarmd.problems.problem import CERTAIN, Facts, Finding, Problem, Topic, Undecided, called
+from swarmd.problems.problem import CERTAIN, SLOW, Facts, Finding, Problem, Topic, Undecided, called
 from swarmd.store.view import View
 
 
@@ -20,6 +23,30 @@ def list_guarded_tasks(view: View, service: Service) -> list[Task]:
     """The service's tasks whose nodes have to be asked for foreign writers."""
     tasks = view.tasks_of(service.id).values() if needs_guard(view.spec(service)) else ()
     return [task for task in tasks if task.node_id and task.is_wanted and not task.is_terminal]
+
+
+def list_checkable_nodes(view: View, node_ids: Iterable[NodeID]) -> list[Node]:
+    """Those of the nodes that should answer a question for their writers."""
+    return [
+        node
+        for node in filter(None, map(view.node, sorted(node_ids)))
+        if node.status.state is NodeState.READY and node.feature_level >= WRITERS_LEVEL
+    ]
+
+
+def find_unchecked_nodes(view: View, facts: Facts) -> Iterator[Problem]:
+    """A warning for each node that did not list its writers, unless it is known to be away."""
+    for node in list_checkable_nodes(view, facts.unchecked - facts.unreachable):
+        yield Problem(
+            key=f"writer/{node.id}",
+            topic=Topic.WRITER,
+            title=f"{node.hostname} did not list its containers in time",
+            cause="Its swarmd or engine is busy, or the leader cannot connect to it. Meanwhile a "
+            "container that writes to the data of its tasks goes unnoticed",
+            command="swarmd doctor",
+            grace=SLOW,
+            node_id=node.id,
+        )
 
 
 def find_foreign_writers(view: View, service: Service, facts: Facts) -> Iterator[Finding]:

@@ -1,5 +1,6 @@
 """No task starts beside a container that writes to its data, and one that comes later is a problem."""
 
+import asyncio
 import json
 from collections.abc import Iterator
 from pathlib import Path
@@ -113,6 +114,37 @@ def test_a_stack_does_not_start_beside_its_own_compose_project(user: Terminal) -
     ran = user.run(user.swarm.first, deploy)
     assert (ran.code, list_running(user)) == (1, {"blog-db-1"})
     assert f"docker stop {foreign[:12]}" in find_commands(ran.out + ran.err)
+
+
+def delay_writers(user: Terminal, monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
+    engine = user.swarm.second.daemon._ports.engine
+    list_writers = engine.list_writers
+
+    async def list_slowly(*args, **flags):
+        await asyncio.sleep(seconds)
+        return await list_writers(*args, **flags)
+
+    monkeypatch.setattr(engine, "list_writers", list_slowly)
+
+
+def test_a_node_that_lists_no_containers_is_not_called_fine(user, monkeypatch) -> None:
+    user.ok(user.swarm.first, UP)
+    with monkeypatch.context() as patch:
+        delay_writers(user, patch, 60)
+        assert "h2 did not list its containers" in user.ok(user.swarm.first, "swarmd status")
+    user.wait(6)
+    assert "Nothing is wrong" in user.ok(user.swarm.first, "swarmd status")
+
+
+def test_status_waits_for_the_list_that_another_caller_has_asked_for(user, monkeypatch) -> None:
+    manager = user.swarm.first
+    user.ok(manager, UP)
+    start_foreign(user, OF_COMPOSE)
+    delay_writers(user, monkeypatch, 2)
+    other = user.swarm.loop.create_task(manager.daemon.problems())
+    user.wait(1)
+    assert not other.done()
+    assert "another container writes" in user.run(manager, "swarmd status").out
 
 
 def test_a_labelled_sidecar_may_write(user: Terminal) -> None:
