@@ -303,6 +303,7 @@ volume = LazyGroup(
         "list": ("swarmd.cli.commands.volume:ls", ""),
         "ls": ("swarmd.cli.commands.volume:ls", "List the volumes of all nodes"),
         "move": ("swarmd.cli.commands.volume_operations:move", "Move a slot with its volumes"),
+        "rm": ("swarmd.cli.commands.volume_remove:rm", "Delete old copies and unused volumes"),
         "ps": ("swarmd.cli.commands.volume:ps", "List the latest moves, backups and restores"),
         "restore": (
             "swarmd.cli.commands.volume_operations:restore",

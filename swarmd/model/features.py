@@ -129,3 +129,7 @@ DUMP_FILES_LEVEL = 9
 LOSSES_LEVEL = 9
 #: A node lists the containers that can write to its volumes and folders.
 WRITERS_LEVEL = 9
+#: A node removes the containers of ended tasks that have a volume.
+RELEASE_VOLUME_LEVEL = 9
+#: Adds imports and exports of volumes.
+ARCHIVES_LEVEL = 9

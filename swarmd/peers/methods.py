@@ -50,6 +50,7 @@ SEARCH_LOGS = "node.search_logs"
 VOLUMES = "node.volumes"
 WRITERS = "node.writers"
 REMOVE_VOLUME = "node.remove-volume"
+RELEASE_VOLUME = "node.release-volume"
 INVENTORY = "node.inventory"
 SUMMON = "node.summon"
 ENLIST = "raft.enlist"
@@ -110,6 +111,7 @@ RULES: Mapping[str, Access] = {
     VOLUMES: Access.MANAGERS,
     WRITERS: Access.MANAGERS,
     REMOVE_VOLUME: Access.MANAGERS,
+    RELEASE_VOLUME: Access.MANAGERS,
     INVENTORY: Access.MANAGERS,
     SUMMON: Access.MANAGERS,
     ENLIST: Access.MANAGERS,

@@ -8,8 +8,9 @@ from http import HTTPStatus
 import msgspec
 
 from swarmd.errors import ConflictError, EngineError, SwarmError, UnavailableError
-from swarmd.model.features import VOLUME_LISTS_LEVEL, WRITERS_LEVEL
+from swarmd.model.features import RELEASE_VOLUME_LEVEL, VOLUME_LISTS_LEVEL, WRITERS_LEVEL
 from swarmd.model.ids import NodeID
+from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.node import Node
 from swarmd.peers import methods
 from swarmd.peers.fan_out import for_ready_nodes
@@ -18,6 +19,7 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Engine, Peer, Seconds, Volume
 from swarmd.ports.engine import Writer
 from swarmd.store.view import View
+from swarmd.wire.container import CLUSTER_LABEL
 from swarmd.wire.packed import pack, unpack
 
 #: The engine reads every directory to measure a volume.  After this time, sizes are left out.
@@ -46,8 +48,34 @@ class VolumeReports:
         return {
             methods.VOLUMES: self.answer,
             methods.REMOVE_VOLUME: self._answer_removal,
+            methods.RELEASE_VOLUME: self._answer_release,
             methods.WRITERS: self._answer_writers,
         }
+
+    async def release(self, node: Node, name: str) -> None:
+        """Remove the containers of ended tasks that have a node's volume.  An older node keeps them."""
+        own = self._identity()
+        if node.id == own.node_id:
+            await self._release_own(name)
+        elif node.feature_level >= RELEASE_VOLUME_LEVEL:
+            link = await self._peers.to_node(node, own.advertise_address)
+            await link.call(methods.RELEASE_VOLUME, pack(name), timeout_s=_REMOVE_S)
+
+    async def _answer_release(self, _peer: Peer, payload: bytes) -> bytes:
+        await self._release_own(unpack(payload, str))
+        return b""
+
+    async def _release_own(self, name: str) -> None:
+        for volume in await self._engine.list_volumes():
+            for user in volume.stopped if volume.name == name else ():
+                container = await self._engine.inspect_container(user)
+                if (
+                    container is not None
+                    and container.status in ("created", "exited", "dead")
+                    and TASK_ID_LABEL in container.labels
+                    and container.labels.get(CLUSTER_LABEL) == self._identity().cluster_id
+                ):
+                    await self._engine.remove_container(container.id)
 
     async def _answer_removal(self, _peer: Peer, payload: bytes) -> bytes:
         return pack(await self._remove_own(unpack(payload, str)))
@@ -76,6 +104,7 @@ class VolumeReports:
         if not is_gone:
             raise ConflictError(
                 f"a container on {node.hostname} has volume {name}: remove it first"
+                + ", or upgrade swarmd there" * (node.feature_level < RELEASE_VOLUME_LEVEL)
             )
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:

@@ -12,7 +12,7 @@ from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
-from swarmd.model.storage.operation import Action, Mode, operation_id
+from swarmd.model.storage.operation import KEPT_SUFFIX, Action, Mode, operation_id
 from swarmd.model.storage.volumes import home_slot, old_copy_label
 from swarmd.ports import Volume
 from swarmd.store.homes import claims
@@ -22,8 +22,8 @@ from swarmd.volumes.slots import bound_slots, expanded, sharers
 from swarmd.wire.times import rfc3339
 
 _ANONYMOUS = re.compile("[0-9a-f]{64}")
-#: What operations add to the names of their new volumes, and of those with the former data.
-_INCOMING, _KEPT = re.compile("-incoming-[0-9a-z]{8}$"), re.compile("-before-[0-9]{8}T[0-9]{6}Z$")
+#: What operations add to the names of their new volumes.
+_INCOMING = re.compile("-incoming-[0-9a-z]{8}$")
 #: A name is tried for so many of its numbers, as slots.
 _NUMBERS = 4
 
@@ -116,10 +116,20 @@ def _state(
     stopped = [name for name in volume.stopped if not _task_name(view, name)]
     if waiting := [*stopped, *(one.title for one in namers if not one.has_moved)]:
         return State.IDLE, waiting
-    if _INCOMING.search(volume.name):
+    if _INCOMING.search(volume.name) or _is_being_switched(view, node, volume.name):
         return State.IN_USE, ["a move or restore"]
-    is_kept = _KEPT.search(volume.name) or old_copy_label(volume.name) in node.spec.labels
+    is_kept = KEPT_SUFFIX.search(volume.name) or old_copy_label(volume.name) in node.spec.labels
     return State.OLD_COPY if namers or is_kept else State.ORPHAN, [one.title for one in namers]
+
+
+def _is_being_switched(view: View, node: Node, name: str) -> bool:
+    """A new home's volume gets the data before the node becomes the home."""
+    return any(
+        volume.name == KEPT_SUFFIX.sub("", name)
+        for operation in view.open_operations().values()
+        if operation.node_id == node.id and operation.holds_slot
+        for volume in operation.volumes
+    )
 
 
 def _task_name(view: View, container: str) -> str:

@@ -88,6 +88,8 @@ class VolumeHandlers:
         (found,) = node_volumes(view, {node.id: [Volume(name=name, driver="local")]})
         if found.state in (State.IN_USE, State.IDLE):
             raise ConflictError(f"volume {name} is used by {found.used_by[0]}: remove that first")
+        if request.flag("ended-tasks"):
+            await self._reports().release(node, name)
         await self._reports().remove(node, name)
         return respond.empty()
 

@@ -255,12 +255,8 @@ def _outcome(one: Json, *, has_started: bool) -> Iterator[str]:
             if volumes and not has_started:
                 yield f"{one['Source']} keeps the old copy. Leave it there until {slot} runs."
             elif volumes:
-                prunes = "".join(
-                    f"docker container prune -f --filter label=com.docker.swarm.service.name={name} && "
-                    for name in one.get("Sharers") or [slot.rpartition(".")[0]]
-                )
-                yield f"{one['Source']} keeps the old copy. To remove it, run there:"
-                yield f"    {prunes}docker volume rm {volumes}"
+                yield f"{one['Source']} keeps the old copy. An administrator can remove it:"
+                yield f"    swarmd volume rm --node {one['Source']} {volumes}"
         case "restore":
             yield f"{slot} has the data of the backup now, on {node}."
         case "backup":

@@ -4,6 +4,7 @@ The leader takes an operation through its phases, and one node does the work of 
 keeps the latest operation of each kind for each slot.
 """
 
+import re
 from enum import StrEnum
 
 from swarmd.model.base import NO_LABELS, Labels, Record
@@ -14,6 +15,8 @@ from swarmd.ports import Timestamp
 OPERATION_LABEL = "swarmd.operation"
 #: In the name of such a volume.
 INCOMING_INFIX = "-incoming-"
+#: Ends the name of a volume that has the data from before a switch.
+KEPT_SUFFIX = re.compile("-before-[0-9]{8}T[0-9]{6}Z$")
 #: What the swarm's own state is called where a slot has its name.
 STATE = "the swarm's state"
 

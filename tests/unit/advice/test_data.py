@@ -8,7 +8,6 @@ from swarmd.cli.commands.hosts.turns import stranded
 from swarmd.cli.commands.swarm.ca import rotation_lines
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS
-from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.world import Machine
 from tests.advice import find_commands
 from tests.house.tree import PRODUCT
@@ -114,15 +113,33 @@ def test_the_old_copy_of_a_move_is_removed(site: Site) -> None:
     first, second, _ = site.form(managers=1)
     text = site.user.ok(first, "swarmd volume move db.1 h3")
     assert "h2 keeps the old copy" in text
-    prune, remove = find_commands(text)
-    label = prune.removeprefix("docker container prune -f --filter label=")
-    engine, run = SimEngine(second.engine, lambda: True), site.swarm.loop.run_until_complete
-    for container_id in run(engine.list_containers(label)):
-        assert second.engine.containers[container_id].status != "running"
-        run(engine.remove_container(container_id))
-    run(engine.remove_volume(remove.removeprefix("docker volume rm ")))
+    site.user.follow(first, text)
     assert DATA not in second.engine.directories
     site.check(first, managers=1)
+
+
+def test_no_current_or_last_copy_is_removed_unasked(site: Site) -> None:
+    first, second, third = site.form(managers=1)
+    (outdated_advice,) = find_commands(site.user.ok(first, "swarmd volume move db.1 h3"))
+    site.user.ok(first, "swarmd volume move db.1 h2")
+    assert "is used by db.1" in site.user.refused(first, f"{outdated_advice} --force")
+    assert site.user.ok(first, "swarmd volume rm --old-copies --dry-run").count("Would") == 2
+
+    site.lose(second)
+    refusal = site.user.refused(first, "swarmd volume rm --old-copies")
+    assert "data on h3 may be the only copy" in refusal
+    assert "the volumes on h2 stay" in refusal
+    site.start(second)
+    site.check(first, managers=1)
+    site.user.ok(first, "swarmd volume ls")  # ends the connection from before the power cut
+    site.user.ok(first, "swarmd volume rm --old-copies")
+    assert (list(second.engine.volumes), list(third.engine.volumes)) == (["data"], [])
+
+    site.user.ok(first, "swarmd service rm db")
+    site.user.wait_until(lambda: not second.engine.containers)
+    assert "may be the only copy" in site.user.refused(first, outdated_advice)
+    site.user.ok(first, "swarmd volume rm --force data")
+    assert not second.engine.volumes
 
 
 def test_the_old_copy_stays_if_the_slot_does_not_start(

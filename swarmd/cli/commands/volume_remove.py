@@ -1,0 +1,99 @@
+"""`swarmd volume rm`: deletes old copies on any node, and other unused volumes only by force."""
+
+from collections.abc import Sequence
+
+import click
+
+from swarmd.cli.command import Session, SeveralError, command, switch
+from swarmd.client.http import Client, Json, path
+from swarmd.deploy.up import relabel
+from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError, SwarmError
+from swarmd.lib.printable import one_line
+from swarmd.model.storage.operation import KEPT_SUFFIX
+from swarmd.model.storage.volumes import old_copy_label
+
+_OLD_COPY, _ORPHAN = "old copy", "orphan"
+
+
+@command("rm", "[VOLUME...]", count=(0, None))
+@click.option("--node", default="", help="Remove only this node's copies")
+@switch("--old-copies", text="Remove all old copies, instead of naming volumes")
+@switch("--force", text="Also remove an unused volume whose data may exist nowhere else")
+@switch("--dry-run", text="Show what would be removed")
+def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> None:
+    """Delete the old copies of volumes, on any node.
+
+    An orphan, such as the data of a project after `swarmd down`, needs --force.  So does an old copy
+    while no node lists the current one.  A volume that a service or a container has is never removed.
+    """
+    if flags["old_copies"] == bool(names):
+        raise InvalidArgumentError("name volumes from `swarmd volume ls`, or give --old-copies")
+    client = session.client
+    # Only a leader answers these.  A manager that is cut off may take the current copy for an old one.
+    nodes = [client.get(path("nodes", node))] if node else client.list("/nodes")
+    node_ids, listed = {found["ID"] for found in nodes}, client.get("/swarmd/volumes")
+    volumes = [volume for volume in listed["Volumes"] if volume["NodeID"] in node_ids]
+    problems = [
+        f"the volumes on {_get_node_name(missing)} stay, because {missing['Error']}: try again later"
+        for missing in listed["Missing"]
+        if missing["NodeID"] in node_ids
+    ]
+    old = sorted({volume["Name"] for volume in volumes if volume["State"] == _OLD_COPY})
+    for name in dict.fromkeys(names or old):
+        try:
+            for copy in _select_copies(name, volumes):
+                if not flags["force"]:
+                    _check_superseded(copy, listed["Volumes"])
+                if not flags["dry_run"]:
+                    _remove(client, copy)
+                verb = "Would remove" if flags["dry_run"] else "Removed"
+                click.echo(one_line(f"{verb} {_describe(copy)} ({copy['State']})."))
+        except SwarmError as error:
+            problems.append(str(error))
+    if problems:
+        raise SeveralError([one_line(problem) for problem in problems])
+
+
+def _get_node_name(row: Json) -> str:
+    return str(row["Hostname"] or row["NodeID"])
+
+
+def _describe(volume: Json) -> str:
+    return f"volume {volume['Name']} on {_get_node_name(volume)}"
+
+
+def _select_copies(name: str, volumes: Sequence[Json]) -> list[Json]:
+    """The old copies of that name; if there are none, its only copy.  Raises SwarmError."""
+    copies = [volume for volume in volumes if volume["Name"] == name]
+    if not copies:
+        raise NotFoundError("volume", name, hint="write its name as `swarmd volume ls` shows it")
+    if old := [copy for copy in copies if copy["State"] == _OLD_COPY]:
+        return old
+    if len(copies) > 1:
+        nodes = " and ".join(sorted(map(_get_node_name, copies)))
+        raise InvalidArgumentError(f"{nodes} each have a volume {name}: choose one with --node")
+    if copies[0]["State"] != _ORPHAN:
+        users = ", ".join(copies[0]["UsedBy"])
+        raise PreconditionError(
+            f"{_describe(copies[0])} is used by {users}, so it stays: "
+            "`swarmd volume ls --orphans` lists what can be removed"
+        )
+    return copies
+
+
+def _check_superseded(copy: Json, volumes: Sequence[Json]) -> None:
+    name = KEPT_SUFFIX.sub("", copy["Name"])
+    has_current = any(volume["Name"] == name and volume["State"] != _OLD_COPY for volume in volumes)
+    if copy["State"] != _OLD_COPY or not has_current:
+        raise PreconditionError(
+            f"{_describe(copy)} may be the only copy of its data, so it stays. "
+            "Only if that data is no longer wanted, add --force"
+        )
+
+
+def _remove(client: Client, volume: Json) -> None:
+    node_id, label = volume["NodeID"], old_copy_label(volume["Name"])
+    query = {"node": node_id, "ended-tasks": "1"}
+    client.delete(path("swarmd", "volumes", volume["Name"]), query)
+    if label in client.get(path("nodes", node_id))["Spec"]["Labels"]:
+        relabel(client, node_id, remove=[label])
