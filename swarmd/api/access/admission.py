@@ -3,6 +3,7 @@
 This module knows nothing of the grants that the caller has.  `writes` compares them.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
@@ -16,7 +17,7 @@ from swarmd.lib.memo import Memo
 from swarmd.model import container_options as options
 from swarmd.model import routes, settings
 from swarmd.model.capabilities import capabilities
-from swarmd.model.constraints import OF_ANOTHER, topology_terms
+from swarmd.model.constraints import OF_ANOTHER, spread_keys, topology_terms
 from swarmd.model.dependencies import dependencies
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, PREDEFINED_NETWORKS, built_prefix
 from swarmd.model.network import ENCRYPTED, MTU_OPTION, NetworkSpec
@@ -30,7 +31,7 @@ from swarmd.model.spec import (
     ServiceSpec,
     VolumeOptions,
 )
-from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.storage.volumes import OLD_COPY, SHARED_HOME
 from swarmd.model.user import Rights
 from swarmd.routes.secrets import find_secret, named_secrets
 from swarmd.stacks.content import live
@@ -58,6 +59,7 @@ OWN_SETTINGS = frozenset(
         time-zone timetable dump-covers
     """.split()  # noqa: SIM905
 )
+_NODE_LABEL = re.compile(r"node\.labels\.([\w.-]+)", re.IGNORECASE)
 #: `_options` judges these by their values.
 _JUDGED_OPTIONS = frozenset(
     f"swarmd.{name}"
@@ -335,6 +337,7 @@ def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]
     if (owner := spec.labels.get(SHARED_HOME)) and not _is_own_service(view, rights, spec, owner):
         yield Need(f"Labels.{SHARED_HOME} (it names a service outside your stacks)", "")
     yield from _neighbour_needs(view, rights, spec)
+    yield from _node_label_needs(view, rights, spec)
 
 
 def _is_own_service(view: View, rights: Rights, spec: ServiceSpec, name: str) -> bool:
@@ -350,6 +353,17 @@ def _neighbour_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[
         stack = found.stack if found else stack_of_name(view, name) or stack_of(spec)
         if not rights.owns(stack):
             yield Need("TaskTemplate.Placement.Constraints", f"service={name}", not found)
+
+
+def _node_label_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
+    """The label of a home or of an old copy leads to another stack's data, as NEAR does."""
+    texts = (*spec.constraints, *spread_keys(spec), spec.labels.get(settings.PREFER, ""))
+    for label in _NODE_LABEL.findall(" ".join(texts)):
+        service, volume = settings.home_service(label), label.removeprefix(OLD_COPY)
+        if service and not _is_own_service(view, rights, spec, service):
+            yield Need(f"placement by {label}", f"service={service}")
+        elif volume != label and not _is_own(view, rights, spec, volume):
+            yield Need(f"placement by {label}", f"volume={volume}")
 
 
 def name_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:

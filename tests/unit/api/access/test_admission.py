@@ -98,6 +98,13 @@ DOORS = [
     ("service=bank_db", "Constraints", _on("node.hostname NEAR bank_db")),
     ("service=BANK_db", "Constraints", _on("node.hostname APART BANK_db")),
     ("service=bank_later", "Constraints", _on("node.hostname NEAR bank_later")),
+    ("service=bank_db", "placement", _on("Node.Labels.swarmd.home.bank_db.1==yes")),
+    ("volume=bank_data", "placement", _on("node.labels.swarmd.old-copy.bank_data!=yes")),
+    (
+        "service=bank_db",
+        "placement",
+        spec(labels={"swarmd.prefer": "node.labels.swarmd.home.bank_db.1==yes"}),
+    ),
     ("host=*.shop.test", "route", spec(labels={"swarmd.route": "*.shop.test:80"})),
     ("host=a.test", "traefik", spec(labels={"Traefik.http.routers.a.Rule": "Host(`a.test`)"})),
     ("host=shop.test", "route", spec(labels={"swarmd.route": "Shop.test/api:80"})),
@@ -162,6 +169,7 @@ async def test_a_neighbour_and_a_home_in_the_own_stack_need_no_grant(
 ) -> None:
     body = _on(f"node.hostname NEAR {name}")
     body["Labels"] |= {"swarmd.sticky": "yes", "swarmd.shared-home": "shop_db"}
+    body["Labels"]["swarmd.prefer"] = "node.labels.swarmd.home.shop_db.1==yes"
     await root.of().ok(CREATE, body)
 
 
