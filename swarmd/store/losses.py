@@ -17,7 +17,13 @@ from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Backup, operation_id
-from swarmd.model.storage.volumes import SHARED_HOME, home_slot, old_copy_label, volumes
+from swarmd.model.storage.volumes import (
+    SHARED_HOME,
+    expand_slot,
+    home_slot,
+    old_copy_label,
+    volumes,
+)
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutLoss, level_of
 from swarmd.store.homes import homes_of, whereabouts
@@ -175,7 +181,8 @@ def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
     else:
         members = [spec]
     sources = [source for member in members for source in _list_sources(member)]
-    found = [node for source in sources for node in view.nodes_marked(old_copy_label(source))]
+    marks = (old_copy_label(expand_slot(source, slot)) for source in sources)
+    found = [node for mark in marks for node in view.nodes_marked(mark)]
     # The labels of a shared home's copies are exact: `down --volumes` removes them with the data.
     if sources and (not is_shared or label in view.losses()):
         has_common_source = any(".Task.Slot" not in source for source in sources)

@@ -21,6 +21,7 @@ from swarmd.dispatcher.control.slots import new_task
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.golang import duration_text
 from swarmd.model.cluster import HOUR
+from swarmd.model.features import LOSSES_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import NodeState, Role
 from swarmd.model.reason import Cause, Reason
@@ -30,7 +31,16 @@ from swarmd.model.storage.operation import Action, Mode, Operation, Phase
 from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.task import Task, TaskState, ending
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutNode, PutOperation, PutTask
+from swarmd.store.entry import (
+    Change,
+    Delete,
+    Kind,
+    PatchTask,
+    PutNode,
+    PutOperation,
+    PutTask,
+    level_of,
+)
 from swarmd.store.homes import relabelled
 from swarmd.store.losses import end_loss
 from swarmd.store.view import View
@@ -304,7 +314,7 @@ def _shortage(view: View, operation: Operation, service: Service) -> str:
 
 
 def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
-    """Make the operation's node the slot's only home, and mark what a shared home leaves behind."""
+    """Make the operation's node the slot's only home, and mark the volumes that it leaves behind."""
     if operation.source == operation.node_id:
         return
     source, reason = view.node(operation.source), Reason(Cause.OPERATION, operation.title)
@@ -312,7 +322,9 @@ def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change
     former = {home_label(name, 1) for name in operation.sharers}
     moved = {home_label(operation.service, operation.slot)}
     moved |= former.intersection(source.spec.labels if source else ())
-    left = {old_copy_label(one.name) for one in operation.volumes if operation.sharers}
+    # An older leader would remove these labels only for a shared home.
+    may_mark = operation.sharers or level_of(view.cluster) >= LOSSES_LEVEL
+    left = {old_copy_label(volume.name) for volume in operation.volumes if may_mark}
     for node in filter(None, (source, view.node(operation.node_id))):
         labels = {key: text for key, text in node.spec.labels.items() if key not in moved | left}
         labels |= dict.fromkeys(sorted(moved if node.id == operation.node_id else left), "yes")

@@ -15,15 +15,17 @@ from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky, move_after
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.homes import Lease, Leases
 from swarmd.model.storage.operation import Action, operation_id
-from swarmd.model.storage.volumes import old_copy_label
+from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
 from swarmd.store.homes import homes_of, overruled, relabelled, whereabouts
 from swarmd.store.losses import record_loss, record_new_home
 from swarmd.store.view import View
+from swarmd.wire.container import volume_name
 
 #: The shortest lease, in heartbeat periods: it must outlast an election.
 _LEASE_PERIODS = 4
@@ -57,16 +59,19 @@ def _bind(view: View, node: Node, label: str, reason: Reason, now: Timestamp) ->
 
 
 def _unmark_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
-    """A copy with which a task runs again is no longer known to be old."""
-    container = view.spec(service).task_template.container_spec
-    mounts = container.mounts if container else ()
-    labels = sorted({old_copy_label(one.source) for one in mounts if one.type == "volume"})
-    tasks = view.tasks_of(service.id).values() if labels else ()
-    for node_id in sorted({task.node_id for task in tasks if task.is_active}):
-        for label in labels:
-            if (node := view.node(node_id)) and label in node.spec.labels:
-                reason = Reason(Cause.HOME_BOUND, service.name)
-                yield PutNode(record=_labelled(view, node, now, remove=label), reason=reason)
+    """A copy to which a task writes again is no longer known to be old.  A reader changes nothing."""
+    spec, reason = view.spec(service), Reason(Cause.HOME_BOUND, service.name)
+    sources = [mount.source for mount in list_data_mounts(spec) if mount.type == "volume"]
+    used = {
+        (node.id, old_copy_label(volume_name(source, task, spec, node)))
+        for source in sources
+        for task in view.tasks_of(service.id).values()
+        if task.is_active and (node := view.node(task.node_id))
+        if any(label.startswith(OLD_COPY) for label in node.spec.labels)
+    }
+    for node_id, label in sorted(used):
+        if label in (marked := view.nodes()[node_id]).spec.labels:
+            yield PutNode(record=_labelled(view, marked, now, remove=label), reason=reason)
 
 
 def _follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change]:

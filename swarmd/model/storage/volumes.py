@@ -3,6 +3,7 @@
 It reads specs as Docker's JSON, because the command line checks stack files with it.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
@@ -15,7 +16,9 @@ SHARED_HOME = "swarmd.shared-home"
 DUMP_COVERS = "swarmd.dump-covers"
 OLD_COPY = "swarmd.old-copy."
 _SHARED_HELP = "Keep all tasks at the home of this service's slot 1, and move them with it"
-_COVERS_HELP = "Mount targets whose data is in the dump; other volumes are saved as files"
+_COVERS_HELP = (
+    "Mount targets whose data is all in the dump, or none; other volumes are saved as files"
+)
 #: Rows of `settings.SETTINGS`.
 SETTINGS = {
     SHARED_HOME: Setting(SHARED_HOME, TEXT, _SHARED_HELP, level=OPERATIONS_LEVEL),
@@ -34,6 +37,11 @@ def old_copy_label(volume: str) -> str:
     A home's label has the name of a service.  This one outlasts the service, as the volume does.
     """
     return OLD_COPY + volume
+
+
+def expand_slot(source: str, slot: int) -> str:
+    """A mount's source with the number of the slot.  Other templates stay."""
+    return re.sub(r"\{\{\s*\.Task\.Slot\s*\}\}", str(slot), source)
 
 
 class Volume(NamedTuple):

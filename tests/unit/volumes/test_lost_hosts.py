@@ -208,3 +208,19 @@ def test_the_simulators_invariant_notices_a_start_on_an_old_copy(
     story.run("swarmd node rm --force h3")
     story.await_start(story.old)
     assert "the newest copy has" in story.scene.world.violations.pop()
+
+
+def test_an_old_copy_is_avoided_after_a_look_at_it_and_a_rename(story: Story) -> None:
+    create = "swarmd service create -d --no-resolve-image --constraint node.hostname==h2 --name"
+    mark = "swarmd.old-copy.data-1"
+    story.run(f"{create} look --mount source=data-1,target=/d,readonly busybox")
+    story.user.wait(5)
+    story.run("swarmd service rm db look")
+    story.run(f"{create} renamed --mount source=data,target=/d,per=slot busybox")
+    story.user.wait(15)
+    explanation = story.user.run(story.manager, "swarmd service explain renamed").out
+    assert "start on its old copy" in explanation
+    assert mark in story.run("swarmd node inspect h2")
+    story.follow(explanation)
+    story.user.wait(5)
+    assert mark not in story.run("swarmd node inspect h2")
