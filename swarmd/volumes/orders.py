@@ -42,7 +42,7 @@ class Order(Record, frozen=True, kw_only=True):
     command: tuple[str, ...] = ()
     keep: Mapping[str, int] = {}
     stack: str = ""
-    #: the volumes that a dump is known to cover; None from a leader below `DUMP_FILES_LEVEL`
+    #: the volumes that a dump covers; None if the service does not say
     dumped: tuple[str, ...] | None = None
 
 

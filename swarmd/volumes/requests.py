@@ -12,6 +12,7 @@ from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, home_label, value
+from swarmd.model.storage.coverage import describe_unloadable_dump
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, SlotVolume, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
@@ -30,6 +31,7 @@ from swarmd.volumes.slots import (
     sharers,
     slot_volumes,
     tasks_in,
+    volume_mounts,
 )
 
 
@@ -145,7 +147,9 @@ def describe_outdated_node(view: View, operation: Operation, node: Node) -> str:
         return ""
     volumes = slot_volumes(view, service, operation.slot, node, writable_only=True, skip_binds=True)
     dumped = list_dumped_volumes(view, service, operation.slot, node)
-    names = ", ".join(volume.name for volume in volumes if volume.name not in dumped)
+    if dumped is None and len(volumes) == 1:
+        return ""  # the usual database keeps its backups and restores during an upgrade
+    names = ", ".join(volume.name for volume in volumes if volume.name not in (dumped or ()))
     return names and (
         f"{name_of(node)} runs an older swarmd, which handles only the dump and not the files of "
         f"volume {names}: upgrade it"
@@ -221,14 +225,16 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
     is_only_read = action is Action.TRIAL and is_dump and not value(labels, RESTORE_COMMAND)
     if action is Action.PRUNE or is_only_read:
         return ()
-    if operation.mode is Mode.DUMP:
-        node = view.nodes()[operation.node_id]
-        return slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True)
+    if is_dump and (why := describe_unloadable_dump(view.spec(service))):
+        raise PreconditionError(why)
     nodes = filter(None, (view.node(operation.node_id), view.node(operation.source)))
+    uses_backup = action is not Action.MOVE
     here, *there = (
-        slot_volumes(view, service, slot, node, writable_only=action is not Action.MOVE)
+        slot_volumes(view, service, slot, node, writable_only=uses_backup, skip_binds=uses_backup)
         for node in nodes
     )
+    if operation.mode is Mode.DUMP:
+        return here
     if action is Action.MOVE and there != [here]:
         raise PreconditionError(
             f"the volumes of {operation.subject} have other names on another node: remove .Node "
@@ -247,3 +253,7 @@ def left_behind(view: View, service: Service) -> Iterator[str]:
     for mount in (mount for one in containers if one for mount in one.mounts):
         if mount.type == "bind" and not mount.read_only and not mount.source.endswith(".sock"):
             yield mount.source
+    for sharer in sharers(view, service, 1):
+        for _, volume in volume_mounts(view.spec(sharer)):
+            if volume.is_writable and volume.is_local and volume.device:
+                yield volume.device

@@ -18,7 +18,7 @@ from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.coverage import describe_unsaved_mounts, list_dumped_mounts
 from swarmd.model.storage.operation import SlotVolume
-from swarmd.model.storage.volumes import SHARED_HOME, Volume, home_slot
+from swarmd.model.storage.volumes import DUMP_COVERS, SHARED_HOME, Volume, home_slot
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
@@ -180,9 +180,13 @@ def slot_volumes(
     return tuple(found[name] for name in sorted(found))
 
 
-def list_dumped_volumes(view: View, service: Service, slot: int, node: Node) -> tuple[str, ...]:
-    """The slot's volumes that its dump is known to cover."""
+def list_dumped_volumes(
+    view: View, service: Service, slot: int, node: Node
+) -> tuple[str, ...] | None:
+    """The slot's volumes that its dump covers; None if the service does not say."""
     spec = view.spec(service)
+    if not spec.labels.get(DUMP_COVERS):
+        return None
     mounts = (mount for mount in list_dumped_mounts(spec) if mount.type == "volume")
     return tuple(expanded(mount.source, spec, service, slot, node) for mount in mounts)
 

@@ -95,7 +95,7 @@ def _last_backups(view: View) -> dict[tuple[NodeID, str], str]:
             expanded(one.name, view.spec(sharer), sharer, slot, node)
             for sharer in sharers(view, service, slot)
             for one in volumes_of(view.spec(sharer))
-            if one.keeps_data and one.is_local
+            if one.keeps_data and one.is_local and not one.device
         }
         if (
             last

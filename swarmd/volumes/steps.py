@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 import msgspec
 
 from swarmd.errors import PreconditionError
+from swarmd.model.storage.coverage import COVERS_NONE
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
 from swarmd.model.storage.volumes import DUMP_COVERS
 from swarmd.ports import Seconds
@@ -118,8 +119,6 @@ class Step:
 
     def _select_undumped(self, paths: Sequence[str], order: Order) -> dict[str, str]:
         """The paths of the volumes that the dump is not known to cover, by their names."""
-        if order.dumped is None and len(paths) == 1:
-            return {}
         pairs = zip(self._operation.volumes, paths, strict=True)
         return {
             volume.name: path for volume, path in pairs if volume.name not in (order.dumped or ())
@@ -205,7 +204,7 @@ class Step:
             await self._archive.load(repository, found.id, None)
             if files:
                 await self._archive.load(repository, files.id, None)
-        elif files and order.dumped:  # otherwise only `_load` finds out what the dump covers
+        elif files and order.dumped is not None:  # otherwise `_load` sees what the dump fills
             for name, path in self._select_undumped(paths, order).items():
                 if name in list_saved_volumes(files):
                     await self._restore_volume(repository, files.id, name, path)
@@ -235,8 +234,13 @@ class Step:
                 await self._restore_volume(repository, files.id, volume.name, new.path)
             else:
                 missing.append(volume.name)
-        dumped = order.dumped or (loaded if len(loaded) == 1 else ())
-        doubtful = [name for name in loaded if name not in dumped]
+        if not loaded and order.dumped != ():
+            raise PreconditionError(
+                "loading the dump wrote to none of its volumes: check --restore-command, and that "
+                "the database's directory is a named volume without options"
+            )
+        is_plain_dump = order.dumped is None and len(loaded) == 1 and loaded[0] not in saved
+        doubtful = [] if is_plain_dump else [n for n in loaded if n not in (order.dumped or ())]
         self.update(warnings=tuple(_describe_gaps(missing, doubtful, saved)))
 
 
@@ -247,11 +251,12 @@ def _describe_gaps(
     if missing:
         yield (
             f"this backup has nothing of volume {', '.join(missing)}: a restore leaves it as it "
-            "is on that node, so on a new home it is empty or an old copy"
+            "is, and on a new home it is empty"
         )
     if doubtful:
         advice = (
-            f"to get the saved files instead, name the dump's paths in {DUMP_COVERS}, and restore again"
+            f"if it held more than the database, set {DUMP_COVERS} to the paths that hold nothing "
+            f"else, or to {COVERS_NONE}, and restore this backup again"
             if set(doubtful) & set(saved)
             else "this backup has no other files of it"
         )

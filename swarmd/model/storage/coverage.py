@@ -9,6 +9,9 @@ from swarmd.model.settings import BACKUP_COMMAND
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.volumes import DUMP_COVERS, volumes
 
+#: The value of `DUMP_COVERS` for a dump that holds only a part of a volume.
+COVERS_NONE = "none"
+
 
 def list_data_mounts(spec: ServiceSpec) -> list[Mount]:
     """The volumes and host paths that a task may write to."""
@@ -22,22 +25,36 @@ def list_data_mounts(spec: ServiceSpec) -> list[Mount]:
 
 
 def list_dumped_mounts(spec: ServiceSpec) -> list[Mount]:
-    """The mounts that a dump is known to cover: those that the label names, or the only one."""
-    mounts = list_data_mounts(spec)
-    if targets := _parse_targets(spec):
-        return [mount for mount in mounts if mount.target in targets]
-    return mounts if len(mounts) == 1 else []
+    """The mounts that the label names.  Even an only mount may hold uploads beside the database."""
+    return [mount for mount in list_data_mounts(spec) if mount.target in _parse_targets(spec)]
 
 
-def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iterator[str]:
-    """A warning for each mount that backups leave out.  Only the owner of a home is dumped."""
-    saved = {
+def _list_copied_targets(spec: ServiceSpec) -> set[str]:
+    return {
         volume.target
         for volume in volumes(msgspec.to_builtins(spec))
         if volume.keeps_data and volume.is_local and not volume.device
     }
+
+
+def describe_unloadable_dump(spec: ServiceSpec) -> str:
+    """Why a restore could not keep what it loads from the dump; empty if it could."""
+    copied = _list_copied_targets(spec)
+    is_known = copied or spec.labels.get(DUMP_COVERS)
+    mounts = list_dumped_mounts(spec) if is_known else list_data_mounts(spec)
+    targets = ", ".join(mount.target for mount in mounts if mount.target not in copied)
+    return targets and (
+        f"a dump is loaded only into named volumes without options: to restore {spec.name}, first "
+        f"scale it to 0, and mount such a volume at {targets}"
+    )
+
+
+def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iterator[str]:
+    """A warning for each mount that backups leave out.  Only the owner of a home is dumped."""
+    saved = _list_copied_targets(spec)
     if is_owner and spec.labels.get(BACKUP_COMMAND):
         saved.update(mount.target for mount in list_dumped_mounts(spec))
+        yield from filter(None, [describe_unloadable_dump(spec)])
     elif spec.labels.get(BACKUP_COMMAND):
         yield (
             f"backups do not run the {BACKUP_COMMAND} of {spec.name}, and copy its files instead: "
@@ -60,4 +77,5 @@ def check_dump_covers(spec: ServiceSpec) -> None:
 
 
 def _parse_targets(spec: ServiceSpec) -> list[str]:
-    return list(filter(None, map(str.strip, spec.labels.get(DUMP_COVERS, "").split(","))))
+    text = spec.labels.get(DUMP_COVERS, "")
+    return [] if text == COVERS_NONE else list(filter(None, map(str.strip, text.split(","))))

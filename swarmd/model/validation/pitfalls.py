@@ -11,9 +11,9 @@ from swarmd.model.constraints import parse
 from swarmd.model.networking.port_addresses import host_bindings
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import (
+    COVERS_NONE,
     describe_unsaved_mounts,
     list_data_mounts,
-    list_dumped_mounts,
 )
 from swarmd.model.storage.volumes import DUMP_COVERS, two_writers
 
@@ -68,10 +68,11 @@ def _backups(spec: ServiceSpec) -> Iterator[str]:
             f"{settings.RESTORE_COMMAND}, as docs/backups.md shows"
         )
     targets = sorted(mount.target for mount in list_data_mounts(spec))
-    if labels.get(settings.BACKUP_COMMAND) and targets and not list_dumped_mounts(spec):
+    if labels.get(settings.BACKUP_COMMAND) and targets and not labels.get(DUMP_COVERS):
         yield (
             f"swarmd cannot tell whether the dump covers all of {', '.join(targets)}, so backups "
-            f"also copy the volumes' files: name the paths that it covers in {DUMP_COVERS}"
+            f"also copy the volumes' files: set {DUMP_COVERS} to the paths that hold nothing else, "
+            f"or to {COVERS_NONE}"
         )
     yield from describe_unsaved_mounts(spec)
 

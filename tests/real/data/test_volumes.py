@@ -174,10 +174,21 @@ def test_a_dump_comes_back_with_the_volumes_that_it_does_not_cover(swarm: RealSw
     before = within(swarm, 2, SHOW, "moved-uploads")
     said(swarm, "volume", "backup", "db")
     within(swarm, 2, "rm -r folder", "moved-uploads")
-    assert "WARNING" not in said(swarm, "volume", "restore", "db")
+    (warning,) = said(swarm, "volume", "restore", "db").split("WARNING")[1:]
+    assert "moved-uploads" not in warning.splitlines()[0]
     assert within(swarm, 2, SHOW, "moved-uploads") == before
     assert within(swarm, 2, "ls") == "link\n"
 
     restored = said(swarm, "volume", "restore", "db", "--at", old[old.index("dump") - 1])
     assert "WARNING: this backup has nothing of volume moved-uploads" in restored
     assert within(swarm, 2, SHOW, "moved-uploads") == before
+
+
+def test_a_dump_that_covers_no_volume_is_loaded_over_the_saved_files(swarm: RealSwarm) -> None:
+    within(swarm, 2, "echo kept >upload")
+    said(swarm, "volume", "backup", "db")
+    assert "or to none, and restore this backup again" in said(swarm, "volume", "restore", "db")
+    assert within(swarm, 2, "ls") == "link\n"
+    said(swarm, "service", "update", "-d", "--dump-covers=none", "db")
+    assert "WARNING" not in said(swarm, "volume", "restore", "db")
+    assert within(swarm, 2, "cat upload") == "kept\n"

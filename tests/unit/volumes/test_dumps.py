@@ -16,9 +16,17 @@ from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.fakes.volumes import SimArchive, SimVolumeFiles
 from swarmd.sim.workloads.data import LOCATION
 from swarmd.volumes.repository import backups_among
+from swarmd.volumes.requests import left_behind
 from swarmd.volumes.status import data_lines
 from tests.unit.volumes.scene import DUMPS, Scene
 from tests.unit.volumes.test_sharing import SHARING, create, nodes
+
+BOUND = {
+    "Type": "volume",
+    "Source": "bound",
+    "Target": "/bound",
+    "VolumeOptions": {"DriverConfig": {"Options": {"o": "bind", "device": "/srv"}}},
+}
 
 
 async def deploy(scene: Scene, labels: dict[str, str], *volumes: str) -> None:
@@ -51,7 +59,9 @@ def list_snapshots(scene: Scene) -> list[Snapshot]:
 @pytest.mark.parametrize(
     ("volumes", "covers", "copied", "warning"),
     [
-        (["rows"], "", ["photos"], ""),
+        (["rows"], "/rows", ["photos"], ""),
+        (["rows"], "", ["photos", "rows"], DUMP_COVERS),
+        (["rows"], "none", ["photos", "rows"], ""),
         (["rows", "photos"], "/rows", ["photos"], ""),
         (["rows", "wal"], "/rows,/wal", ["photos"], ""),
         (["rows", "wal"], "", ["photos", "rows", "wal"], DUMP_COVERS),
@@ -114,7 +124,7 @@ def test_a_dump_alone_leaves_the_other_volumes_as_they_are_and_says_so() -> None
 
     async def story() -> None:
         await scene.set_node(scene.other, Labels={settings.home_label("app", 1): "yes"})
-        await create(scene, "app", 1, SHARING | DUMPS, "rows")
+        await create(scene, "app", 1, SHARING | DUMPS | {DUMP_COVERS: "/rows"}, "rows")
         await scene.until(lambda: nodes(scene))
         await run(scene, "backup")
         assert [snapshot.tags for snapshot in list_snapshots(scene)] == [
@@ -172,7 +182,7 @@ def test_an_older_node_is_named_if_there_is_more_than_the_dump(
 
     async def story() -> None:
         assert (await scene.outcome("restore", **await scene.backed_up())).phase is Phase.DONE
-        await deploy(scene, DUMPS, "rows")
+        await deploy(scene, DUMPS | {DUMP_COVERS: "/rows"}, "rows")
         backup = await run(scene, "backup", Phase.FAILED)
         assert backup.problem.startswith(f"the dump is saved, but {scene.other.name} runs an older")
         for action in ("trial", "restore"):
@@ -184,9 +194,8 @@ def test_an_older_node_is_named_if_there_is_more_than_the_dump(
 
 def test_what_cannot_be_saved_is_named_and_the_rest_is_saved() -> None:
     scene = Scene()
-    bound = {"DriverConfig": {"Options": {"o": "bind", "device": "/srv"}}}
     mounts = [
-        {"Type": "volume", "Source": "bound", "Target": "/bound", "VolumeOptions": bound},
+        BOUND,
         {"Type": "volume", "Target": "/anonymous"},
         {"Type": "bind", "Source": "/srv", "Target": "/host"},
     ]
@@ -245,3 +254,57 @@ def test_a_dump_that_is_restored_on_another_node_sets_all_old_copies_aside() -> 
         assert "old" not in scene.writes(scene.other, "wal")
 
     scene.play(story)
+
+
+async def mount_beside_data(
+    scene: Scene, labels: dict[str, str], mount: dict, replicas: int = 1
+) -> None:
+    container = json.loads(scene.spec({}))["TaskTemplate"]["ContainerSpec"]
+    container["Mounts"].append(mount)
+    await scene.update(labels | {settings.STICKY: "yes"}, replicas, ContainerSpec=container)
+    await asyncio.sleep(15)
+
+
+@pytest.mark.parametrize(
+    "labels", [{settings.BACKUP_MODE: "live"}, DUMPS, DUMPS | {DUMP_COVERS: "/d"}]
+)
+def test_a_home_with_a_host_bound_volume_is_saved_and_restored(labels: dict[str, str]) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await mount_beside_data(scene, labels, BOUND)
+        restore = await scene.outcome("restore", **await scene.backed_up())
+        assert restore.phase is Phase.DONE
+        assert [volume.name for volume in restore.volumes] == ["data-1"]
+        assert list(left_behind(scene.view, scene.view.service_named("db"))) == ["/srv"]
+        with pytest.raises(SwarmError, match="bound is a directory of its host"):
+            await scene.ask("move")
+
+    scene.play(story)
+
+
+def test_the_dump_of_a_host_directory_is_restored_once_a_volume_replaces_that() -> None:
+    scene, labels = Scene(), DUMPS | {DUMP_COVERS: "/d,/bound"}
+
+    async def story() -> None:
+        await mount_beside_data(scene, labels, BOUND)
+        backup = await scene.backed_up()
+        with pytest.raises(SwarmError, match="scale it to 0, and mount such a volume at /bound"):
+            await scene.ask("restore", **backup)
+        plain = {"Type": "volume", "Source": "plain", "Target": "/bound"}
+        await mount_beside_data(scene, labels, plain, replicas=0)
+        assert (await scene.outcome("restore", **backup)).phase is Phase.DONE
+
+    scene.play(story)
+
+
+def test_a_dump_that_reaches_no_volume_is_no_restore() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        backup = await scene.backed_up()
+        scene.world.storage.contents[backup["Backup"]]["dump"] = ()
+        for action in ("trial", "restore"):
+            assert "wrote to none" in (await scene.outcome(action, **backup)).problem
+
+    scene.play(story, DUMPS)

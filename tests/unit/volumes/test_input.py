@@ -133,7 +133,7 @@ def test_a_time_without_a_backup_is_refused(at: str, error: str) -> None:
         ),
         (
             {settings.BACKUP_COMMAND: "dump", "swarmd.dump-covers": "/a, /host"},
-            ["can neither restore nor try"],
+            ["can neither restore nor try", "mount such a volume at /host"],
         ),
         ({}, []),
     ],
