@@ -118,6 +118,7 @@ def parse_writers(containers: bytes, cluster_id: str) -> Iterator[Writer]:
             is_running=is_running,
             task_id=task_id,
             project=labels.get(COMPOSE_PROJECT_LABEL, ""),
+            service=labels.get("com.docker.compose.service", ""),
             anonymous_targets=tuple(sorted(mount.destination for mount in anonymous)),
         )
 

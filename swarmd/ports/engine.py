@@ -183,6 +183,8 @@ class Writer(msgspec.Struct, frozen=True, kw_only=True):
     project: str = ""
     #: where it mounts anonymous volumes
     anonymous_targets: tuple[str, ...] = ()
+    #: its service in `project`
+    service: str = ""
 
 
 class Engine(Protocol):

@@ -85,8 +85,12 @@ def find_conflicts(
     own: Writer, labels: Mapping[str, str], writers: Sequence[Writer]
 ) -> Iterator[Conflict]:
     """The conflicts of a task's container with the `writers` of its node.  `labels` are its service's."""
-    for writer in writers:
-        is_excluded = writer.is_running and not writer.task_id and excludes(labels, writer.project)
+    for writer in (writer for writer in writers if writer.is_running and not writer.task_id):
+        # A project's file may be deployed as a stack of another name.
+        is_same_service = own.name.startswith(
+            f"{labels.get(NAMESPACE_LABEL, '')}_{writer.service}."
+        )
+        is_excluded = is_same_service or excludes(labels, writer.project)
         if is_excluded and (source := find_shared_source(own.sources, writer.sources)):
             yield Conflict(writer, source)
 

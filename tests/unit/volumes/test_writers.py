@@ -147,6 +147,17 @@ def test_status_waits_for_the_list_that_another_caller_has_asked_for(user, monke
     assert "another container writes" in user.run(manager, "swarmd status").out
 
 
+@pytest.mark.parametrize(("service", "started"), [("db", set()), ("certbot", {"new_db"})])
+def test_a_stack_of_another_name_waits_for_the_same_service(
+    user: Terminal, service: str, started: set[str]
+) -> None:
+    start_foreign(user, OF_COMPOSE | {"com.docker.compose.service": service})
+    Path("compose.yaml").write_text(FILE.replace("{data: }", "{data: {name: blog_data}}"))
+    user.ok(user.swarm.first, "swarmd stack deploy -d --resolve-image never -c compose.yaml new")
+    user.wait(10)
+    assert list_running(user) == {"blog-db-1", *started}
+
+
 def test_a_labelled_sidecar_may_write(user: Terminal) -> None:
     start_foreign(user, {SIDECAR_LABEL: "yes"})
     user.ok(user.swarm.first, UP)
