@@ -1,6 +1,7 @@
 """Advice about nodes and volumes never starts the database without its row."""
 
 import re
+from types import SimpleNamespace
 
 import pytest
 
@@ -27,11 +28,19 @@ def finish_rotation(site: Site, manager: Machine) -> None:
     pytest.fail(f"the rotation on {manager.name} does not end")
 
 
-def test_a_rotation_waits_for_a_lost_manager_with_data(site: Site) -> None:
+def test_a_rotation_waits_for_a_lost_manager_with_data(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     first, second, _ = site.form(managers=3)
     site.back_up_volume()
     site.lose(second)
-    site.user.ok(first, "swarmd swarm ca --rotate --detach")
+
+    def interrupt(_seconds: float) -> None:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("swarmd.cli.commands.swarm.ca.time", SimpleNamespace(sleep=interrupt))
+    text = site.user.ok(first, "swarmd swarm ca --rotate")
+    assert re.search(r"restore --lost` restores 1 slot from its backup of \w+ ago", text)
     lines, _ = rotation_lines(API.get("/swarm"), API.list("/nodes"))
     site.user.follow(first, lines[-1].text, NODE="h2")
     finish_rotation(site, first)

@@ -11,8 +11,9 @@ from swarmd.cli.commands.swarm.flags import ca_flags, merged_spec, pem_file
 from swarmd.cli.format.progress import Line
 from swarmd.cli.format.tables import Json
 from swarmd.cli.wait import Display
-from swarmd.client.http import Client
+from swarmd.client.http import ApiError, Client
 from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.lib.printable import one_line
 
 _POLL_S = 0.2
 _ROTATION_FLAGS = ("ca_cert", "ca_key", "cert_expiry", "external_ca")
@@ -130,11 +131,30 @@ def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...]
     return lines, is_settled and roots == len(nodes)
 
 
+def _describe_outages(client: Client, node_ids: set[str]) -> list[str]:
+    """The problems of these nodes, which give the age of their slots' backups."""
+    try:
+        problems = client.list("/swarmd/problems")
+    except ApiError:
+        return []  # Docker has no such list, and the next poll reports any other cause
+    return [
+        one_line(f"{problem['Title']}: {problem['Cause']}")
+        for problem in problems
+        if problem["Kind"] == "node" and problem["NodeID"] in node_ids and problem["Cause"]
+    ]
+
+
 def _wait(client: Client, *, is_quiet: bool) -> None:
-    display = Display(is_quiet=is_quiet)
+    display, reported = Display(is_quiet=is_quiet), set[str]()
     try:
         while True:
-            lines, is_done = rotation_lines(client.get("/swarm"), client.list("/nodes"))
+            swarm, nodes = client.get("/swarm"), client.list("/nodes")
+            down = {node["ID"] for node in nodes if node.get("Status", {}).get("State") == "down"}
+            for text in _describe_outages(client, down - reported) if down - reported else ():
+                display.message(text)
+                display = Display(is_quiet=is_quiet)  # the former would draw over the message
+            reported = down
+            lines, is_done = rotation_lines(swarm, nodes)
             display.show(lines)
             if is_done:
                 return
