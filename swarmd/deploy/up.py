@@ -98,10 +98,26 @@ class DataPlan:
             yield f"{', '.join(names)} {verb} on {node}, with {', '.join(group.data)}"
 
     def warnings(self) -> Iterator[str]:
-        """What could not be found out."""
+        """What could not be found out, and which data is lost."""
         is_new = any(group.node_id not in self.swarm.homes(group.owner) for group in self.groups)
         for node in self.swarm.volumes()["Missing"] if is_new else ():
             yield f"Volumes on {node['Hostname'] or node['NodeID']} are not considered: {node['Error']}"
+        if homeless := [group for group in self.groups if not group.node_id]:
+            yield from self._describe_losses(homeless)
+
+    def _describe_losses(self, homeless: Sequence[Group]) -> Iterator[str]:
+        owners = {group.owner for group in homeless}
+        for slot in self.swarm.volumes().get("LostSlots", ()):
+            if (service := slot.rpartition(".")[0]) in owners:
+                yield (
+                    f"{slot} has lost the node with its data, and starts empty unless it waits for "
+                    f"a restore: see `swarmd service explain {service}`"
+                )
+            elif service.startswith(f"{self.stack}_"):
+                yield (
+                    f"{slot} has lost the node with its data. If you have renamed that service, it "
+                    "starts empty: its backups can be restored only under the former name"
+                )
 
     def set_homes(self, client: Client) -> None:
         """Make the node of each group's data its only home.

@@ -136,6 +136,18 @@ def test_no_copy_becomes_the_home_of_a_lost_slot(tmp_path: Path, copies: str) ->
     assert (group.owner, group.node_id) == ("s_b", "")
 
 
+@pytest.mark.parametrize(
+    ("slot", "warned"), [("s_a.1", ["explain s_a"]), ("s_b.1", ["renamed"]), ("other_a.1", [])]
+)
+def test_a_start_without_lost_data_is_warned_of(
+    tmp_path: Path, slot: str, warned: list[str]
+) -> None:
+    there = swarm()
+    there.volumes()["LostSlots"] = [slot]
+    warnings = planned(tmp_path, there, a="volumes: [one:/d]").warnings()
+    assert all(words in text for words, text in zip(warned, warnings, strict=True))
+
+
 def test_copies_in_use_are_refused_with_the_step_that_frees_them(tmp_path: Path) -> None:
     free = "volumes: [one:/d], deploy: {labels: {swarmd.sticky: 'no'}}"
     there = swarm("s_one@n1:in-use s_one@n2:in-use", services=specs_of(planned(tmp_path, a=free)))
