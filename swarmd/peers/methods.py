@@ -6,6 +6,7 @@ from swarmd.ca.authorize import Access
 
 #: What a connection is for: its first frame.
 RPC, RAFT, API, VOLUME = b"rpc", b"raft", b"api", b"volume"
+ARCHIVE = b"archive"
 
 ROOT = "ca.root"
 JOIN = "ca.join"
@@ -63,6 +64,8 @@ STEP = "raft.step"
 VISIT = "api.visit"
 #: not a call: the permission to ask a node for a volume; its session says for which
 COPY_VOLUME = "volumes.copy"
+#: not a call: the permission to send or fetch the archive of an import or export
+COPY_ARCHIVE = "volumes.archive"
 #: not a call: the permission that a node needs to be told the leader's address
 FOUND = "node.found"
 
@@ -101,6 +104,7 @@ RULES: Mapping[str, Access] = {
     ORDER: Access.NODES,
     REPORT_OPERATION: Access.NODES,
     COPY_VOLUME: Access.NODES,
+    COPY_ARCHIVE: Access.MANAGERS,
     ROUTES: Access.NODES,
     PROXY: Access.MANAGERS,
     SAMPLES: Access.MANAGERS,
