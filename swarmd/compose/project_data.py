@@ -243,6 +243,7 @@ class _Placing:
         swarm, homes = self._swarm, self._swarm.homes(self._owner)
         named = {one.name: one for one in self._stores if one.name != one.path}
         if named and swarm.is_lost(self._owner):
+            self._check_loss(named)
             named = {}  # any copy is an old one: the leader avoids those, or awaits the restore
         places = {name: self._place(one) for name, one in named.items() if not one.is_in_memory}
         nodes = set[str]().union(*places.values())
@@ -268,6 +269,23 @@ class _Placing:
         if nodes - homes:
             self._check_answer(nodes)
         return next(iter(nodes), "")
+
+    def _check_loss(self, names: Collection[str]) -> None:
+        """Without a backup, a copy is all that is left: only the user may take it, or pass it over."""
+        swarm, slot = self._swarm, f"{self._owner}.1"
+        nodes = {copy["NodeID"] for name in names for copy in swarm.copies(name)}
+        if nodes and slot in swarm.volumes().get("UndecidedSlots", ()):
+            marks = [
+                mark for mark in map(old_copy_label, names) if swarm.labelled(mark.__eq__) >= nodes
+            ]
+            flags = "".join(f" --label-rm {mark}" for mark in marks)
+            raise self._refusal(
+                self._owner,
+                f"{slot} has lost its node, and has no backup. A copy, which may be old, is on "
+                f"{swarm.names(nodes)}. To start on it, run `swarmd node update --label-add "
+                f"{home_label(self._owner, 1)}=yes{flags} NODE`. To go on without the data, run "
+                f"`swarmd volume accept-loss {slot}`",
+            )
 
     def _check_answer(self, nodes: set[str]) -> None:
         if silent := nodes & self._silent():

@@ -96,7 +96,9 @@ async def accept(call: Call) -> Response:
 def _find_loss(view: View, reference: str, now: Timestamp) -> Loss | None:
     """The loss that a user may accept now, also of a removed service.  Raises SwarmError."""
     slot = split_slot(reference)
-    if home_label(*slot) not in view.losses():
+    if home_label(*slot) not in view.losses() and (
+        view.service_named(slot[0]) or not whereabouts(view, home_label(*slot)).homes
+    ):
         service, number = find_slot(view, reference)
         slot = service.name, number
     loss = view.losses().get(home_label(*slot))

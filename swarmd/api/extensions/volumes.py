@@ -18,7 +18,8 @@ from swarmd.model.user import Rights
 from swarmd.ports import Volume
 from swarmd.ports.engine import Writer
 from swarmd.store.find import find_node
-from swarmd.store.homes import homes_of
+from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
 from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.report import VolumeReports
@@ -68,11 +69,21 @@ class VolumeHandlers:
                 volumes.append(_hide_other_users(view, rights, volume))
             await asyncio.sleep(0)  # there may be thousands, each with templates to expand
         lost = [
-            loss.subject
+            loss
             for loss in view.losses().values()
             if not homes_of(view, loss.id) and sees_named(view, rights, "service", loss.service)
         ]
-        body: dict[str, object] = {"Volumes": volumes, "Missing": missing, "LostSlots": lost}
+        body: dict[str, object] = {
+            "Volumes": volumes,
+            "Missing": missing,
+            "LostSlots": [loss.subject for loss in lost],
+            "UndecidedSlots": [
+                loss.subject
+                for loss in lost
+                if not (loss.is_accepted or find_last_backup(view, (loss.service, loss.slot)))
+                if not whereabouts(view, loss.id).heir
+            ],
+        }
         if request.flag("writers"):
             writers = await self._reports().collect_writers(view, found.keys(), with_stopped=True)
             body["Writers"] = {

@@ -77,12 +77,27 @@ def test_one_of_two_copies_is_marked_as_old(site: Site) -> None:
     site.check(first, managers=1)
 
 
-def test_an_old_copy_is_used_once_it_is_named(site: Site) -> None:
+@pytest.mark.parametrize("is_removed", [True, False])
+def test_an_old_copy_is_used_once_it_is_named(site: Site, is_removed: bool) -> None:
+    first, _, third = site.world.machines
+    site.user.ok(first, "swarmd volume move blog_db.1 h3")
+    site.user.ok(first, "swarmd down")
+    if is_removed:
+        site.lose(third)
+        site.user.ok(first, "swarmd node rm --force h3")
+    else:
+        del third.engine.volumes["data"]
+    site.user.follow(first, site.user.refused(first, UP), NODE="h2")
+    site.user.ok(first, UP)
+    site.check(first, managers=1)
+
+
+def test_an_old_copy_is_passed_over_once_the_loss_is_accepted(site: Site) -> None:
     first, _, third = site.world.machines
     site.user.ok(first, "swarmd volume move blog_db.1 h3")
     site.user.ok(first, "swarmd down")
     site.lose(third)
     site.user.ok(first, "swarmd node rm --force h3")
-    site.user.follow(first, site.user.refused(first, UP), NODE="h2")
+    site.user.ok(first, find_commands(site.user.refused(first, UP))[-1])
     site.user.ok(first, UP)
-    site.check(first, managers=1)
+    assert ROW not in first.engine.directories[DATA]
