@@ -79,11 +79,18 @@ def volumes(spec: Spec) -> Iterator[Volume]:
             )
 
 
+def replicas_share_data(labels: Mapping[str, str], replicas: int) -> bool:
+    """Whether several tasks of a service use the same volumes anyway."""
+    return bool(labels.get(SHARED_HOME)) and replicas > 1
+
+
 def two_writers(spec: Spec) -> Iterator[str]:
     """A warning for each volume that two tasks would write to, though its user expects one."""
     orders = [spec.get(key, {}).get("Order") for key in ("UpdateConfig", "RollbackConfig")]
+    replicas = spec.get("Mode", {}).get("Replicated", {}).get("Replicas") or 0
+    is_shared = replicas_share_data(spec.get("Labels") or {}, replicas)
     for volume in volumes(spec):
-        if volume.keeps_data and volume.is_local and "start-first" in orders:
+        if volume.keeps_data and volume.is_local and "start-first" in orders and not is_shared:
             yield (
                 f"with start-first, the old and the new task can write to volume {volume.name} at "
                 "once, which damages a database: use the order stop-first, or mount it read-only"

@@ -30,6 +30,7 @@ from swarmd.model.settings import (
     TIME_ZONE,
     TIMETABLE,
     check_settings,
+    is_autoscaled,
     is_stateful,
     is_sticky,
 )
@@ -57,6 +58,7 @@ from swarmd.model.spec import (
 )
 from swarmd.model.storage.coverage import check_dump_covers
 from swarmd.model.storage.homes import check_shared_home
+from swarmd.model.storage.volumes import SHARED_HOME, replicas_share_data
 from swarmd.model.validation.spec_size import size_problem
 
 #: The design size of a whole swarm.  A typo must not fill every manager's memory.
@@ -276,11 +278,18 @@ def _check_stateful(spec: ServiceSpec) -> None:
             "the mode"
         )
     orders = [config.order for config in (spec.update_config, spec.rollback_config) if config]
-    if is_sticky(spec.labels) and UpdateOrder.START_FIRST in orders:
+    if is_sticky(spec.labels) and UpdateOrder.START_FIRST in orders and not _may_overlap(spec):
         raise InvalidArgumentError(
             "with start-first, two tasks of a sticky service would use the same data: set the "
             "update and rollback order to stop-first"
         )
+
+
+def _may_overlap(spec: ServiceSpec) -> bool:
+    """Whether a sticky service may start first.  It can also be scaled to zero then."""
+    if spec.replicas == 0:
+        return bool(spec.labels.get(SHARED_HOME)) and not is_autoscaled(spec.labels)
+    return replicas_share_data(spec.labels, spec.replicas)
 
 
 def check_canary(spec: ServiceSpec) -> None:
