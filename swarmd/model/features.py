@@ -133,3 +133,5 @@ WRITERS_LEVEL = 9
 RELEASE_VOLUME_LEVEL = 9
 #: Adds imports and exports of volumes.
 ARCHIVES_LEVEL = 9
+#: Adds guarded deployments, the wait for a task's port, and pull policies.
+ROLLOUT_LEVEL = 9

@@ -244,6 +244,8 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     proven_at: Timestamp | None = None
     #: it is no canary any more; from `features.CANARY_LEVEL` on
     is_promoted: bool = False
+    #: a task's port answered in time; from `features.ROLLOUT_LEVEL` on
+    has_answered: bool = False
 
     @property
     def is_untried(self) -> bool:

@@ -33,6 +33,8 @@ class AtomicState(StrEnum):
     UNDONE = "undone"
     #: it failed, and could not be taken back
     STUCK = "stuck"
+    #: a guarded one failed, and stays because a new image may have migrated data
+    KEPT = "kept"
 
     @property
     def is_open(self) -> bool:
@@ -49,6 +51,9 @@ class Atomic(Record, frozen=True, kw_only=True):
     #: when it fails unless it has succeeded; 0 for never
     deadline: Timestamp = 0
     failed_at: Timestamp = 0
+    #: nobody asked for it, so `stacks.guard` may decide against the rollback; from
+    #: `features.ROLLOUT_LEVEL` on
+    is_guarded: bool = False
 
 
 class StackRevision(Record, frozen=True, kw_only=True):

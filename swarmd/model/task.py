@@ -93,6 +93,15 @@ class HostPort(Record, frozen=True, kw_only=True, gc=False):
     published_port: int
 
 
+class PortState(StrEnum):
+    """How the wait for a task's port has ended."""
+
+    OPEN = "open"
+    CLOSED = "closed"
+    #: it opened after the wait
+    LATE = "late"
+
+
 class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
     """What is known of a task: by its agent once it has a node, by the manager before."""
 
@@ -111,6 +120,13 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
     is_interrupted: bool = False
     #: of a RUNNING task: its readiness probe fails, and `err` says how; from `features.PROBES_LEVEL` on
     is_unready: bool = False
+    #: of a RUNNING task that has waited for its port; from `features.ROLLOUT_LEVEL` on
+    port_state: PortState | None = None
+
+    @property
+    def has_lost_port(self) -> bool:
+        """Whether its port stays closed, although that of the last good version answered."""
+        return self.is_unready and self.port_state is PortState.CLOSED
 
     @property
     def full_error(self) -> str:
@@ -335,6 +351,8 @@ def task_name(task: Task, service_name: str) -> str:
 def ending(task: Task) -> str:
     """How a task ended, to follow its name: "exited with 1"."""
     error = task.status.full_error
+    if task.status.has_lost_port:
+        return f"{error}, unlike the last good version"
     if task.is_overdue:
         return "exceeded the time limit"
     if exited := _EXITED.fullmatch(error):

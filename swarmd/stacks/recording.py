@@ -71,6 +71,8 @@ class Author(NamedTuple):
     atomic: AtomicState | None = None
     #: nanoseconds after which an atomic deployment has failed; 0 for no limit
     timeout: int = 0
+    #: see `Atomic.is_guarded`
+    is_guarded: bool = False
 
 
 def recorded(
@@ -156,7 +158,10 @@ def _start_revision(
         before = open_deployment(view, stack)
         to = before.atomic.to if before and before.atomic else kept[-1].number if kept else 0
         atomic = Atomic(
-            state=author.atomic, to=to, deadline=author.timeout and now + author.timeout
+            state=author.atomic,
+            to=to,
+            deadline=author.timeout and now + author.timeout,
+            is_guarded=author.is_guarded,
         )
     if kept:
         changes += [_closed(view, kept[-1]), *_pruned(view, kept)]
