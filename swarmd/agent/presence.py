@@ -7,7 +7,8 @@ remove its network rules.
 import msgspec
 
 from swarmd.agent.local import Local
-from swarmd.model.ids import NetworkID, TaskID
+from swarmd.model.ids import TaskID
+from swarmd.model.project import main_address
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Container
@@ -86,10 +87,8 @@ def _own_address(local: Local, container: Container) -> str:
 
     Not the loopback, if it has another: a server that listens only there serves no client.
     """
-    held = {one.network_id: one.addresses for one in local.task.attachments}
-    targets = (NetworkID(one.target) for one in local.spec.task_template.networks)
-    own = (address for network_id in (*targets, *held) for address in held.get(network_id, ()))
-    return next(filter(None, (*own, *sorted(container.addresses.values()))), "127.0.0.1")
+    own = main_address(local.task, local.spec)
+    return next(filter(None, (own, *sorted(container.addresses.values()))), "127.0.0.1")
 
 
 def _is_serving(local: Local) -> bool:

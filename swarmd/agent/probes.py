@@ -9,9 +9,11 @@ import msgspec
 from swarmd.agent.local import Local
 from swarmd.lib.golang import duration_text
 from swarmd.model.container_options import Probe
+from swarmd.model.project import START_DEADLINE
+from swarmd.model.settings import value
 from swarmd.model.spec import SECOND
-from swarmd.model.task import NOT_LIVE, NOT_READY
-from swarmd.ports import Timestamp
+from swarmd.model.task import NOT_LIVE, NOT_READY, TaskState
+from swarmd.ports import Container, Timestamp
 
 #: A new task is probed this often, for so long, so that it gets traffic soon after it is ready.
 EAGER_PAUSE, EAGER_FOR = SECOND // 2, 300 * SECOND
@@ -113,3 +115,18 @@ def with_liveness(local: Local, verdict: str) -> Local:
         return local
     memory = msgspec.structs.replace(local.memory, not_live=verdict)
     return msgspec.structs.replace(local, memory=memory)
+
+
+def slow_start_ends_at(local: Local, container: Container) -> Timestamp:
+    """Until when an unhealthy container is spared because it has never been healthy; else 0."""
+    if container.health != "unhealthy" or local.state is not TaskState.STARTING:
+        return 0
+    deadline: int | None = value(local.spec.labels, START_DEADLINE)
+    return container.started_at + deadline if deadline else 0
+
+
+def describe_slow_start(local: Local) -> str:
+    """The error of a task that is being spared."""
+    return (
+        f"not healthy yet, and has {local.spec.labels[START_DEADLINE]} to start ({START_DEADLINE})"
+    )

@@ -33,6 +33,7 @@ from swarmd.agent.actions import (
     Start,
 )
 from swarmd.agent.local import Image, Local, Memory, Stopping, container_spec
+from swarmd.agent.probes import describe_slow_start, slow_start_ends_at
 from swarmd.agent.statuses import UNHEALTHY, at_least, ended, with_memory, with_status
 from swarmd.defaults import STOP_GRACE
 from swarmd.engine.archive import pinned_digest
@@ -195,7 +196,9 @@ def _started(local: Local, container: Container, now: Timestamp, rules: Rules) -
     if _awaits_post_start(local) and is_alive(container):
         local = hooks.timed(local, "post_start", now)
     memory = local.memory
-    is_sick = container.health == "unhealthy" or memory.not_live or memory.post_start.problem
+    spared_until = slow_start_ends_at(local, container)
+    is_unhealthy = container.health == "unhealthy" and now >= spared_until
+    is_sick = is_unhealthy or memory.not_live or memory.post_start.problem
     if is_alive(container) and (memory.stopping or is_sick):
         return _stop(local, container, now, rules)
     if _awaits_post_start(local) and is_alive(container):
@@ -203,7 +206,9 @@ def _started(local: Local, container: Container, now: Timestamp, rules: Rules) -
         return _hook(with_status(local, _IN_HOOKS), "post_start")
     if _awaits_post_start(local) and memory.post_start.exec_id:  # it may have ended just before
         return _step(local, hooks.next_action(local, "post_start"))
-    return _step(_alive(local, container) if is_alive(container) else _exited(local, container))
+    if not is_alive(container):
+        return _step(_exited(local, container))
+    return Step(memory=_alive(local, container).memory, wake_at=spared_until or None)
 
 
 def _awaits_post_start(local: Local) -> bool:
@@ -222,6 +227,8 @@ def _alive(local: Local, container: Container) -> Local:
         container_id=container.id, pid=container.pid, has_volumes=container.has_volumes
     )
     is_checked, unready = container.health == "starting", local.unreadiness
+    if container.health == "unhealthy":
+        is_checked, unready = True, describe_slow_start(local)
     if is_checked and local.state is TaskState.STARTING:
         process = msgspec.structs.replace(process, health_output=_check_output(local, container))
     if (is_checked and local.state is TaskState.STARTING) or local.awaits_readiness:

@@ -37,6 +37,7 @@ from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork, PlaneNode
 from swarmd.model.networking.devices import BRIDGE_PREFIX, VXLAN_PREFIX
 from swarmd.model.networking.segments import split
+from swarmd.model.project import is_compose, main_address
 from swarmd.model.spec import ContainerSpec
 from swarmd.model.task import Task
 from swarmd.overlay.apply import leave as leave_overlay
@@ -458,4 +459,5 @@ def _local_task(container: LocalContainer) -> LocalTask:
             for port in container.spec.ports
             if not port.is_ingress
         ),
+        main_address=main_address(task, container.spec) if is_compose(container.spec) else "",
     )

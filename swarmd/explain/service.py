@@ -247,6 +247,8 @@ def _slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
     who = "1 task has" if len(tasks) == 1 else f"{len(tasks)} tasks have"
     if task.status.err:
         why = f"the one {where} is {task.status.err}"
+        if container and container.health_output:
+            why += f"; its health check printed: {container.health_output}"
     elif container is None:
         why = f"the engine {where} has not started the container yet"
     elif container.health_output:

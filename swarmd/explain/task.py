@@ -15,6 +15,7 @@ from swarmd.model.constraints import topology_terms
 from swarmd.model.history import Event
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import NodeState
+from swarmd.model.project import COMPOSE
 from swarmd.model.settings import LEAST_LOAD, PREFER, REBALANCE, STRATEGY
 from swarmd.model.spec import Placement
 from swarmd.model.task import COUNTED_NODES, Choice, Task, TaskState
@@ -24,6 +25,7 @@ from swarmd.wire.times import rfc3339
 
 _BY_SETTING = {
     PREFER: "The service's preferences gave it more weight",
+    COMPOSE: "It had more of the project's data",
     STRATEGY: "The service uses bin-packing, and it was fuller",
     LEAST_LOAD: "The service is placed by load, and it counted as less busy",
 }

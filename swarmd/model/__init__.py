@@ -17,6 +17,7 @@ The other packages share these types.
     settings           swarmd's own settings, stored in labels
     setting_types      the types of their values
     routes             HTTP routes and their options, stored in labels
+    project            the settings with which tasks behave like containers of Compose
     traefik/           reads the labels of Traefik
     dependencies       what a service waits for
     container_options  devices, privileges, sharing and probes, stored in container labels

@@ -14,6 +14,7 @@ from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.scheduler.stateful import homes, label_of
 from swarmd.explain.service import refusing_nodes
 from swarmd.model.node import Node, NodeState
+from swarmd.model.project import is_compose
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.task import UNPLACED_STATES, Task, TaskState, ending
@@ -34,6 +35,7 @@ from swarmd.problems.problem import (
 )
 from swarmd.problems.shortages import phrase
 from swarmd.stacks.progress import Judge
+from swarmd.stacks.stopped import find_stopped_servers
 
 #: So many tasks of a slot in a row that each ended within `SLOW` are a crash loop.
 _LOOP = 3
@@ -157,7 +159,9 @@ class Examiner:
     ) -> Problem | None:
         """Why slots that do not wait for a node have no ready task."""
         view = self._view
-        if task := given_up_task(view, service):
+        is_project = is_compose(view.spec(service))
+        stopped = find_stopped_servers(view, service, self._now) if is_project else []
+        if task := given_up_task(view, service) or next(iter(stopped), None):
             cause = (
                 f"{called(view, task)} {ending(task)}; its restart policy allows no other attempt"
             )

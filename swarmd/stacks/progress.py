@@ -10,6 +10,7 @@ from enum import StrEnum
 
 import msgspec
 
+from swarmd.agent.statuses import UNHEALTHY
 from swarmd.dispatcher.control.global_services import takes_updates
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.monitor import is_exit_success
@@ -20,13 +21,15 @@ from swarmd.model.base import docker_name
 from swarmd.model.dependencies import awaited_names
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import short_image
+from swarmd.model.project import START_DEADLINE
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Awaited, Failure, Service
-from swarmd.model.settings import progress_deadline
+from swarmd.model.settings import progress_deadline, value
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.writers import WAITING_FOR_WRITER
 from swarmd.model.task import UNPLACED_STATES, Task, TaskState, ending
 from swarmd.ports import Timestamp
+from swarmd.stacks.stopped import find_stopped_servers
 from swarmd.store.view import View
 
 PATIENCE = 60 * SECOND
@@ -61,6 +64,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     slot: str = ""
     #: of a working service: all its tasks run at their first try, and are only being watched
     has_started: bool = False
+    #: slots of a server that have stopped, and that its restart policy leaves so
+    stopped_slots: int = 0
 
     @property
     def has_failed(self) -> bool:
@@ -111,6 +116,7 @@ class _Release:
             cause=failure.cause if failure else "",
             task_id=task.id if task else "",
             slot=node.hostname if node else str(task.shown_slot) if task else "",
+            stopped_slots=len(find_stopped_servers(self._view, self._service, self._judge.now)),
         )
 
     def progress(self) -> Progress:
@@ -194,7 +200,15 @@ class _Release:
             is_looping = task.tried_since and task.created_at - task.tried_since >= self._patience
             if is_looping and not self._has_recovered(task) and (last := self._last_end(task)):
                 return Failure(cause=f"its task {ending(last)}, again and again", task_id=last.id)
+            if task.tried_since and not task.is_running and (last := self._find_late_start(task)):
+                return Failure(cause=f"its task {ending(last)}", task_id=last.id)
         return self._blocked()
+
+    def _find_late_start(self, task: Task) -> Task | None:
+        """The slot's previous task, if that has used up its start deadline."""
+        deadline = value(self._spec.labels, START_DEADLINE)
+        last = self._last_end(task) if deadline else None
+        return last if last and last.status.err == UNHEALTHY and not last.running_at else None
 
     def _has_recovered(self, task: Task) -> bool:
         is_up = task.is_running and task.running_at + self._patience <= self._judge.now
@@ -265,6 +279,9 @@ class _Release:
         else:
             text = f"starting, {ready}/{slots} running"
         retried = next((self._last_end(task) for task in self._wanted if task.tried_since), None)
+        starting = (task for task in self._wanted if task.state is TaskState.STARTING)
+        if slow := next((task for task in starting if START_DEADLINE in task.status.err), None):
+            return f"{text}; a task is {slow.status.err}"
         return f"{text}; a task {ending(retried)}" if retried else text
 
     def _running(self) -> str:

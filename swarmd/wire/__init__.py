@@ -17,6 +17,7 @@ Requests to the engine:
 
     container           creates a task's container
     container_body      the structs of that request
+    container_names     its host name and /etc/hosts under `swarmd up`
     container_networks  its networks and name servers
     container_options   devices, privileges, shared networks and volumes
     task_networks       the container's endpoints and name servers

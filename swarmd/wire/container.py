@@ -50,6 +50,7 @@ from swarmd.wire.container_body import (
     PortBinding,
     RestartPolicy,
 )
+from swarmd.wire.container_names import add_own_names, default_hostname
 from swarmd.wire.container_networks import (
     _ALONE,
     ALL_NETWORKS_AT_CREATE,
@@ -156,6 +157,9 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     host_config = _capped(_host_config(task, spec, networks, fields, files_at), place)
     if place.rotates_logs and host_config.log_config is None:
         host_config = msgspec.structs.replace(host_config, log_config=ROTATED)
+    hostname = _hostname(container, fields) or default_hostname(task, spec)
+    extra_hosts = add_own_names(host_config.extra_hosts, task, spec, hostname)
+    host_config = msgspec.structs.replace(host_config, extra_hosts=extra_hosts)
     body = CreateBody(
         image=image or container.image,
         labels=_labels(task, spec, place),
@@ -165,7 +169,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
         )
         if at_create
         else None,
-        hostname=_hostname(container, fields),
+        hostname=hostname,
         env=_env(task, container, fields, secrets),
         entrypoint=container.command,
         cmd=container.args,
@@ -285,10 +289,10 @@ def _hostname(container: ContainerSpec, fields: Expander) -> str:
 
 
 def hostname_of(task: Task, spec: ServiceSpec, node: Node) -> str:
-    """The hostname that a task's container is given on a node; empty if the spec gives none."""
+    """The hostname that a task's container is given on a node; empty if the engine chooses."""
     container = spec.task_template.container_spec
     if not (container and container.hostname):
-        return ""
+        return default_hostname(task, spec)
     try:
         return _hostname(_container_spec(spec), _expander_on(node, task, spec))
     except InvalidArgumentError:

@@ -34,6 +34,7 @@ from swarmd.model.networking.dataplane_delta import (
 from swarmd.model.networking.port_addresses import addresses_of, port_addresses
 from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.node import Node, NodeDescription, NodeState
+from swarmd.model.project import container_name
 from swarmd.model.routes import is_in_mesh, routes_of
 from swarmd.model.service import Service
 from swarmd.model.settings import EARLY_NAMES, has_ipv6_vip, is_stateful, port_map
@@ -369,7 +370,7 @@ def backend(view: View, task: Task, network_id: NetworkID) -> Backend:
 
 
 def _own_names(view: View, task: Task, network_id: NetworkID) -> Iterator[str]:
-    """What its container calls itself: the hostname that was asked for, and the engine's short id."""
+    """What its container calls itself: its hostname, Compose's name, and the engine's short id."""
     spec, node = view.spec_of(task), view.node(task.node_id)
     container = spec.task_template.container_spec
     if container is not None and node is not None:
@@ -378,5 +379,6 @@ def _own_names(view: View, task: Task, network_id: NetworkID) -> Iterator[str]:
         for network in spec.task_template.networks if hostname and is_stateful(spec.labels) else ():
             if network.target == network_id:
                 yield from (f"{hostname}.{alias}" for alias in network.aliases)
+    yield container_name(spec, task.slot)
     if task.status.container is not None:
         yield task.status.container.container_id[:_SHORT_ID]

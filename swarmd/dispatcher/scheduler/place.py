@@ -37,13 +37,14 @@ from swarmd.dispatcher.scheduler.ranking import Ranking
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
-from swarmd.dispatcher.scheduler.stateful import held_back, homes, old_copies
+from swarmd.dispatcher.scheduler.stateful import find_project_homes, held_back, homes, old_copies
 from swarmd.model.constraints import spread_keys
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import dependencies
 from swarmd.model.features import CHOICES_LEVEL, PLACEMENT_LEVEL
 from swarmd.model.ids import NodeID, TaskID, Version
 from swarmd.model.node import Node
+from swarmd.model.project import COMPOSE
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import LEAST_LOAD, PREFER, STRATEGY
@@ -174,6 +175,7 @@ class _Group:
         #: for GROUP_BY: the first node of a branch → domain → heap of its nodes
         self._queues: dict[NodeID, dict[tuple[str, ...], list[_Row]]] = {}
         self._ranking = Ranking(view.spec(service).labels)
+        self._project_homes = find_project_homes(view, service)
         self._needs = Needs.of(self._spec)
         by_load = view.spec(service).labels.get(STRATEGY) == LEAST_LOAD
         self._loads = Loads(at.usage, service.id, self._needs.reserved) if by_load else None
@@ -212,7 +214,7 @@ class _Group:
         so the group goes where it would go among all nodes.
         """
         is_plain = not (self._ranking or self._loads or self._listeners or spread_keys(self._spec))
-        if not is_plain or len(self._view.nodes()) - len(self._own) <= size:
+        if self._project_homes or not is_plain or len(self._view.nodes()) - len(self._own) <= size:
             return []
         behind = {*self._own, *(one for one, n in self._faults.items() if n >= FAULTS_MANY)}
         free = (node for node in self._view.nodes_by_tasks() if node.id not in behind)
@@ -308,7 +310,7 @@ class _Group:
         weight, fullness = self._ranking.weight(one), self._ranking.fullness(one)
         return (
             faults if faults >= FAULTS_MANY else 0,
-            -weight,
+            -weight - (one.node.id in self._project_homes),
             self._loads.of(one) if self._loads else -fullness,
             one.own,
             one.usage.active,
@@ -322,7 +324,8 @@ class _Group:
             return Choice(candidates=1, rank=(best[0], *best[3:]))
         rank, _, second = min(heap[1:3])
         strategy = LEAST_LOAD if self._loads else STRATEGY
-        setting = PREFER if best[1] != rank[1] else strategy if best[2] != rank[2] else ""
+        preference = COMPOSE if self._project_homes else PREFER
+        setting = preference if best[1] != rank[1] else strategy if best[2] != rank[2] else ""
         return Choice(
             candidates=len(heap),
             rank=(best[0], *best[3:]),

@@ -17,6 +17,7 @@ from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import Condition, awaited_names, dependencies
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
+from swarmd.model.project import is_compose
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import SCHEDULE
@@ -89,11 +90,24 @@ def _failure(
         has_completed(view, other)
         if is_completion
         else _is_met(view, other, condition, since, is_current=is_of_release)
+        and not _awaits_first_check(view, spec, other)
     ):
         return None
     return (
         "failed" if (is_paused and is_completion) or _has_given_up(view, other, condition) else ""
     )
+
+
+def _awaits_first_check(view: View, spec: ServiceSpec, other: Service) -> bool:
+    """Whether the dependency may be listening, while its name still refuses connections.
+
+    Under Compose that name would work.  A failed check ends the wait, since it may need the
+    dependent service.  A partner is not reached by its name.
+    """
+    if not is_compose(spec) or other.name in options_of(spec).shared or other.job:
+        return False
+    tasks = [task for task in view.tasks_of(other.id).values() if is_up(view, task)]
+    return bool(tasks) and not any(task.is_running or task.status.err for task in tasks)
 
 
 def _has_given_up(view: View, other: Service, condition: Condition) -> bool:

@@ -11,10 +11,12 @@ from collections.abc import Sequence
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, describe_loss, is_lost
 from swarmd.dispatcher.scheduler.refusals import not_ready
-from swarmd.model.ids import TaskID
+from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node, NodeState
+from swarmd.model.project import is_compose
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label, is_ordered, is_sticky
+from swarmd.model.settings import PREFER, STRATEGY, home_label, is_ordered, is_sticky
 from swarmd.model.storage.operation import Action, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.model.task import Task
@@ -37,6 +39,19 @@ def homes(view: View, task: Task) -> list[Node]:
     if service is None or not is_sticky(view.spec(service).labels):
         return []
     return homes_of(view, label_of(view, service, task.slot))
+
+
+def find_project_homes(view: View, service: Service) -> set[NodeID]:
+    """The nodes with the project's data, which a new home prefers: losing any stops the project.
+
+    There are none for a service that ranks nodes by itself.
+    """
+    labels = view.spec(service).labels
+    has_ranking = labels.get(PREFER) or labels.get(STRATEGY)
+    if has_ranking or not (is_compose(view.spec(service)) and labels.get(SHARED_HOME)):
+        return set()
+    others = view.services_in(labels.get(NAMESPACE_LABEL, ""))
+    return {node.id for other in others for node in homes_of(view, label_of(view, other, 1))}
 
 
 def old_copies(view: View, task: Task) -> list[Node]:

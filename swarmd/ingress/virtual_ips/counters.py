@@ -43,7 +43,9 @@ def counting_received(plane: DataPlane, task: LocalTask) -> list[Part]:
     own = ipv4(task.addresses.get(ingress.id, ())) if ingress else []
     if not (own and any(one.wakes for one in plane.services if one.id == task.service_id)):
         return []
-    match = f'iifname != "lo" ip daddr {own[0]} ct direction original'
+    # A connection may have been redirected to the main address.
+    destination = "ct original ip daddr" if task.main_address else "ip daddr"
+    match = f'iifname != "lo" {destination} {own[0]} ct direction original'
     counts = [(match, PACKETS_PREFIX + task.service_id)]
     return _counting("count_received", hook("filter", "input", 1), counts)
 

@@ -120,6 +120,7 @@ class _Changed(msgspec.Struct, frozen=True):
     networks: set[NetworkID]
     #: services with other published or routed ports
     republished: set[ServiceID]
+    services: set[ServiceID]
 
 
 class ContainerRules:
@@ -160,6 +161,8 @@ class ContainerRules:
         known, changed = self._earlier_own.get(task.task_id), self._changed
         # The rules of a container with `resolver` have the names of backends.
         is_stale = changed is None or task.service_id in changed.republished or task.resolver
+        if changed and task.main_address and task.service_id in changed.services:
+            is_stale = True  # it may have become a backend
         has_other_nodes = known and known.proxies is not None and known.proxies != self._proxies()
         if known and known.task == task and not (is_stale or has_other_nodes):
             return known
@@ -204,7 +207,11 @@ def _changed(old: DataPlane, new: DataPlane) -> _Changed | None:
         {(one.id, one.ports, one.routed_ports, one.wakes) for one in some} for some in (gone, come)
     )
     networks = {part.network_id for one in (*gone, *come) for part in one.networks}
-    return _Changed(networks, {service_id for service_id, *_ in before ^ now})
+    return _Changed(
+        networks,
+        {service_id for service_id, *_ in before ^ now},
+        {service_id for service_id, *_ in before | now},
+    )
 
 
 def _own_rules(plane: DataPlane, task: LocalTask, proxies: Members[str] | None) -> _Own:
@@ -247,10 +254,28 @@ def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterat
     ports += [f"{protocol} . {number}" for protocol, number in task.host_ports]
     to_us = f'{family.keyword} daddr {{ {", ".join(own)} }} ct state new iifname != "lo"'
     yield Set("published", "type inet_proto . inet_service", frozenset(ports))
-    rules = [f"{to_us} meta l4proto . th dport @published accept"]
+    allowed = [f"{to_us} meta l4proto . th dport @published"]
     if family is IPV4 and (routed := _routed(plane, task)):
-        rules += (f"{to_us} ip saddr @proxies tcp dport {port} accept" for port in routed)
+        allowed += (f"{to_us} ip saddr @proxies tcp dport {port}" for port in routed)
+    rules = (f"{match} accept" for match in allowed)
     yield Chain("guard_ingress", (*rules, f"{to_us} drop"), hook("filter", "input", 0))
+    if family is IPV4 and task.main_address and task.main_address not in own:
+        # For a server that listens on its host name.  What is redirected passes the guard.  UDP is
+        # not: a socket on all addresses would answer from the wrong one.
+        redirects = (f"{match} ip protocol tcp dnat to {task.main_address}" for match in allowed)
+        yield Chain("to_main_address", tuple(redirects), hook("nat", "prerouting", -110))
+
+
+def _loop_back(plane: DataPlane, task: LocalTask) -> Iterator[str]:
+    """While a task is no backend, its service's VIPs lead to itself: its check may use that name."""
+    services = plane.services if task.main_address else ()
+    parts = next((service.networks for service in services if service.id == task.service_id), ())
+    for part in parts:
+        if all(backend.task_id != task.task_id for backend in part.backends):
+            for vip in part.virtual_ips:
+                for protocol, port, target in part.port_map:
+                    yield f"ip daddr {vip} {protocol} dport {port} dnat to {task.main_address}:{target}"
+                yield f"ip daddr {vip} dnat to {task.main_address}"
 
 
 def _translating(*rules: str) -> Chain:
@@ -260,7 +285,12 @@ def _translating(*rules: str) -> Chain:
 
 def _asking(plane: DataPlane, task: LocalTask) -> Iterator[Chain]:
     """What the container's own connections meet."""
-    yield _translating(_counting_udp(IPV4), "ip daddr vmap @vips", *_led_questions(plane, task))
+    yield _translating(
+        _counting_udp(IPV4),
+        *_loop_back(plane, task),
+        "ip daddr vmap @vips",
+        *_led_questions(plane, task),
+    )
     if task.resolver:
         outside = 'iifname != "lo" ip daddr 127.0.0.0/8 drop'
         yield Chain("guard_loopback", (outside,), hook("filter", "prerouting", -300))

@@ -274,3 +274,5 @@ class LocalTask(Record, frozen=True, kw_only=True, gc=False):
     host_ports: tuple[tuple[str, int], ...] = ()
     #: our resolver, for a standalone container whose engine was not told of it; else empty
     resolver: str = ""
+    #: of a task with `swarmd.compose`: the address of its host name; else empty
+    main_address: str = ""

@@ -1,0 +1,49 @@
+"""The settings with which `swarmd up` makes tasks behave like the containers of Docker Compose.
+
+They are labels, and the names below are derived from them.  In the task template, they would
+replace the running tasks of a project that an earlier version has deployed.
+"""
+
+from typing import TYPE_CHECKING
+
+from swarmd.model.features import WRITERS_LEVEL as COMPOSE_LEVEL
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.setting_types import DURATION, YES_NO, Setting
+
+if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
+    from swarmd.model.spec import ServiceSpec
+    from swarmd.model.task import Task
+
+COMPOSE = "swarmd.compose"
+START_DEADLINE = "swarmd.start-deadline"
+_COMPOSE_HELP = "Tasks behave like containers of Docker Compose; `swarmd up` writes it"
+_DEADLINE_HELP = 'Do not stop a task that has not been healthy yet before this time ("10m")'
+#: Rows of `settings.SETTINGS`.
+SETTINGS = {
+    COMPOSE: Setting(COMPOSE, YES_NO, _COMPOSE_HELP, level=COMPOSE_LEVEL, has_flag=False),
+    START_DEADLINE: Setting(START_DEADLINE, DURATION, _DEADLINE_HELP, level=COMPOSE_LEVEL),
+}
+
+
+def is_compose(spec: "ServiceSpec") -> bool:
+    """Whether the service's tasks behave like containers of Compose."""
+    return spec.labels.get(COMPOSE) == "yes"
+
+
+def short_name(spec: "ServiceSpec") -> str:
+    """The service's name without that of its stack."""
+    return spec.name.removeprefix(f"{spec.labels.get(NAMESPACE_LABEL)}_")
+
+
+def container_name(spec: "ServiceSpec", slot: int) -> str:
+    """Compose's name of a replica, such as `shop-web-1`; empty if it has none."""
+    stack = spec.labels.get(NAMESPACE_LABEL)
+    is_named = is_compose(spec) and stack and spec.mode.replicated is not None
+    return f"{stack}-{short_name(spec)}-{slot}" if is_named else ""
+
+
+def main_address(task: "Task", spec: "ServiceSpec") -> str:
+    """The task's address in the service's first cluster network, else in any; empty without one."""
+    held = {str(attachment.network_id): attachment.addresses for attachment in task.attachments}
+    targets = (network.target for network in spec.task_template.networks)
+    return next((address for key in (*targets, *held) for address in held.get(key, ())), "")

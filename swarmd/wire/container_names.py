@@ -1,0 +1,44 @@
+"""The host name and the entries in /etc/hosts of a task with `swarmd.compose`."""
+
+import hashlib
+import re
+
+from swarmd.model.container_options import options_of
+from swarmd.model.project import container_name, is_compose, main_address, short_name
+from swarmd.model.settings import is_autoscaled, port_map
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.task import Task
+
+#: As in the engine's default, the beginning of the container's id.
+_HOSTNAME_DIGITS = 12
+_HOSTS_NAME = re.compile(r"[\w.-]+", re.ASCII)
+
+
+def default_hostname(task: Task, spec: ServiceSpec) -> str:
+    """A host name that all tasks of a slot share; empty if the engine is to choose.
+
+    Programs file data under it, so the formula must never change.  It is not `container_name`,
+    which the engine would then resolve by itself, to an address in the ingress network.
+    """
+    is_on_host = any(network.target == "host" for network in spec.task_template.networks)
+    if not is_compose(spec) or is_on_host or options_of(spec).network_of:
+        return ""
+    slot = task.id if spec.mode.kind.is_job else task.slot or task.node_id
+    return hashlib.sha256(f"{spec.name}.{slot}".encode()).hexdigest()[:_HOSTNAME_DIGITS]
+
+
+def add_own_names(
+    extra_hosts: tuple[str, ...], task: Task, spec: ServiceSpec, hostname: str
+) -> tuple[str, ...]:
+    """`extra_hosts`, and the names that a server may listen on, unless the user has defined them.
+
+    The engine lists the host name after these, once for each network and in any order.
+    """
+    if not (is_compose(spec) and (address := main_address(task, spec))):
+        return extra_hosts
+    names = [hostname, container_name(spec, task.slot)]
+    if spec.slots == 1 and not (port_map(spec.labels) or is_autoscaled(spec.labels)):
+        names.append(short_name(spec))
+    defined = {entry.partition(":")[0] for entry in extra_hosts}
+    valid = filter(_HOSTS_NAME.fullmatch, dict.fromkeys(names))
+    return (*extra_hosts, *(f"{name}:{address}" for name in valid if name not in defined))
