@@ -6,7 +6,7 @@ replace the running tasks of a project that an earlier version has deployed.
 
 from typing import TYPE_CHECKING
 
-from swarmd.model.features import WRITERS_LEVEL as COMPOSE_LEVEL
+from swarmd.model.features import COMPOSE_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.setting_types import DURATION, YES_NO, Setting
 
